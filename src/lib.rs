@@ -33,6 +33,11 @@ pub mod node {
 
 pub mod snapshot {
     pub use portcullis_certs::map as certificates;
+    pub use portcullis_snapshot::access::{client_addresses as access, *};
+    pub use portcullis_snapshot::backends::*;
+    pub use portcullis_snapshot::mesh::*;
+    pub use portcullis_snapshot::routing::*;
+    pub use portcullis_snapshot::tls::*;
     pub use portcullis_snapshot::*;
 }
 

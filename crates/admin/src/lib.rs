@@ -42,7 +42,7 @@ use std::sync::Arc;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, StatusCode};
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::routing::hosts::{Host, Route};
 use portcullis_snapshot::shared::Shared;
 use portcullis_telemetry::access_log::AccessLogs;
 use portcullis_telemetry::histogram::Histogram;

@@ -23,7 +23,7 @@ use portcullis_certs::map::{Certificate, CertificateMap};
 use portcullis_certs::revocation::Verdict;
 use portcullis_proxy::limit_sharing::{Health, SharingStatus};
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::RouteAction;
+use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::objects::Kind;
 use portcullis_telemetry::version;
 use x509_parser::prelude::{FromDer, X509Certificate};

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_snapshot::policies::{self, Authorization};
-use portcullis_snapshot::workloads::{Workload, Workloads};
+use portcullis_snapshot::mesh::policies;
+use portcullis_snapshot::mesh::policies::Authorization;
+use portcullis_snapshot::mesh::workloads::{Workload, Workloads};
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_telemetry::policy_stats::DryRunResult;
 use portcullis_telemetry::worker_stats::WorkerStats;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey};
-use portcullis_snapshot::gateways::{Listener, ListenerMode};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::routing::gateways::{Listener, ListenerMode};
 use serde::Serialize;
 
 use super::access::{Access, RuleJson};

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use ahash::{HashMap, HashSet};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey, ClusterMap, Endpoint};
-use portcullis_snapshot::conditions::Conditions;
-use portcullis_snapshot::endpoint_health::{Failure, FailureKind};
-use portcullis_snapshot::hosts::{BackendProtocol, RouteAction};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, ClusterMap, Endpoint};
+use portcullis_snapshot::backends::endpoint_health::{Failure, FailureKind};
+use portcullis_snapshot::routing::conditions::Conditions;
+use portcullis_snapshot::routing::hosts::{BackendProtocol, RouteAction};
 use serde::Serialize;
 
 use super::access::{Access, RuleJson};

@@ -12,7 +12,7 @@ use portcullis_certs::keys::Algorithm;
 use portcullis_certs::map::{Binding, Certificate, HostCertificates};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
-use portcullis_snapshot::clusters::Cluster;
+use portcullis_snapshot::backends::clusters::Cluster;
 use portcullis_telemetry::generations::Crash;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

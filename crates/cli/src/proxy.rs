@@ -28,7 +28,7 @@ use portcullis_daemon::{running, runtime};
 use portcullis_issuers::local_ca;
 use portcullis_issuers::local_ca::LocalCa;
 use portcullis_settings::Settings;
-use portcullis_snapshot::oidc::CALLBACK_PATH;
+use portcullis_snapshot::access::oidc::CALLBACK_PATH;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Signal, getpid, kill_process};

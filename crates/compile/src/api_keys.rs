@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::HeaderName;
 use portcullis_base::diagnostics::Reason;
-use portcullis_snapshot::api_keys::{ApiKeyAuth, MAX_LENGTH, MIN_LENGTH};
+use portcullis_snapshot::access::api_keys::{ApiKeyAuth, MAX_LENGTH, MIN_LENGTH};
 use portcullis_store::Store;
 use portcullis_store::routes::effects::StatedApiKey;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 use portcullis_base::diagnostics::Reason;
-use portcullis_snapshot::passwords::PasswordAuth;
+use portcullis_snapshot::access::passwords::PasswordAuth;
 use portcullis_store::Store;
 use portcullis_store::routes::effects::Password;
 

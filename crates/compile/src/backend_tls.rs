@@ -6,7 +6,7 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
-use portcullis_snapshot::hosts::{BackendProtocol, BackendTls};
+use portcullis_snapshot::routing::hosts::{BackendProtocol, BackendTls};
 use portcullis_store::Store;
 use portcullis_store::objects::Secret;
 use portcullis_store::routes::RouteSet;

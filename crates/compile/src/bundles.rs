@@ -5,7 +5,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 use portcullis_certs::lifetime::Dated;
-use portcullis_snapshot::expiries::{Role, Source};
+use portcullis_snapshot::tls::expiries::{Role, Source};
 use portcullis_store::Store;
 use portcullis_store::list_downloads::{ANNOTATION, ListKey};
 use portcullis_store::objects::Kind;

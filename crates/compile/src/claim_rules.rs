@@ -1,7 +1,7 @@
 //! Rules on claims that are valid, but admit other users than their author means.
 
 use portcullis_base::diagnostics::quoted;
-use portcullis_snapshot::oidc::{EMAIL, EMAIL_DOMAIN};
+use portcullis_snapshot::access::oidc::{EMAIL, EMAIL_DOMAIN};
 use portcullis_tokens::rules::{ClaimRule, ClaimRules};
 use portcullis_tokens::vendors;
 

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_settings::Settings;
-use portcullis_snapshot::client_auth::{ClientAuth, ClientCheck, VerifyClient};
-use portcullis_snapshot::closure::{Cause, Closure};
-use portcullis_snapshot::redirects::Redirect;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
+use portcullis_snapshot::routing::redirects::Redirect;
+use portcullis_snapshot::tls::client_auth::{ClientAuth, ClientCheck, VerifyClient};
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::effects::ClientCertificates;

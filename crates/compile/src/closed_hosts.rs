@@ -11,8 +11,8 @@ use imbl::OrdSet;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey};
-use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{Changes, Store};
 

@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::balancing::{Balancing, SharedByIngresses};
-use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
-use portcullis_snapshot::endpoint_health::HealthCheck;
-use portcullis_snapshot::hosts::BackendProtocol;
+use portcullis_snapshot::backends::clusters::balancing::{Balancing, SharedByIngresses};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::backends::endpoint_health::HealthCheck;
+use portcullis_snapshot::routing::hosts::BackendProtocol;
 use portcullis_store::objects::{
     EndpointPort, EndpointSlice, ObjectName, PortProtocol, Service, ServiceKind, ServicePort,
     ServicePortRef,

@@ -7,8 +7,8 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_snapshot::hosts::RoutePolicy;
-use portcullis_snapshot::split::WeightedShare;
+use portcullis_snapshot::backends::split::WeightedShare;
+use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_snippets::Snippet;
 
 /// Compares by address, and keeps the address in use.

@@ -8,7 +8,7 @@ use imbl::OrdMap;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::Dated;
-use portcullis_snapshot::expiries::{Role, Source};
+use portcullis_snapshot::tls::expiries::{Role, Source};
 use portcullis_store::objects::Kind;
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::routes::RouteSet;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::Reason;
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::Endpoint;
-use portcullis_snapshot::external_auth::ExternalAuth;
-use portcullis_snapshot::subrequests::server::Server;
+use portcullis_snapshot::access::external_auth::ExternalAuth;
+use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::routing::subrequests::server::Server;
 use portcullis_store::Store;
 use portcullis_store::routes::effects::{Login, LoginServer};
 

@@ -10,9 +10,8 @@ use std::net::{IpAddr, SocketAddr};
 use portcullis_base::names::socket::{SocketPathError, socket_path};
 use portcullis_base::names::{HostName, HostNameError};
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::Endpoint;
-
-pub(super) use portcullis_snapshot::address_rule::is_local;
+pub(super) use portcullis_snapshot::backends::address_rule::is_local;
+use portcullis_snapshot::backends::clusters::Endpoint;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ExternalNameError {

@@ -17,20 +17,25 @@ mod syntax;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use claims::{Claimed, PathClaim, PathClaims, guests};
+use paths::Patterns;
+use policies::{PolicyDefaults, RoutePolicies};
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::is_for_development;
 use portcullis_base::work;
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::ClusterMap;
-use portcullis_snapshot::hosts::{Host, Route};
-use portcullis_snapshot::paths::{PathMap, PathMatch};
-use portcullis_snapshot::redirects::{Location, Redirect};
-use portcullis_snapshot::reserved_fields::Reservation;
+use portcullis_snapshot::access::reserved_fields::Reservation;
+use portcullis_snapshot::backends::clusters::ClusterMap;
+use portcullis_snapshot::routing::hosts::{Host, Route};
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
+use portcullis_snapshot::routing::redirects::{Location, Redirect};
 use portcullis_store::routes::RouteSet;
 use portcullis_store::{Store, annotations};
 use portcullis_tls::policy::TlsPolicy;
+use routes::SharedByRoutes;
+use syntax::Syntax;
 
 use super::classes::Classes;
 use super::client_auth::ClientAuths;
@@ -38,11 +43,6 @@ use super::derived::Identity;
 use super::host_ingresses::HostIngresses;
 use super::host_wide::HostWide;
 use super::reserved_fields;
-use claims::{Claimed, PathClaim, PathClaims, guests};
-use paths::Patterns;
-use policies::{PolicyDefaults, RoutePolicies};
-use routes::SharedByRoutes;
-use syntax::Syntax;
 
 /// Compiles the hosts of one store. Shared parts are compiled once.
 pub(super) struct Hosts<'a> {

@@ -6,7 +6,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_certs::keys::KeyPairError;
 use portcullis_settings::Settings;
 use portcullis_settings::server_url::ServerUrl;
-use portcullis_snapshot::limit_server::{ConfiguredServer, LimitServer};
+use portcullis_snapshot::access::limit_server::{ConfiguredServer, LimitServer};
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, Secret};
 use portcullis_tls::client::{BackendTlsOptions, BackendTrust, ClientTls};

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
-use portcullis_snapshot::mesh_services::{
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::mesh::mesh_services::{
     AppProtocol, MeshPort, MeshService, MeshServices, WaypointRoutes,
 };
+use portcullis_snapshot::routing::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
 use portcullis_store::objects::{
     Kind, ObjectName, PortProtocol, ServiceKind, ServicePort, ServicePortRef,
 };

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use portcullis_base::diagnostics::Reason;
 use portcullis_settings::Settings;
-use portcullis_snapshot::oidc::{Condition, OidcClient, OidcLogin};
-use portcullis_snapshot::providers::KeySource;
+use portcullis_snapshot::access::oidc::{Condition, OidcClient, OidcLogin};
+use portcullis_snapshot::access::providers::KeySource;
 use portcullis_store::Store;
 use portcullis_store::objects::CredentialsError;
 use portcullis_store::routes::effects::StatedProvider;

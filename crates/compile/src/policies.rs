@@ -16,15 +16,16 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+pub use authorization::Acceptance;
+pub use peer::Transport;
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_snapshot::policies::{Authorization, PolicySet, SharedGraphs, WorkloadPolicies};
+use portcullis_snapshot::mesh::policies::{
+    Authorization, PolicySet, SharedGraphs, WorkloadPolicies,
+};
 use portcullis_store::objects::{
     AuthorizationPolicy, Kind, ObjectName, PeerAuthentication, ReadyPolicy,
 };
-
-pub use authorization::Acceptance;
-pub use peer::Transport;
 use selections::Selections;
 pub(crate) use targeted::unenforced;
 pub use targeted::{Target, TargetedPolicy};

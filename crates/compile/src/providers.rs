@@ -6,7 +6,7 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::http_url::{HttpUrl, UrlError};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
-use portcullis_snapshot::providers::{KeySource, Provider};
+use portcullis_snapshot::access::providers::{KeySource, Provider};
 use portcullis_store::Store;
 use portcullis_store::routes::effects::StatedProvider;
 use portcullis_store::routes::references::SecretNameError;

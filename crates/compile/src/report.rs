@@ -8,8 +8,8 @@ use imbl::ordmap::DiffItem;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::expiries::Source;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::tls::expiries::Source;
 
 /// A part of the snapshot whose diagnostics are replaced together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use http::HeaderName;
 use http::header::{AUTHORIZATION, COOKIE};
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::host_tree::HostTree;
-use portcullis_snapshot::oidc::USER_FIELDS;
-use portcullis_snapshot::reserved_fields::{FieldNames, Reservation};
+use portcullis_snapshot::access::oidc::USER_FIELDS;
+use portcullis_snapshot::access::reserved_fields::{FieldNames, Reservation};
+use portcullis_snapshot::routing::host_tree::HostTree;
 use portcullis_store::routes::Owner;
 use portcullis_store::routes::effects::Effects;
 

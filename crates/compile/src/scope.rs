@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_store::{Changes, Store};
 
-use super::clusters;
 use super::report::Subject;
-use super::{Compiled, trust};
+use super::{Compiled, clusters, trust};
 
 pub(super) struct Scope {
     /// Hosts whose routes changed.

@@ -16,14 +16,16 @@ use portcullis_base::names::{HostName, HostPattern};
 use portcullis_base::work::{self, Allowance};
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::conditions::Head;
-use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::hosts::guards::Guard;
-use portcullis_snapshot::hosts::{Host, Route, RouteAction};
-use portcullis_snapshot::redirects::RequestedUrl;
-use portcullis_snapshot::subrequests::server::Server;
-use portcullis_snapshot::subrequests::{Fault, MAX_DEPTH, Purpose, Question, Reach, Resolution};
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::conditions::Head;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::guards::Guard;
+use portcullis_snapshot::routing::hosts::{Host, Route, RouteAction};
+use portcullis_snapshot::routing::redirects::RequestedUrl;
+use portcullis_snapshot::routing::subrequests::server::Server;
+use portcullis_snapshot::routing::subrequests::{
+    Fault, MAX_DEPTH, Purpose, Question, Reach, Resolution,
+};
 use portcullis_store::routes::RouteSet;
 use portcullis_store::{Store, annotations};
 

@@ -40,8 +40,8 @@ use std::sync::Arc;
 
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
-use portcullis_snapshot::hosts::{Route, RouteAction};
-use portcullis_snapshot::redirects::RequestedUrl;
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
+use portcullis_snapshot::routing::redirects::RequestedUrl;
 use portcullis_store::objects::{Kind, Object, ObjectName};
 use portcullis_store::{Event, Store};
 use portcullis_tls::tickets::Tickets;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
-use portcullis_snapshot::providers::KeySource;
-use portcullis_snapshot::tokens::TokenIssuer;
+use portcullis_snapshot::access::providers::KeySource;
+use portcullis_snapshot::access::tokens::TokenIssuer;
 use portcullis_store::Store;
 use portcullis_store::routes::tokens::{
     CLUSTER, KEY_SET_KEYS, StatedIssuer, StatedProvider, StatedToken, StoredKeys,

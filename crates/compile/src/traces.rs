@@ -3,7 +3,7 @@
 use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
-use portcullis_snapshot::traces::TraceOptions;
+use portcullis_snapshot::routing::traces::TraceOptions;
 use portcullis_store::Store;
 use portcullis_store::annotations::field_in;
 use portcullis_store::routes::RouteSet;

@@ -12,17 +12,17 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
-use portcullis_snapshot::mesh_services::{Waypoint, WaypointRoutes};
-use portcullis_snapshot::policies::{SharedGraphs, WorkloadPolicies};
+use portcullis_snapshot::mesh::mesh_services::{Waypoint, WaypointRoutes};
+use portcullis_snapshot::mesh::policies::{SharedGraphs, WorkloadPolicies};
 use portcullis_store::objects::gateway::{AllowedNamespaces, ListenerSpec};
 use portcullis_store::objects::{Gateway, GatewayClass, Kind, Metadata, ObjectName};
 use portcullis_store::{Changes, Store};
+pub(super) use status::AllAssessments;
+pub(super) use tokens::Authentications;
 
 use super::Compiled;
 use super::policies::{Target, TargetedPolicy};
 use super::report::Subject;
-pub(super) use status::AllAssessments;
-pub(super) use tokens::Authentications;
 
 const USE_WAYPOINT: &str = "istio.io/use-waypoint";
 const USE_WAYPOINT_NAMESPACE: &str = "istio.io/use-waypoint-namespace";

@@ -1,7 +1,7 @@
 //! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
 
 use bytes::BytesMut;
-use portcullis_snapshot::passwords::Users;
+use portcullis_snapshot::access::passwords::Users;
 
 use crate::client::http1::head::{HeadLimits, take_head};
 use crate::exchange::chunked::{ChunkDecoder, Decoded};

@@ -19,8 +19,8 @@ use portcullis_net::proxy_protocol::{Proxied, ProxyVersion};
 use portcullis_net::relay::Relay;
 use portcullis_net::send_queue::{SendQueue, UNTRACKED};
 use portcullis_net::stall::MIN_PROGRESS;
-use portcullis_snapshot::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::hosts::BackendTls;
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::routing::hosts::BackendTls;
 use portcullis_telemetry::host_events::HostError;
 use portcullis_telemetry::worker_stats::Relayed;
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use portcullis_base::clock;
 use portcullis_base::counter::Counter;
-use portcullis_snapshot::limit_server::{ConfiguredServer, LimitServer};
+use portcullis_snapshot::access::limit_server::{ConfiguredServer, LimitServer};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 

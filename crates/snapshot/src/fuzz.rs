@@ -1,6 +1,6 @@
 //! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
 
-use crate::paths::{canonical_path, forwarded_path};
+use crate::routing::paths::{canonical_path, forwarded_path};
 
 /// The canonical path must be stable and contain no dot segments. The forwarded path must have the same canonical
 /// form.

@@ -7,69 +7,21 @@
 //! Its configuration never changes. The health and load of endpoints, counters and ACME challenges do, without locks.
 
 pub mod access;
-pub mod address_certificates;
-pub mod address_rule;
-pub mod affinity;
-pub mod api_keys;
-pub mod auth_filter;
-pub mod authentication;
-pub mod canary;
-pub mod challenges;
-pub mod client_auth;
-pub mod closure;
-pub mod clusters;
-pub mod conditions;
-pub mod cors;
-pub mod endpoint_ejection;
-pub mod endpoint_health;
-pub mod endpoint_host;
-pub mod endpoint_load;
-pub mod error_pages;
-pub mod expiries;
-pub mod external_auth;
-pub mod fixed_response;
-pub mod from_gateway;
+pub mod backends;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
-pub mod gateways;
-mod handshake;
-pub mod host_tree;
-pub mod hosts;
-pub mod limit_server;
-pub mod limits;
-pub mod mesh_services;
-pub mod mirror;
-mod moment;
-pub mod oidc;
-pub mod passwords;
-pub mod path_change;
-pub mod paths;
-pub mod policies;
-pub mod providers;
-pub mod redirects;
-pub mod reserved_fields;
-pub mod retries;
-pub mod rewrites;
-mod route_facts;
-pub mod route_policy;
-mod served;
+pub mod mesh;
+pub mod routing;
 pub mod shared;
-pub mod silence;
-pub mod slow_start;
-pub mod split;
-pub mod streams;
-pub mod subrequests;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-pub mod tokens;
-pub mod traces;
-pub mod unknown_names;
-pub mod workloads;
+pub mod tls;
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use portcullis_base::names::object::ObjectName;
+pub use portcullis_base::shared_map::SharedMap;
 use portcullis_certs::map::{CertificateMap, HostCertificates};
 use portcullis_settings::Settings;
 use portcullis_tls::accept::TlsPort;
@@ -78,17 +30,17 @@ use portcullis_tls::hbone_client::HboneClient;
 use portcullis_tls::mesh::MeshTrust;
 use portcullis_tls::policy::TlsPolicy;
 
-use address_certificates::AddressCertificates;
-use challenges::Challenges;
-use clusters::{Cluster, ClusterKey, ClusterMap};
-use gateways::{Gateways, UdpListeners};
-use hosts::{Host, HostMap};
-use mesh_services::MeshServices;
-pub use portcullis_base::shared_map::SharedMap;
-use reserved_fields::ReservedFields;
-use streams::Streams;
-use traces::TraceOptions;
-use workloads::Workloads;
+use self::access::reserved_fields::ReservedFields;
+use self::backends::clusters::{Cluster, ClusterKey, ClusterMap};
+use self::mesh::mesh_services::MeshServices;
+use self::mesh::workloads::Workloads;
+use self::routing::gateways::{Gateways, UdpListeners};
+use self::routing::hosts::{Host, HostMap};
+use self::routing::streams::Streams;
+use self::routing::traces::TraceOptions;
+use self::tls::address_certificates::AddressCertificates;
+use self::tls::challenges::Challenges;
+use self::tls::expiries;
 
 #[derive(Clone)]
 pub struct Snapshot {

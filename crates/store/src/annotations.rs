@@ -55,7 +55,7 @@ pub use health_check::{health_check, health_check_of_grpc};
 use mistakes::Annotated;
 pub use options::{AnnotationOptions, NGINX_PREFIX};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
-use portcullis_snapshot::closure::Cause;
+use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snippets::places::Place;
 pub use row::Annotation;
 use row::{AnnotationValue, Invalid};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use ahash::HashSet;
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::objects::{Kind, ObjectName};
 use super::routes::gateway::ObjectKey;

@@ -7,8 +7,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ahash::HashMap;
+pub use dependencies::named_objects;
+use dependencies::{
+    Dependent, clusters_of, clusters_of_gateway, clusters_of_listeners, grants_beside,
+    references_of,
+};
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::changes::Changes;
 use super::index::Index;
@@ -20,11 +25,6 @@ use super::objects::{
 use super::table::{IndexUpdate, Table};
 use crate::routes::effects::Effects;
 use crate::routes::gateway::{GROUP, GatewayRoute, ObjectKey};
-pub use dependencies::named_objects;
-use dependencies::{
-    Dependent, clusters_of, clusters_of_gateway, clusters_of_listeners, grants_beside,
-    references_of,
-};
 
 /// Label of the Services that the leader creates for Gateways. Its value is the name in `publish-service`.
 pub const SERVICE_LABEL: &str = "portcullis.dev/gateway-of";

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::LazyLock;
 
+use portcullis_snapshot::routing::closure::Cause;
+
 use crate::annotations::{OWN_PREFIX, rows};
 use crate::routes::effects::Effects;
 use crate::routes::guards::{NamedGuard, digest};
-use portcullis_snapshot::closure::Cause;
 
 /// The guards among `annotations`, which have these `effects`.
 pub(crate) fn among(

@@ -48,8 +48,8 @@ use portcullis_certs::keys::CaCertificate;
 use portcullis_certs::ocsp::OcspStatus;
 use portcullis_certs::revocation::{RevocationStatus, Verdict};
 use portcullis_certs::stapler::StapleEvent;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::providers::ClusterIssuer;
+use portcullis_snapshot::access::providers::ClusterIssuer;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 use shared_variables::SharedVariables;
 use table::Table;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::objects::{EndpointSlice, ObjectName, Secret, SecretOrigin};
 use crate::routes::RouteSet;

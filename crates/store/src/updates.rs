@@ -7,7 +7,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::ocsp::OcspStatus;
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::budget::Version;
 use super::index::Index;

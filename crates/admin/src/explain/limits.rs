@@ -1,6 +1,6 @@
 //! Describes the rate limits of a route.
 
-use portcullis_snapshot::limits::{LimitKey, LimitKind, Limits, RateLimit};
+use portcullis_snapshot::access::limits::{LimitKey, LimitKind, Limits, RateLimit};
 
 use crate::monitor::problem::plural;
 

@@ -7,7 +7,7 @@ use http::{HeaderName, HeaderValue, Request, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
 
 use crate::query::{Query, Rejection};
 

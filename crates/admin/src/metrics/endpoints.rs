@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::clusters::balancing::ZoneHints;
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::backends::clusters::balancing::ZoneHints;
 
 use super::exposition::Exposition;
 use super::families;

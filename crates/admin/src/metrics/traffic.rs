@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use portcullis_base::counter::Counter;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_telemetry::handshake_failures::FailureKey;
 use portcullis_telemetry::histogram::Histogram;
 use portcullis_telemetry::overload::Shedding;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use portcullis_base::names::HostPattern;
 use portcullis_compile::Compiled;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::gateways::Listener;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::gateways::Listener;
 use portcullis_store::{Changes, Store};
 
 /// With more, checking all hosts is simpler and costs little more.

@@ -15,9 +15,9 @@ use std::sync::Arc;
 use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_compile::report::Subject;
-use portcullis_snapshot::closure::{Cause, Closure};
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::hosts::RouteAction;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
+use portcullis_snapshot::routing::hosts::RouteAction;
 
 use super::configuration::Configuration;
 use super::hosts::{ServedHost, ServedRoute, Share};

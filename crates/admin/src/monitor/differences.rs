@@ -6,8 +6,8 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey};
-use portcullis_snapshot::hosts::{RouteAction, RoutePolicy};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::routing::hosts::{RouteAction, RoutePolicy};
 
 use super::changes::{Change, ChangeKind};
 use super::hosts::{ServedRoute, positions};

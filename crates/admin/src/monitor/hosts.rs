@@ -11,12 +11,12 @@ use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::client_auth::ClientAuth;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::conditions::Conditions;
-use portcullis_snapshot::gateways::{Listener, ListenerMode, SiteKey};
-use portcullis_snapshot::hosts::{Host, Passthrough, Route, RouteAction, RoutePolicy};
-use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::conditions::Conditions;
+use portcullis_snapshot::routing::gateways::{Listener, ListenerMode, SiteKey};
+use portcullis_snapshot::routing::hosts::{Host, Passthrough, Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::routing::paths::PathMatch;
+use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_telemetry::route_stats::Counters;
 use serde::Serialize;
 

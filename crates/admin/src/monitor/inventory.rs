@@ -11,7 +11,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::shared_map::SharedMap;
 use portcullis_compile::not_ready_endpoints;
 use portcullis_compile::report::{Report, Subject};
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::{Changes, Store};
 

@@ -9,10 +9,10 @@ use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey, ClusterMap};
-use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
-use portcullis_snapshot::hosts::Passthrough;
-use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, ClusterMap};
+use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
+use portcullis_snapshot::routing::hosts::Passthrough;
+use portcullis_snapshot::routing::paths::PathMatch;
 use serde::Serialize;
 
 use super::hosts::{Weight, shares_of};

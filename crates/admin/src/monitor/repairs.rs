@@ -15,7 +15,7 @@ use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::Endpoint;
+use portcullis_snapshot::backends::clusters::Endpoint;
 
 use self::mode::Mode;
 use super::configuration::Configuration;

@@ -10,7 +10,7 @@ use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::Certificate;
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::affected::Affected;
 use super::checks::Checks;

@@ -6,10 +6,10 @@ use portcullis_admin::monitor::checks::policies::denial;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::hosts::{HttpsRedirect, RouteAction};
-use portcullis_snapshot::paths::canonical_path;
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::hosts::{HttpsRedirect, RouteAction};
+use portcullis_snapshot::routing::paths::canonical_path;
 use portcullis_store::objects::Ingress;
 
 use super::served::{Served, short, url};

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::{Host, Route};
-use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::routing::hosts::{Host, Route};
+use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_store::objects::{Ingress, ObjectName};
 
 pub struct Served<'a> {

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use portcullis_snapshot::policies::{ConnectionAttributes, WorkloadPolicies};
+use portcullis_snapshot::mesh::policies::{ConnectionAttributes, WorkloadPolicies};
 use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
 use serde::Deserialize;
 use serde_json::{Value, json};

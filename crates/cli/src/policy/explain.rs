@@ -1,7 +1,7 @@
 //! `portcullis policy explain`: describes policies in plain English.
 
 use portcullis_compile::policies::{Policies, Transport};
-use portcullis_snapshot::policies::{
+use portcullis_snapshot::mesh::policies::{
     Action, Authorization, CONVERTED_PREFIX, Condition, Group, Match, Rule, STATIC_STRICT, Scope,
     StringMatch, Values, WorkloadPolicies,
 };

@@ -9,7 +9,7 @@ use anyhow::Context;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::document::Element;
 use portcullis_base::text;
-use portcullis_snapshot::policies::{Authorization, Scope};
+use portcullis_snapshot::mesh::policies::{Authorization, Scope};
 use portcullis_store::manifest::Expansion;
 use portcullis_store::manifest::files::Listing;
 use portcullis_store::objects::{

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use portcullis_compile::policies::{Mesh, Policies};
-use portcullis_snapshot::policies::{Authorization, Scope, WorkloadPolicies};
+use portcullis_snapshot::mesh::policies::{Authorization, Scope, WorkloadPolicies};
 use portcullis_store::objects::ObjectName;
 
 use super::input::Documents;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::map::{Binding, Hold, HostCertificates};
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
 
 use super::Gate;
 

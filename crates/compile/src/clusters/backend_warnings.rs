@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use portcullis_base::diagnostics::{Reason, Severity};
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::hosts::BackendProtocol;
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::routing::hosts::BackendProtocol;
 use portcullis_store::routes::RouteSet;
 
 use super::BackendProblem;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_store::Store;
 use portcullis_store::objects::PortProtocol;
 

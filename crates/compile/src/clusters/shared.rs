@@ -1,8 +1,8 @@
 //! In ingress-nginx, the selection of endpoints belongs to the Service port, not to the Ingress that states it.
 
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::clusters::balancing::SharedByIngresses;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::balancing::SharedByIngresses;
 use portcullis_store::Store;
 
 use super::{Mention, mention};

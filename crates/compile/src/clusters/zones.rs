@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::Endpoint;
-use portcullis_snapshot::clusters::balancing::ZoneHints;
+use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::backends::clusters::balancing::ZoneHints;
 use portcullis_store::Store;
 use portcullis_store::objects::ObjectName;
 

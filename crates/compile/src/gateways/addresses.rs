@@ -8,7 +8,7 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::object::{ObjectName, PortProtocol};
 use portcullis_settings::Settings;
 use portcullis_settings::gateway_addresses::GatewayAddresses;
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_store::Store;
 use portcullis_store::objects::Gateway;
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use portcullis_certs::keys::KeyPair;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::auth_filter::{AuthProtocol, AuthService};
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::gateways::ListenerFilters;
-use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_snapshot::access::auth_filter::{AuthProtocol, AuthService};
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::gateways::ListenerFilters;
+use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_store::Store;
 use portcullis_store::objects::ServicePort;
 use portcullis_store::routes::gateway::{AuthFilterRef, ObjectKey};

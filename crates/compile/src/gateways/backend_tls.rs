@@ -7,7 +7,7 @@ use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
-use portcullis_snapshot::hosts::BackendTls;
+use portcullis_snapshot::routing::hosts::BackendTls;
 use portcullis_store::Store;
 use portcullis_store::objects::BackendTlsPolicy;
 use portcullis_tls::client::{self, BackendTrust, ClientTls};

@@ -3,8 +3,8 @@
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::PortProtocol;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::hosts::BackendProtocol;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::hosts::BackendProtocol;
 use portcullis_store::Store;
 use portcullis_store::objects::ServicePort;
 use portcullis_store::objects::reference_grant::Referent;

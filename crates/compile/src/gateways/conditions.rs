@@ -8,8 +8,8 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
-use portcullis_snapshot::closure::{Cause, Closure};
-use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
+use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_store::Store;
 use portcullis_store::routes::gateway::GatewayRoute;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
-use portcullis_snapshot::host_tree::HostTree;
+use portcullis_snapshot::routing::host_tree::HostTree;
 
 use super::assessments::GatewayProblem;
 use super::listeners::CheckedListener;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_settings::Settings;
-use portcullis_snapshot::access::SourceRanges;
-use portcullis_snapshot::authentication::AuthRule;
-use portcullis_snapshot::closure::{Cause, Closure};
-use portcullis_snapshot::from_gateway::{FromGateway, StatedDefault};
-use portcullis_snapshot::hosts::{Route, RouteAction, RoutePolicy};
-use portcullis_snapshot::tokens::TokenAuth;
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::access::client_addresses::SourceRanges;
+use portcullis_snapshot::access::tokens::TokenAuth;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
+use portcullis_snapshot::routing::from_gateway::{FromGateway, StatedDefault};
+use portcullis_snapshot::routing::hosts::{Route, RouteAction, RoutePolicy};
 use portcullis_snippets::access_rules::Satisfy;
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::ForRoutes;

@@ -12,7 +12,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Hold, HostCertificates};
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::objects::reference_grant::Referent;
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::host_tree::HostTree;
+use portcullis_snapshot::routing::host_tree::HostTree;
 use portcullis_store::routes::gateway::ObjectKey;
 
 use super::listeners::{CheckedListener, ListenerId};

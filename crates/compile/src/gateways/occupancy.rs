@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use portcullis_base::diagnostics::Reason;
-use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::host_tree::HostTree;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::host_tree::HostTree;
 
 use super::conflicts::shared_protocol;
 use super::listeners::CheckedListener;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_snapshot::redirects::{Location, Redirect, RedirectPort};
+use portcullis_snapshot::routing::redirects::{Location, Redirect, RedirectPort};
 use portcullis_store::routes::gateway::{Filters, RuleMatch};
 
 use super::listeners::CheckedListener;

@@ -7,15 +7,14 @@ use portcullis_base::names::kind::Kind;
 use portcullis_base::names::{HostPattern, shared_name};
 use portcullis_certs::keys::KeyPair;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::closure::{Cause, Closure};
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
-use portcullis_snapshot::mirror::{Mirrors, ServiceMirror};
-use portcullis_snapshot::rewrites::Rewrite;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
+use portcullis_snapshot::routing::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::routing::mirror::{Mirrors, ServiceMirror};
+use portcullis_snapshot::routing::rewrites::Rewrite;
 use portcullis_store::Store;
 use portcullis_store::routes::ServiceBackend;
-use portcullis_store::routes::effects::Effects;
-use portcullis_store::routes::effects::RouteDefaults;
+use portcullis_store::routes::effects::{Effects, RouteDefaults};
 use portcullis_store::routes::gateway::{
     BackendRef, Filters, GatewayRoute, GatewayRule, RuleMatch,
 };

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::hosts::{Host, HostMap, Route};
-use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::routing::hosts::{Host, HostMap, Route};
+use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_store::Store;
 use portcullis_store::routes::gateway::GatewayRoute;
 use portcullis_store::routes::{RouteSet, is_challenge, only_challenges};
@@ -14,7 +14,6 @@ use super::listeners::CheckedListener;
 use super::parents::Parent;
 use super::rules::Candidate;
 use super::state::{Attachment, Dirty, GatewayState};
-
 use crate::host_ingresses::HostIngresses;
 
 pub(super) type PathEntry = (PathMatch, Arc<str>, Arc<Route>);

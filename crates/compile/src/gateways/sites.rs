@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::clusters::ClusterMap;
-use portcullis_snapshot::gateways::{Listener, ListenerMode, SiteKey, UdpListener};
-use portcullis_snapshot::hosts::{Host, RouteAction};
-use portcullis_snapshot::paths::PathMap;
+use portcullis_snapshot::backends::clusters::ClusterMap;
+use portcullis_snapshot::routing::gateways::{Listener, ListenerMode, SiteKey, UdpListener};
+use portcullis_snapshot::routing::hosts::{Host, RouteAction};
+use portcullis_snapshot::routing::paths::PathMap;
 use portcullis_store::Store;
 
 use super::listeners::CheckedListener;

@@ -8,8 +8,8 @@ use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::map::Binding;
-use portcullis_snapshot::host_tree::HostTree;
-use portcullis_snapshot::hosts::{Host, Passthrough};
+use portcullis_snapshot::routing::host_tree::HostTree;
+use portcullis_snapshot::routing::hosts::{Host, Passthrough};
 use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey};
 use portcullis_telemetry::route_stats::RouteStats;
 

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use portcullis_snapshot::hosts::{Route, RouteAction};
-use portcullis_snapshot::split::{Split, WeightedShare};
+use portcullis_snapshot::backends::split::{Split, WeightedShare};
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_store::routes::gateway::BackendRef;
 
 use crate::derived::{Change, Derived};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::hosts::{HttpsRedirect, Route, RouteAction, RoutePolicy};
-use portcullis_snapshot::paths::PathMap;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::hosts::{HttpsRedirect, Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::routing::paths::PathMap;
 use portcullis_store::Store;
 use portcullis_store::routes::effects::Effects;
 

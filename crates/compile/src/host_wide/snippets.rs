@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use portcullis_settings::Settings;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::script::{RewriteFlag, Statement};
 use portcullis_store::routes::RouteSet;

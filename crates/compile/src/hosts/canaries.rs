@@ -6,9 +6,9 @@ use std::sync::Arc;
 use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::canary::CanaryRules;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::hosts::guards::Guard;
+use portcullis_snapshot::routing::canary::CanaryRules;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_store::routes::{Role, RouteSet, Rule};
 
 use super::claims::PathClaims;

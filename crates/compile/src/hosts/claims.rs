@@ -6,13 +6,14 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use guests::{claim_rest, outranks, remove_respellings, report_taken};
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_base::work::{self, Allowance};
-use portcullis_snapshot::paths::patterns::PathPattern;
-use portcullis_snapshot::paths::{PathMap, PathMatch};
-use portcullis_snapshot::redirects::Redirect;
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
+use portcullis_snapshot::routing::redirects::Redirect;
 use portcullis_store::routes::effects::PathSyntax;
 use portcullis_store::routes::{Role, RouteSet, Rule, RuleAction};
 
@@ -21,7 +22,6 @@ use super::paths::{self, Key};
 use super::syntax::Syntax;
 use crate::host_ingresses::HostIngresses;
 use crate::outranked::guarded::{SAME_RULES, warning};
-use guests::{claim_rest, outranks, remove_respellings, report_taken};
 
 #[derive(Clone)]
 pub(super) struct PathClaim<'a> {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::paths::PathMatch;
-use portcullis_snapshot::redirects::{Location, Redirect};
+use portcullis_snapshot::routing::paths::PathMatch;
+use portcullis_snapshot::routing::redirects::{Location, Redirect};
 use portcullis_store::routes::RouteSet;
 
 use super::Hosts;

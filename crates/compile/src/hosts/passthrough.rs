@@ -6,11 +6,11 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
-use portcullis_snapshot::authentication::AuthRule;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::hosts::guards::Guard;
-use portcullis_snapshot::hosts::{Host, Passthrough, Route, RouteAction};
-use portcullis_snapshot::paths::{PathMap, PathMatch};
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::hosts::guards::Guard;
+use portcullis_snapshot::routing::hosts::{Host, Passthrough, Route, RouteAction};
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
 use portcullis_store::annotations;
 use portcullis_store::routes::{RouteSet, RuleAction, ServiceBackend};
 

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
-use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_base::names::shared_name;
-use portcullis_snapshot::hosts::Host;
-use portcullis_snapshot::paths::patterns::PathPattern;
-use portcullis_snapshot::paths::{PathMatch, canonical_path, covering_path};
+use portcullis_base::names::{HostPattern, shared_name};
+use portcullis_snapshot::routing::hosts::Host;
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use portcullis_snapshot::routing::paths::{PathMatch, canonical_path, covering_path};
 use portcullis_store::near_misses::words::literal_path;
 use portcullis_store::objects::PathType;
 use portcullis_store::routes::path_patterns::Parsed;

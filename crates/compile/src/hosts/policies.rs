@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 use portcullis_settings::Settings;
-use portcullis_snapshot::authentication::AuthRule;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::external_auth::ExternalAuth;
-use portcullis_snapshot::hosts::{HttpsRedirect, RoutePolicy};
-use portcullis_snapshot::paths::patterns::PathPattern;
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::access::external_auth::ExternalAuth;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::hosts::{HttpsRedirect, RoutePolicy};
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
 use portcullis_snippets::header_rules::HeaderRules;
 use portcullis_snippets::request_text::RequestText;
 use portcullis_store::Store;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::clusters::ClusterMap;
-use portcullis_snapshot::hosts::{Host, HostOwner};
-use portcullis_snapshot::paths::PathMap;
+use portcullis_snapshot::backends::clusters::ClusterMap;
+use portcullis_snapshot::routing::hosts::{Host, HostOwner};
+use portcullis_snapshot::routing::paths::PathMap;
 
 use super::Hosts;
 use super::routes::{SharedByRoutes, reuse_host};

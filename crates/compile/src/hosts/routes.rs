@@ -7,16 +7,17 @@ use ahash::HashMap;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::redirects::Redirect;
-use portcullis_store::routes::effects::Effects;
-
-use portcullis_snapshot::clusters::{ClusterKey, ClusterMap};
-use portcullis_snapshot::hosts::{BackendProtocol, Canary, Host, Route, RouteAction, RoutePolicy};
-use portcullis_snapshot::paths::patterns::PathPattern;
-use portcullis_snapshot::paths::{PathMap, PathMatch};
-use portcullis_snapshot::rewrites::Rewrite;
+use portcullis_snapshot::backends::clusters::{ClusterKey, ClusterMap};
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::hosts::{
+    BackendProtocol, Canary, Host, Route, RouteAction, RoutePolicy,
+};
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
+use portcullis_snapshot::routing::redirects::Redirect;
+use portcullis_snapshot::routing::rewrites::Rewrite;
 use portcullis_store::objects::PathType;
+use portcullis_store::routes::effects::Effects;
 use portcullis_store::routes::{RouteSet, Rule, RuleAction, RuleField, ServiceBackend};
 
 use super::Hosts;

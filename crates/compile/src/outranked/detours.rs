@@ -4,8 +4,8 @@
 //! itself leads there, or only a limit is lost, the request is forwarded, and so is reported here.
 
 use portcullis_base::work;
-use portcullis_snapshot::hosts::guards::Guard;
-use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::routing::hosts::guards::Guard;
+use portcullis_snapshot::routing::hosts::{Host, Route};
 
 use super::examples::Example;
 use super::matches;

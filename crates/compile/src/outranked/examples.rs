@@ -7,9 +7,9 @@ use http::{HeaderValue, Method};
 use portcullis_base::message::Request;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::work;
-use portcullis_snapshot::conditions::ValueMatch;
-use portcullis_snapshot::hosts::{Host, Route};
-use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::routing::conditions::ValueMatch;
+use portcullis_snapshot::routing::hosts::{Host, Route};
+use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::locations::LocationPath;
 

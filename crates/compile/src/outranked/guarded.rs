@@ -4,10 +4,10 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::hosts::guards::Guard;
-use portcullis_snapshot::hosts::{Host, Route};
-use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::guards::Guard;
+use portcullis_snapshot::routing::hosts::{Host, Route};
+use portcullis_snapshot::routing::paths::PathMatch;
 
 pub(crate) const SAME_RULES: &str = "Give that the same access rules, or change one of the two";
 

@@ -4,9 +4,9 @@ use std::iter::successors;
 use std::sync::Arc;
 
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
-use portcullis_snapshot::hosts::guards::Guard;
-use portcullis_snapshot::hosts::{Host, HttpsRedirect, Passthrough, Route, RouteAction};
+use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
+use portcullis_snapshot::routing::hosts::guards::Guard;
+use portcullis_snapshot::routing::hosts::{Host, HttpsRedirect, Passthrough, Route, RouteAction};
 use portcullis_snippets::locations::{LocationBlock, LocationPath};
 use portcullis_snippets::{Snippet, locations};
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
 use portcullis_base::work::Allowance;
-use portcullis_snapshot::paths::patterns::PathPattern;
-use portcullis_snapshot::paths::{PathMap, PathMatch, Reservations};
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch, Reservations};
 use portcullis_store::routes::Owner;
 
 use super::Ownership;

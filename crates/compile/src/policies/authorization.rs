@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_snapshot::policies::{
+use portcullis_snapshot::mesh::policies::{
     Action, Authorization, Condition, Group, Match, Rule, Scope, ServiceAccount, StringMatch,
     Values, canonical_network,
 };

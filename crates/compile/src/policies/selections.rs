@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use portcullis_snapshot::policies::{Authorization, PolicyGroup, PolicySet};
+use portcullis_snapshot::mesh::policies::{Authorization, PolicyGroup, PolicySet};
 use portcullis_store::objects::ObjectName;
 
 type Labels = BTreeMap<String, String>;

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
-use portcullis_snapshot::paths::normalise_escapes;
-use portcullis_snapshot::paths::readings::unescape_reserved;
-use portcullis_snapshot::policies::{
+use portcullis_snapshot::mesh::policies::{
     Action, Authorization, Condition, Group, Match, MatchEffect, PathTemplate, Readings,
     RequestMatch, Rule, Scope, Values, canonical_network,
 };
+use portcullis_snapshot::routing::paths::normalise_escapes;
+use portcullis_snapshot::routing::paths::readings::unescape_reserved;
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::objects::{
     AuthorizationPolicy, Clause, ClauseValues, HttpValues, Kind, ObjectName, PolicyAction,

@@ -12,7 +12,7 @@ mod waypoint;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use portcullis_snapshot::policies::ConnectionAttributes;
+use portcullis_snapshot::mesh::policies::ConnectionAttributes;
 use portcullis_store::objects::policy_document::{self, DocumentError};
 use portcullis_store::objects::{Decoded, Diagnostics, Element, Object};
 use portcullis_tls::spiffe::SpiffeId;

@@ -2,8 +2,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::balancing::{Balancing, ZoneHints};
-use portcullis_snapshot::hosts::RouteAction;
+use portcullis_snapshot::backends::clusters::balancing::{Balancing, ZoneHints};
+use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::Event;
 use portcullis_store::objects::{
     EndpointPort, EndpointSlice, IngressBackend, Kind, Object, ObjectName, PathType, PortProtocol,

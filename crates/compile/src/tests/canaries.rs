@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
-use portcullis_snapshot::canary::HeaderValues;
-use portcullis_snapshot::hosts::{Canary, RouteAction};
+use portcullis_snapshot::routing::canary::HeaderValues;
+use portcullis_snapshot::routing::hosts::{Canary, RouteAction};
 use portcullis_store::objects::{Ingress, Kind, Object, ObjectName, PathType};
 
 use super::World;

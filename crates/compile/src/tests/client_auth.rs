@@ -3,8 +3,8 @@
 use portcullis_base::clock;
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::client_auth::{ClientAuth, ClientCheck, VerifyClient};
-use portcullis_snapshot::hosts::Host;
+use portcullis_snapshot::routing::hosts::Host;
+use portcullis_snapshot::tls::client_auth::{ClientAuth, ClientCheck, VerifyClient};
 use portcullis_store::objects::{Ingress, Secret, SecretOrigin};
 use portcullis_tls::accept::TlsPort;
 use portcullis_tls::client_auth::ClientCa;

@@ -1,8 +1,8 @@
 //! A version that is refused, or a match that is invalid, never allows more than its author wants.
 
 use portcullis_base::message::Request;
-use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::hosts::RouteAction;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::Event;
 use portcullis_store::budget::UNKNOWN_HOST;
 use portcullis_store::objects::{Ingress, Kind, Object};

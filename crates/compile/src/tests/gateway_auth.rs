@@ -1,7 +1,7 @@
 //! An `ExternalAuth` filter that cannot be enforced closes its rule or listener, and says why.
 
 use portcullis_base::names::kind::Kind;
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use serde_json::{Value, json};
 
 use super::gateway_owners::{answer, document, gateway, of_listener, route, with, world};

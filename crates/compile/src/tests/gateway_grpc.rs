@@ -1,6 +1,6 @@
 //! A GRPCRoute in namespace `a` and an HTTPRoute in namespace `b` for the same host.
 
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use serde_json::{Value, json};
 
 use super::gateway_owners::{gateway, route, with, world};

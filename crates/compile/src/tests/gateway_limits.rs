@@ -1,8 +1,8 @@
 //! Routes beyond a limit close what they cover, and nothing of other namespaces.
 
 use portcullis_base::message::Request;
-use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::hosts::RouteAction;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::Event;
 use portcullis_store::budget::SharedFile;
 use portcullis_store::objects::{Kind, Object, ObjectName};

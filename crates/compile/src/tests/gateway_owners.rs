@@ -2,7 +2,7 @@
 
 use portcullis_base::message::Request;
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use serde_json::{Value, json};
 
 use super::objects::{IngressBuilder, ingress};

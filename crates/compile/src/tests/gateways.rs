@@ -2,8 +2,8 @@
 
 use portcullis_base::message::Request;
 use portcullis_settings::Settings;
-use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::hosts::RouteAction;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, ObjectName};
 use serde::Deserialize;
 use serde_json::{Value, json};

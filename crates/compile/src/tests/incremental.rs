@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use portcullis_settings::Settings;
-use portcullis_snapshot::hosts::{Host, RouteAction};
+use portcullis_snapshot::routing::hosts::{Host, RouteAction};
 use portcullis_store::Event;
 use portcullis_store::objects::{IngressClass, Kind, Object};
 

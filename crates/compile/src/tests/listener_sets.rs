@@ -1,6 +1,6 @@
 //! A change of a ListenerSet checks only that set, and has the result of a check of all listeners.
 
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

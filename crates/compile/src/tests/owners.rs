@@ -4,8 +4,8 @@ use portcullis_base::diagnostics::Severity::{self, Error, Warning};
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_settings::flags::NGINX_CONTROLLER;
-use portcullis_snapshot::client_auth::ClientAuth;
-use portcullis_snapshot::hosts::{Host, HttpsRedirect};
+use portcullis_snapshot::routing::hosts::{Host, HttpsRedirect};
+use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_store::objects::{Ingress, IngressBackend, PathType};
 use serde_json::json;
 

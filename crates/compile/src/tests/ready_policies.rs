@@ -1,7 +1,7 @@
 //! Precompiled policies: scope, name conflicts, and the fallback for invalid or missing policies.
 
 use portcullis_base::diagnostics::Severity;
-use portcullis_snapshot::policies::{ConnectionAttributes, Reason};
+use portcullis_snapshot::mesh::policies::{ConnectionAttributes, Reason};
 use portcullis_store::manifest::documents;
 use portcullis_store::objects::{Decoded, Diagnostics, ReadyPolicy};
 use portcullis_tls::spiffe::SpiffeId;

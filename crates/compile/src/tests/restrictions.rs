@@ -1,6 +1,6 @@
 //! An Ingress that restricts access keeps doing so whatever else in it is invalid.
 
-use portcullis_snapshot::hosts::RouteAction;
+use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::annotations;
 use portcullis_store::objects::{Ingress, IngressBackend, Kind, Object, ObjectName, PathType};
 use proptest::prelude::*;

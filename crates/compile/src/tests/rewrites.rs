@@ -326,7 +326,7 @@ fn compiled_expressions_are_reused() {
     world.apply([regex("/x/$1").object()]);
     let after = world.route("a.test", "/v1/").unwrap();
     assert!(!Arc::ptr_eq(&before, after) && Arc::ptr_eq(&before.stats, &after.stats));
-    let pattern = |routes: &portcullis_snapshot::hosts::HostMap| {
+    let pattern = |routes: &portcullis_snapshot::routing::hosts::HostMap| {
         let host = routes.find("a.test").unwrap().clone();
         let (_, pattern) = host
             .routes
@@ -603,7 +603,7 @@ fn canaries_of_regular_expressions_are_rewritten() {
     let route = world.route("a.test", "/shop/x").unwrap();
     let canary = &route.canary.as_ref().unwrap().route;
     assert_eq!(canary.rewrite, route.rewrite);
-    let path = |route: &portcullis_snapshot::hosts::Route| {
+    let path = |route: &portcullis_snapshot::routing::hosts::Route| {
         route
             .policy
             .affinity

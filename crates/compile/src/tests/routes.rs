@@ -1,8 +1,8 @@
 use std::sync::Arc;
 
 use portcullis_settings::Settings;
-use portcullis_snapshot::hosts::HttpsRedirect;
-use portcullis_snapshot::passwords::Users;
+use portcullis_snapshot::access::passwords::Users;
+use portcullis_snapshot::routing::hosts::HttpsRedirect;
 use portcullis_store::objects::{
     IngressBackend, IngressRule, Kind, Object, PathType, Secret, SecretOrigin, UserLists,
 };

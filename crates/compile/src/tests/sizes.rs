@@ -7,8 +7,8 @@ use std::sync::Arc;
 use portcullis_base::message::Request;
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_settings::Settings;
-use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::hosts::RouteAction;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::objects::{
     ConfigMap, EndpointPort, Ingress, IngressBackend, IngressRule, IngressTls, Kind, Object,
     ObjectName, PathType, ServicePort, ServicePortRef, TlsSecretName,

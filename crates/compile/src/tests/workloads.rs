@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_snapshot::workloads::Workload;
+use portcullis_snapshot::mesh::workloads::Workload;
 use portcullis_store::objects::{Decoded, Diagnostics, Element};
 use portcullis_tls::mesh::{ChainStatus, MeshClient};
 use rustls_pki_types::pem::PemObject;
@@ -120,7 +120,7 @@ fn addresses_without_a_pod_have_the_policies_of_the_namespace() {
         pod("shared-1", "open", "10.0.0.2"),
         pod("shared-2", "web", "10.0.0.2"),
     ]);
-    let plain = |address: &str| portcullis_snapshot::policies::ConnectionAttributes {
+    let plain = |address: &str| portcullis_snapshot::mesh::policies::ConnectionAttributes {
         principal: None,
         source: [192, 0, 2, 1].into(),
         destination: address.parse().unwrap(),
@@ -140,7 +140,7 @@ fn ports_of_node_proxies_are_denied() {
     let reason = |address: &str, port| {
         let (principal, source) = (None, [192, 0, 2, 1].into());
         let destination = address.parse().unwrap();
-        let connection = portcullis_snapshot::policies::ConnectionAttributes {
+        let connection = portcullis_snapshot::mesh::policies::ConnectionAttributes {
             principal,
             source,
             destination,

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_settings::Settings;
-use portcullis_snapshot::authentication::AuthRule;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::hosts::{Route, RoutePolicy};
-use portcullis_snapshot::mesh_services::WaypointRoutes;
-use portcullis_snapshot::providers::Provider;
-use portcullis_snapshot::tokens::{MeshTokens, TokenUsage};
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::access::providers::Provider;
+use portcullis_snapshot::access::tokens::{MeshTokens, TokenUsage};
+use portcullis_snapshot::mesh::mesh_services::WaypointRoutes;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName, RequestAuthentication};
 

@@ -5,8 +5,8 @@ use portcullis_base::diagnostics::{ObjectRef, Reason, quoted};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::load::removed_restrictions;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_store::Changes;
 
 /// `snapshot` is the result of `changes` to `before`.

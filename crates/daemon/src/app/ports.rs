@@ -12,7 +12,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_proxy::worker::ListenerKind;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_store::Event;
 use portcullis_store::objects::{Kind, PortProtocol};
 use portcullis_store::routes::streams::field_of;

@@ -10,7 +10,7 @@ use portcullis_certs::map::{Binding, Certificate, CertificateMap, HostCertificat
 use portcullis_compile::Compiled;
 use portcullis_controller::status::Rotation;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::{Listener, SiteKey};
+use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
 use portcullis_store::Changes;
 use portcullis_store::objects::ObjectName;
 use portcullis_telemetry::logging::{IN_BULK, MAX_IN_BULK};

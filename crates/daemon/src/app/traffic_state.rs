@@ -16,7 +16,7 @@ use portcullis_proxy::exchange::last_addresses::SavedAddresses;
 use portcullis_proxy::exchange::limiter::{self, Limiter};
 use portcullis_proxy::exchange::password_cache::PasswordCache;
 use portcullis_proxy::exchange::providers::SavedProvider;
-use portcullis_snapshot::endpoint_health;
+use portcullis_snapshot::backends::endpoint_health;
 use portcullis_store::budget::SavedRemovals;
 use portcullis_telemetry::generations::GenerationState;
 use portcullis_tls::own_identity;

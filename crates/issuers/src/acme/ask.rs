@@ -15,7 +15,7 @@ use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
 use portcullis_base::names::HostName;
 use portcullis_settings::Settings;
-use portcullis_snapshot::unknown_names::UnknownNames;
+use portcullis_snapshot::tls::unknown_names::UnknownNames;
 use tokio::sync::watch;
 
 use super::endpoint::Endpoint;

@@ -10,7 +10,7 @@ use portcullis_base::clock::{now, since_epoch};
 use portcullis_base::names::HostName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
-use portcullis_snapshot::challenges::Challenges;
+use portcullis_snapshot::tls::challenges::Challenges;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;

@@ -27,9 +27,9 @@ use portcullis_http::http2::ErrorCode;
 use portcullis_http::response_stream::ResponseStream as _;
 use portcullis_net::connect::canonical;
 use portcullis_net::drain::DrainWatch;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::mesh_services::AppProtocol;
-use portcullis_snapshot::policies::Reason;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::mesh::mesh_services::AppProtocol;
+use portcullis_snapshot::mesh::policies::Reason;
 use portcullis_tls::mesh::MeshClient;
 use tokio::task::spawn_local;
 

@@ -16,7 +16,7 @@ use portcullis_base::clock;
 use portcullis_net::connections::{BLOCKED, Connections, OPEN};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::{buffers, windows};
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_telemetry::overload::Shedding;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_telemetry::worker_stats::WorkerStats;

@@ -19,11 +19,11 @@ use portcullis_base::clock;
 use portcullis_base::names::object::ObjectName;
 use portcullis_net::connections::OpenConnection;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::Endpoint;
-use portcullis_snapshot::policies::{
+use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::mesh::policies::{
     Authorization, ConnectionAttributes, Decision, Reason, RequestAttributes,
 };
-use portcullis_snapshot::workloads::principal_in;
+use portcullis_snapshot::mesh::workloads::principal_in;
 use portcullis_telemetry::policy_stats::{DryRunResult, PolicyStats};
 use portcullis_tls::mesh::{ChainStatus, MeshClient};
 use portcullis_tls::spiffe::SpiffeId;

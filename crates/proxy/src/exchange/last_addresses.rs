@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ahash::AHashMap;
-use portcullis_snapshot::endpoint_host::EndpointHost;
+use portcullis_snapshot::backends::endpoint_host::EndpointHost;
 use serde::{Deserialize, Serialize};
 
 /// When full, the table is cleared. Names in use return with their next lookup.

@@ -21,8 +21,8 @@ use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_net::subscriber::network_of;
 use portcullis_settings::Settings;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::limits::{LimitKey, LimitKind, Limits, Rate, RateLimit};
+use portcullis_snapshot::access::limits::{LimitKey, LimitKind, Limits, Rate, RateLimit};
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 use serde::{Deserialize, Serialize};
 
@@ -407,7 +407,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_snapshot::limits::{StatedGlobalLimit, StatedLimits};
+    use portcullis_snapshot::access::limits::{StatedGlobalLimit, StatedLimits};
 
     use super::*;
 

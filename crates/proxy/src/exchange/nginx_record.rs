@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::StatusCode;
 use portcullis_base::fields::Fields;
 use portcullis_base::message::Request;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::route_stats::nginx::Measured;
 use portcullis_telemetry::route_stats::{Observation, micros};
 

@@ -11,7 +11,7 @@ use aws_lc_rs::{hmac, rand};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_base::text::SecretText;
-use portcullis_snapshot::passwords::PasswordHash;
+use portcullis_snapshot::access::passwords::PasswordHash;
 use zeroize::Zeroizing;
 
 const MAX_ENTRIES: usize = 4096;

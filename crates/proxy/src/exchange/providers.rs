@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use portcullis_base::fair_queue::FairSlots;
-use portcullis_snapshot::providers::Provider;
+use portcullis_snapshot::access::providers::Provider;
 use portcullis_tokens::claims::Claims;
 use portcullis_tokens::discovery::Metadata;
 use portcullis_tokens::keys::KeySet;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use portcullis_base::names::HostName;
-use portcullis_snapshot::clusters::{Cluster, ClusterMap};
-use portcullis_snapshot::hosts::{PassedHost, Passthrough, Route, RouteAction};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterMap};
+use portcullis_snapshot::routing::hosts::{PassedHost, Passthrough, Route, RouteAction};
 use portcullis_telemetry::access_log::LoggedProtocol;
 use portcullis_telemetry::host_events::HostError;
 use portcullis_telemetry::reasons::{Cause, Reason};

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use http::StatusCode;
-use portcullis_snapshot::streams::TcpService;
+use portcullis_snapshot::routing::streams::TcpService;
 use portcullis_telemetry::access_log::LoggedProtocol;
 use tokio::net::TcpStream;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use portcullis_snapshot::limit_server::LimitServer;
+use portcullis_snapshot::access::limit_server::LimitServer;
 use redis::aio::ConnectionLike;
 use redis::{FromRedisValue, Pipeline};
 use tokio::time::timeout;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures_util::future::select_ok;
 use portcullis_base::outgoing::connect_directly;
-use portcullis_snapshot::limit_server::{Account, LimitServer};
+use portcullis_snapshot::access::limit_server::{Account, LimitServer};
 use portcullis_tls::client::Alpn;
 use redis::aio::{ConnectionLike, MultiplexedConnection};
 use redis::cluster::ClusterClientBuilder;

@@ -15,7 +15,7 @@ use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use portcullis_base::fields::{AsValue, Fields};
 use portcullis_base::message::{Request, Response};
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::paths::assembled_path;
+use portcullis_snapshot::routing::paths::assembled_path;
 use portcullis_snippets::facts::{Upstream, Upstreams};
 use portcullis_snippets::header_rules::HeaderRules;
 use portcullis_snippets::variables::{Assigned, Inherited};

@@ -36,8 +36,8 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue};
 use portcullis_base::names::kind::Kind;
-use portcullis_snapshot::authentication::AuthRule;
-use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_tokens::claims::Claims;
 
 use self::addresses::Requirement;

@@ -14,8 +14,8 @@ use http_body_util::BodyExt;
 use portcullis_base::message::{Request, Response};
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::ClusterKey;
-use portcullis_snapshot::hosts::{Route, RoutePolicy};
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
 use portcullis_telemetry::overload::Shedding;
 use portcullis_telemetry::reasons::Reason;
 

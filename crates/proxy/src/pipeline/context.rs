@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue};
 use portcullis_base::message::Request;
-use portcullis_snapshot::gateways::ListenerFilters;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::routing::gateways::ListenerFilters;
+use portcullis_snapshot::routing::hosts::Route;
 
 use super::accel::Accel;
 use super::access::identities::Identities;

@@ -4,7 +4,7 @@ use http::header::COOKIE;
 use memchr::memchr_iter;
 use portcullis_base::clock;
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::affinity::{Affinity, Token};
+use portcullis_snapshot::backends::affinity::{Affinity, Token};
 
 /// Returns the first valid token of a session.
 pub fn session(headers: &Fields, affinity: &Affinity) -> Option<Token> {

@@ -6,10 +6,10 @@ use http::header::LOCATION;
 use http::{HeaderValue, StatusCode, Uri};
 use portcullis_base::message::Request;
 use portcullis_base::work;
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::gateways::ListenerFilters;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::providers::Provider;
+use portcullis_snapshot::access::providers::Provider;
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::routing::gateways::ListenerFilters;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 
 use super::connection::ClientConnection;

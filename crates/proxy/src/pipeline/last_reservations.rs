@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::reserved_fields::Reservation;
+use portcullis_snapshot::access::reserved_fields::Reservation;
 
 #[derive(Default)]
 pub struct LastReservations(RefCell<Option<Box<Entry>>>);

@@ -15,8 +15,8 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use http_body::Body;
 use portcullis_base::fields::{AsValue, Value};
 use portcullis_base::message::Request;
-use portcullis_snapshot::auth_filter::FieldEdit;
-use portcullis_snapshot::hosts::{BackendProtocol, Route, RoutePolicy};
+use portcullis_snapshot::access::auth_filter::FieldEdit;
+use portcullis_snapshot::routing::hosts::{BackendProtocol, Route, RoutePolicy};
 use portcullis_snippets::header_rules::InputRule;
 
 use self::destination::Destination;

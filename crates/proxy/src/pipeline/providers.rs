@@ -12,7 +12,7 @@ use http::{Request, StatusCode};
 use portcullis_base::clock;
 use portcullis_base::http_exchange::ExchangeError;
 use portcullis_certs::fetch::FetchError;
-use portcullis_snapshot::providers::{KeySource, Provider};
+use portcullis_snapshot::access::providers::{KeySource, Provider};
 use portcullis_tokens::discovery::{self, Metadata};
 use portcullis_tokens::keys::{KeySet, KeySetError};
 use portcullis_tokens::token::{Audiences, Expected, Token, TokenError};

@@ -17,16 +17,15 @@ mod waiting;
 mod waypoint;
 
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::{Host, Route, RouteAction};
-use portcullis_snapshot::redirects::RedirectScope;
+use portcullis_snapshot::routing::hosts::{Host, Route, RouteAction};
+use portcullis_snapshot::routing::redirects::RedirectScope;
 
 pub use self::matched::Matched;
 pub use self::reserved::withhold_unrouted;
 use self::view::RouteView;
 pub use self::waiting::settle;
-use super::access::certificate;
 use super::access::listener::{self, DueFilters};
-use super::access::{closed, gateway};
+use super::access::{certificate, closed, gateway};
 use super::context::RequestContext;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;

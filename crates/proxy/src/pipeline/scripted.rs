@@ -5,7 +5,7 @@ use std::ptr;
 use std::sync::Arc;
 
 use http::Uri;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_snippets::proxying::ProxyPass;

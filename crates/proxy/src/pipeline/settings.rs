@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue};
 use portcullis_settings::Settings;
-use portcullis_snapshot::access::Networks;
+use portcullis_snapshot::access::client_addresses::Networks;
 use portcullis_snippets::request_text::RequestText;
 
 use super::access::blocked::BlockedFields;

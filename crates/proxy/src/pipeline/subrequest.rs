@@ -15,17 +15,18 @@ use futures_util::future::LocalBoxFuture;
 use http::{HeaderValue, Method, Uri};
 use http_body::Body;
 use portcullis_base::fields::Value;
-use portcullis_base::message::ResponseParts;
-use portcullis_base::message::{Request, Response};
+use portcullis_base::message::{Request, Response, ResponseParts};
 use portcullis_base::names::HostName;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::conditions::Head;
-use portcullis_snapshot::hosts::{BackendProtocol, Passthrough, Route, RouteAction, RoutePolicy};
-use portcullis_snapshot::subrequests::server::Server;
-use portcullis_snapshot::subrequests::{
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::routing::conditions::Head;
+use portcullis_snapshot::routing::hosts::{
+    BackendProtocol, Passthrough, Route, RouteAction, RoutePolicy,
+};
+use portcullis_snapshot::routing::subrequests::server::Server;
+use portcullis_snapshot::routing::subrequests::{
     Fault, MAX_DEPTH, Purpose, Question, Reach, Target, is_same_resource,
 };
 use tokio::task::spawn_local;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::affinity::{AffinityMode, Token};
-use portcullis_snapshot::clusters::{Cluster, ClusterMap};
-use portcullis_snapshot::hosts::{Route, RouteAction};
-use portcullis_snapshot::split::Split;
+use portcullis_snapshot::backends::affinity::{AffinityMode, Token};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterMap};
+use portcullis_snapshot::backends::split::Split;
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 
 use super::cookies;
 

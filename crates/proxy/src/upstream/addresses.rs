@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::clusters::resolution::LiveCluster;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
-use portcullis_snapshot::policies;
+use portcullis_snapshot::backends::clusters::resolution::LiveCluster;
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::mesh::policies;
 
 use super::choice::Attempts;
 use super::error::{FailureReason, UpstreamError, connect_timeout};

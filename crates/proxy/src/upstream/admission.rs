@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_tls::hbone_client::Via;
 
 use super::Transport;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use portcullis_net::deadlines::Deadlines;
-use portcullis_snapshot::limits::DownloadRate;
+use portcullis_snapshot::access::limits::DownloadRate;
 
 use super::error::{FailureReason, UpstreamError};
 use super::http1::body::Http1ResponseBody;

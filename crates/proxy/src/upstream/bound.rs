@@ -14,7 +14,7 @@ use std::sync::Arc;
 use http::header::{AUTHORIZATION, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, WWW_AUTHENTICATE};
 use portcullis_base::fields::Fields;
 use portcullis_base::message::Response;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
 
 use super::choice::Preference;
 use super::head::OutgoingHead;

@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 
 use portcullis_base::clock;
 use portcullis_net::deadlines::{Deadlines, Tick};
-use portcullis_snapshot::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::endpoint_ejection::Role;
-use portcullis_snapshot::endpoint_health::{EndpointHealth, Moment, Trial};
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::backends::endpoint_ejection::Role;
+use portcullis_snapshot::backends::endpoint_health::{EndpointHealth, Moment, Trial};
 use portcullis_telemetry::route_stats::RouteStats;
 
 use super::error::{FailureReason, UpstreamError};

@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use portcullis_net::buffers::limit_unsent;
 use portcullis_net::connect::connect_unix;
 use portcullis_net::deadlines::Deadlines;
-use portcullis_snapshot::clusters::Endpoint;
-use portcullis_snapshot::policies;
+use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::mesh::policies;
 use portcullis_tls::client::{Alpn, SecuredStream};
 use tokio::net::TcpStream;
 

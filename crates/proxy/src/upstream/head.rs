@@ -2,7 +2,7 @@
 
 use http::header::CONTENT_LENGTH;
 use portcullis_base::message::RequestParts;
-use portcullis_snapshot::hosts::Persistence;
+use portcullis_snapshot::routing::hosts::Persistence;
 
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::interim::Interim;

@@ -18,10 +18,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use http::{StatusCode, Version};
-use portcullis_base::message::RequestParts;
-use portcullis_base::message::Response;
+use portcullis_base::message::{RequestParts, Response};
 use portcullis_net::deadlines::Deadlines;
-use portcullis_snapshot::hosts::Persistence;
+use portcullis_snapshot::routing::hosts::Persistence;
 
 use self::body::{BodyDecoder, Http1ResponseBody};
 use self::connection::UpstreamConnection;

@@ -14,7 +14,7 @@ use ahash::AHashMap;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_settings::Settings;
 use portcullis_settings::dialect::Lifetime;
-use portcullis_snapshot::clusters::Endpoint;
+use portcullis_snapshot::backends::clusters::Endpoint;
 use portcullis_tls::client::ClientTls;
 use portcullis_tls::hbone_client::Via;
 

@@ -3,8 +3,8 @@
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use portcullis_snapshot::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::hosts::BackendTls;
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::routing::hosts::BackendTls;
 use portcullis_tls::hbone_client::Via;
 use tokio::net::UdpSocket;
 

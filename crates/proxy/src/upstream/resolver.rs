@@ -1,6 +1,6 @@
 //! Keeps the addresses of the backends that are names. Requests renew them, so an unused name costs nothing.
 //!
-//! In a cluster, the [address rule](portcullis_snapshot::address_rule) judges each answer for a name that a tenant
+//! In a cluster, the [address rule](portcullis_snapshot::backends::address_rule) judges each answer for a name that a tenant
 //! wrote. Connections are only opened to the judged addresses, so DNS rebinding has no effect.
 
 #[cfg(test)]
@@ -20,12 +20,12 @@ use portcullis_base::clock;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_base::outgoing::lookup::addresses_blocking;
 use portcullis_net::interfaces;
-use portcullis_snapshot::address_rule::{Reserved, judge};
-use portcullis_snapshot::clusters::balancing::Balancing;
-use portcullis_snapshot::clusters::resolution::{Answer, LiveCluster, Unresolved};
-use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
-use portcullis_snapshot::endpoint_health::{FailureKind, Moment};
-use portcullis_snapshot::endpoint_host::EndpointHost;
+use portcullis_snapshot::backends::address_rule::{Reserved, judge};
+use portcullis_snapshot::backends::clusters::balancing::Balancing;
+use portcullis_snapshot::backends::clusters::resolution::{Answer, LiveCluster, Unresolved};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::backends::endpoint_health::{FailureKind, Moment};
+use portcullis_snapshot::backends::endpoint_host::EndpointHost;
 use tokio::sync::OwnedMutexGuard;
 use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::timeout;

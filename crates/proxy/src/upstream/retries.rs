@@ -6,8 +6,8 @@ use std::time::Duration;
 use http::{Method, StatusCode};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::NextUpstream;
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::retries::{AttemptRules, RetryRules};
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::backends::retries::{AttemptRules, RetryRules};
 
 use super::choice::{Attempts, NextEndpoint};
 use super::error::{Phase, Retry, UpstreamError};

@@ -25,7 +25,7 @@ use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_net::drain::Drain;
 use portcullis_net::testing::ports;
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;

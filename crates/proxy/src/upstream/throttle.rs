@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use portcullis_net::deadlines::{Deadline, Deadlines, TICK};
-use portcullis_snapshot::limits::DownloadRate;
+use portcullis_snapshot::access::limits::DownloadRate;
 
 pub struct Throttle {
     rate: DownloadRate,

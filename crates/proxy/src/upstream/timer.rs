@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use portcullis_net::deadlines::{Deadline, Deadlines, Tick};
-use portcullis_snapshot::endpoint_health::EndpointHealth;
+use portcullis_snapshot::backends::endpoint_health::EndpointHealth;
 
 use super::error::{FailureReason, Retry, UpstreamError};
 

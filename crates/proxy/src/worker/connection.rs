@@ -19,9 +19,9 @@ use portcullis_net::proxy_protocol::{Proxied, read_header};
 use portcullis_net::subscriber::network_of;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
-use portcullis_snapshot::hosts::PassedHost;
-use portcullis_snapshot::streams::TcpService;
+use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
+use portcullis_snapshot::routing::hosts::PassedHost;
+use portcullis_snapshot::routing::streams::TcpService;
 use portcullis_telemetry::handshake_failures::FailedHost;
 use portcullis_telemetry::host_events::CertificateId;
 use portcullis_tls::accept::{

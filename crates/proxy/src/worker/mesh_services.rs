@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use portcullis_snapshot::clusters::Endpoint;
+use portcullis_snapshot::backends::clusters::Endpoint;
 
 use super::shared::Worker;
 use crate::client::hbone::{Backend, Services, TunnelRefusal};

@@ -13,7 +13,7 @@ use portcullis_net::drain::Closing;
 use portcullis_net::quic::{Attempt, EndpointSocket, QuicEndpoint};
 use portcullis_net::subscriber::network_of;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::{ListenerMode, SiteKey};
+use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
 use portcullis_snapshot::shared::Shared;
 use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello, TlsPort};
 use portcullis_tls::quic::{QuicHandshake, QuicTls};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_kube::{Api, KEY_SET};
-use portcullis_snapshot::providers::ClusterIssuer;
+use portcullis_snapshot::access::providers::ClusterIssuer;
 use portcullis_store::Event;
 use portcullis_store::objects::ObjectName;
 use portcullis_tokens::keys::KeySet;

@@ -6,10 +6,11 @@ use portcullis_net::proxy_protocol::ProxyVersion;
 use portcullis_settings::choices::{HttpVersion, NextUpstream};
 use portcullis_settings::field::Unit;
 use portcullis_settings::value::Scalar;
-use portcullis_snapshot::hosts::{BackendProtocol, Persistence};
+use portcullis_snapshot::routing::hosts::{BackendProtocol, Persistence};
 
 use super::readers::{ON_OFF, SWITCH, WHOLE, seconds, size};
-use super::row::{Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
+use super::row::OnInvalid::Ignored;
+use super::row::{Annotation, Invalid, Reader, annotations};
 
 const PROTOCOL: Reader<BackendProtocol> = Reader {
     expects: "`HTTP`, `HTTPS`, `AUTO_HTTP`, `GRPC` or `GRPCS`",

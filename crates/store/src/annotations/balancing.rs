@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
-use portcullis_snapshot::clusters::balancing::Balancing;
+use portcullis_snapshot::backends::clusters::balancing::Balancing;
 
 use super::readers;
 use super::row::Invalid;

@@ -2,10 +2,11 @@
 
 use http::HeaderName;
 use portcullis_base::regex::{BoundedRegex, Bounds};
-use portcullis_snapshot::closure::Cause;
+use portcullis_snapshot::routing::closure::Cause;
 
 use super::readers::{SWITCH, WHOLE, field_value, token};
-use super::row::{Annotation, CLOSES, Invalid, OnInvalid, OnInvalid::Ignored, Reader, annotations};
+use super::row::OnInvalid::Ignored;
+use super::row::{Annotation, CLOSES, Invalid, OnInvalid, Reader, annotations};
 
 const FIELD: Reader<HeaderName> = Reader {
     expects: "a header name",

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use portcullis_base::regex::{BoundedRegex, RegexError};
-use portcullis_snapshot::client_auth::{SUBJECT_PATTERN, VerifyClient};
-use portcullis_snapshot::redirects::Location;
+use portcullis_snapshot::routing::redirects::Location;
+use portcullis_snapshot::tls::client_auth::{SUBJECT_PATTERN, VerifyClient};
 
 use super::readers::{COUNT, ROUTE_SECRET, SWITCH, location};
-use super::row::{Access::Guard, Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
+use super::row::Access::Guard;
+use super::row::OnInvalid::Ignored;
+use super::row::{Annotation, Invalid, Reader, annotations};
 
 const VERIFY: Reader<VerifyClient> = Reader {
     expects: "`on`, `off`, `optional` or `optional_no_ca`",

@@ -1,10 +1,11 @@
 //! CORS.
 
 use http::HeaderValue;
-use portcullis_snapshot::cors::Origins;
+use portcullis_snapshot::routing::cors::Origins;
 
 use super::readers::{SWITCH, origins, tokens, whole};
-use super::row::{Annotation, OnInvalid, OnInvalid::Ignored, Reader, annotations};
+use super::row::OnInvalid::Ignored;
+use super::row::{Annotation, OnInvalid, Reader, annotations};
 
 const ORIGINS: Reader<Origins> = Reader {
     expects: "`*`, or origins such as `https://example.com`, `https://*.example.com:8443` or `null`, separated by commas",

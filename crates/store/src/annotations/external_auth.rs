@@ -5,9 +5,9 @@ use std::time::Duration;
 use http::{HeaderName, Method, StatusCode};
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_settings::Settings;
-use portcullis_snapshot::auth_filter::is_control_field;
-use portcullis_snapshot::clusters::Endpoint;
-use portcullis_snapshot::redirects::Location;
+use portcullis_snapshot::access::auth_filter::is_control_field;
+use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::routing::redirects::Location;
 use portcullis_snippets::places;
 use portcullis_snippets::request_text::RequestText;
 

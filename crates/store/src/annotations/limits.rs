@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use portcullis_settings::field::Unit;
 use portcullis_settings::value::Scalar;
-use portcullis_snapshot::limits::{Credential, LimitKey};
+use portcullis_snapshot::access::limits::{Credential, LimitKey};
 use portcullis_snippets::request_text::RequestText;
 use portcullis_tokens::claims::ClaimName;
 

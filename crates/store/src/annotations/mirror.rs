@@ -1,10 +1,11 @@
 //! Request mirroring and the access log.
 
-use portcullis_snapshot::redirects::Location;
+use portcullis_snapshot::routing::redirects::Location;
 
 use super::external_auth::AUTH_URL;
 use super::readers::{ON_OFF, SWITCH, TEXT};
-use super::row::{Annotation, OnInvalid::Ignored, Reader, annotations};
+use super::row::OnInvalid::Ignored;
+use super::row::{Annotation, Reader, annotations};
 use crate::routes::effects::LoginServer;
 
 /// Like `auth-url`, but accepts the redundant slash before `$request_uri` that ingress-nginx documents.

@@ -7,14 +7,14 @@ use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::field::Unit;
 use portcullis_settings::value::Scalar;
-use portcullis_snapshot::oidc::USER_FIELDS;
+use portcullis_snapshot::access::oidc::USER_FIELDS;
 use portcullis_tokens::claims::ClaimName;
 
 use super::external_auth::identity_field;
 use super::readers::{ROUTE_SECRET, boolean, entries};
-use super::row::{
-    Access::Guard, Annotation, Invalid, OnInvalid::Closes, OnInvalid::Ignored, Reader, annotations,
-};
+use super::row::Access::Guard;
+use super::row::OnInvalid::{Closes, Ignored};
+use super::row::{Annotation, Invalid, Reader, annotations};
 use super::tokens::{CLAIM_RULES, ISSUER};
 
 /// Another namespace could send the client secret to a provider of its own, and seal cookies.

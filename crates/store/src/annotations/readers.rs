@@ -10,8 +10,8 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_settings::choices::OnOff;
 use portcullis_settings::field::Unit;
 use portcullis_settings::value::Scalar;
-use portcullis_snapshot::cors::{OriginPattern, Origins};
-use portcullis_snapshot::redirects::{Location, LocationError};
+use portcullis_snapshot::routing::cors::{OriginPattern, Origins};
+use portcullis_snapshot::routing::redirects::{Location, LocationError};
 use portcullis_snippets::request_text::RequestText;
 
 use super::row::{Invalid, Reader};

@@ -1,10 +1,11 @@
 //! Redirects to HTTPS, to other URLs, and between hosts with and without `www.`.
 
 use http::StatusCode;
-use portcullis_snapshot::redirects::Location;
+use portcullis_snapshot::routing::redirects::Location;
 
 use super::readers::{self, SWITCH};
-use super::row::{Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
+use super::row::OnInvalid::Ignored;
+use super::row::{Annotation, Invalid, Reader, annotations};
 
 const LOCATION: Reader<Location> = Reader {
     expects: "an `http` or `https` URL or a path",

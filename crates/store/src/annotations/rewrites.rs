@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::rewrites::{PathTarget, Template, TemplateError, UrlTarget};
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::rewrites::{PathTarget, Template, TemplateError, UrlTarget};
 use portcullis_snippets::request_text::RequestText;
 
 use super::readers::{CONFIG_MAP, SWITCH};

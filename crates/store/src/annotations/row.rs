@@ -3,7 +3,7 @@
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::regex::RegexError;
-use portcullis_snapshot::closure::Cause;
+use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snippets::places::Place;
 use portcullis_snippets::request_text::{UnknownVariable, replace_variables};
 use portcullis_snippets::{SnippetError, places};

@@ -3,10 +3,11 @@
 use portcullis_settings::choices::LoadBalance;
 use portcullis_settings::field::Unit;
 use portcullis_settings::value::Scalar;
-use portcullis_snapshot::affinity::{AffinityMode, SameSite};
+use portcullis_snapshot::backends::affinity::{AffinityMode, SameSite};
 
 use super::readers::{COUNT, SWITCH, TEXT_WITH_GROUPS, cookie_domain, cookie_path, token, whole};
-use super::row::{Annotation, Invalid, OnInvalid::Ignored, Reader, annotations};
+use super::row::OnInvalid::Ignored;
+use super::row::{Annotation, Invalid, Reader, annotations};
 
 const COOKIE: Reader<()> = Reader {
     expects: "`cookie`",

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
-use portcullis_snapshot::client_auth::VerifyClient;
-use portcullis_snapshot::closure::Cause;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::tls::client_auth::VerifyClient;
 use portcullis_snippets::places::Place;
 use portcullis_snippets::proxying::ServicePort;
 use portcullis_snippets::request_text::unknown_variables;

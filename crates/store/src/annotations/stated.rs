@@ -11,7 +11,7 @@ mod replacements;
 mod sessions;
 
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::limits::{Limits, StatedLimits};
+use portcullis_snapshot::access::limits::{Limits, StatedLimits};
 use portcullis_tls::policy::CipherPreference;
 
 use self::canary::StatedCanary;

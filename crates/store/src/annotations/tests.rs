@@ -5,12 +5,12 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::Settings;
-use portcullis_snapshot::access::SourceRanges;
-use portcullis_snapshot::affinity::{AffinityMode, SameSite, SessionCookie};
-use portcullis_snapshot::client_auth::VerifyClient;
-use portcullis_snapshot::cors::{Cors, Origins};
-use portcullis_snapshot::hosts::{BackendProtocol, HttpsRedirect, RoutePolicy};
-use portcullis_snapshot::redirects::RequestedUrl;
+use portcullis_snapshot::access::client_addresses::SourceRanges;
+use portcullis_snapshot::backends::affinity::{AffinityMode, SameSite, SessionCookie};
+use portcullis_snapshot::routing::cors::{Cors, Origins};
+use portcullis_snapshot::routing::hosts::{BackendProtocol, HttpsRedirect, RoutePolicy};
+use portcullis_snapshot::routing::redirects::RequestedUrl;
+use portcullis_snapshot::tls::client_auth::VerifyClient;
 use proptest::prelude::*;
 
 use super::*;

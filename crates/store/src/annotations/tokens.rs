@@ -6,8 +6,8 @@ use std::sync::Arc;
 use http::HeaderName;
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::providers::KeySource;
-use portcullis_snapshot::tokens::TokenSource;
+use portcullis_snapshot::access::providers::KeySource;
+use portcullis_snapshot::access::tokens::TokenSource;
 use portcullis_tokens::claims::ClaimName;
 use portcullis_tokens::rules::ClaimRules;
 use portcullis_tokens::token::Audiences;
@@ -15,9 +15,9 @@ use serde::Deserialize;
 
 use super::external_auth::identity_field;
 use super::readers::{CONFIG_MAP, ROUTE_SECRET, entries, token};
-use super::row::{
-    Access::Guard, Annotation, AnnotationValue, Invalid, OnInvalid::Closes, Reader, annotations,
-};
+use super::row::Access::Guard;
+use super::row::OnInvalid::Closes;
+use super::row::{Annotation, AnnotationValue, Invalid, Reader, annotations};
 use super::stated::Stated;
 use crate::routes::tokens::{StatedIssuer, StoredKeys};
 

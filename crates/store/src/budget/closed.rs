@@ -7,10 +7,10 @@ use std::sync::Arc;
 use ahash::HashSet;
 use portcullis_base::few::Few;
 use portcullis_base::regex::RegexError;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::conditions::ValueMatch;
-use portcullis_snapshot::paths::PathMatch;
-use portcullis_snapshot::paths::patterns::PathPattern;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::conditions::ValueMatch;
+use portcullis_snapshot::routing::paths::PathMatch;
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
 
 use crate::routes::effects::{Effects, HostEffects, PathSyntax};
 use crate::routes::gateway::{GatewayRoute, GatewayRule, RuleMatch};

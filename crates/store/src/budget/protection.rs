@@ -7,8 +7,8 @@ use std::iter::successors;
 use ahash::HashSet;
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::conditions::ValueMatch;
-use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::routing::conditions::ValueMatch;
+use portcullis_snapshot::routing::paths::PathMatch;
 
 use super::UNKNOWN_HOST;
 use crate::objects::gateway::{FrontendTls, ListenerSpec};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
-use portcullis_snapshot::conditions::ValueMatch;
+use portcullis_snapshot::routing::conditions::ValueMatch;
 
 use crate::routes::gateway::{Filters, GatewayRoute, GatewayRule, RuleMatch};
 use crate::routes::{RouteSet, Rule};

@@ -4,15 +4,14 @@ use std::sync::Arc;
 
 use portcullis_base::names::object::ServicePortRef;
 use portcullis_base::regex::BoundedRegex;
-use portcullis_snapshot::canary::HeaderValues;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::conditions::ValueMatch;
-use portcullis_snapshot::paths::patterns::PathPattern;
+use portcullis_snapshot::routing::canary::HeaderValues;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::conditions::ValueMatch;
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
 
-use super::closed;
 use super::cost::{Cost, Measure};
 use super::protection::{Protection, is_unknown};
-use super::routes;
+use super::{closed, routes};
 use crate::changes::GuardedPath;
 use crate::guard_annotations;
 use crate::routes::gateway::{GatewayRoute, ObjectKey};

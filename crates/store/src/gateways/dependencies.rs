@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use crate::objects::gateway::ListenerSpec;
 use crate::objects::{BackendTlsPolicy, Gateway, Kind, ListenerSet, Object, ObjectName};

@@ -5,7 +5,7 @@ use http::HeaderName;
 use ipnet::IpNet;
 use portcullis_base::diagnostics::Reason;
 use portcullis_settings::value::{Scalar, Unit};
-use portcullis_snapshot::policies::PathTemplate;
+use portcullis_snapshot::mesh::policies::PathTemplate;
 
 use super::peer_authentication::port_number;
 use super::reference_grant::{Referent, decode_referent};

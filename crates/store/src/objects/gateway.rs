@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::closure::Cause;
+use portcullis_snapshot::routing::closure::Cause;
 
 pub use super::gateway_fields::DEFAULT_CERTIFICATE;
 use super::gateway_fields::{self as fields, check, check_object};

@@ -13,8 +13,11 @@ mod matches;
 mod sessions;
 mod values;
 
+use filters::{FilterContext, decode_backend, decode_filters};
+use matches::PatternText;
 use portcullis_base::diagnostics::Reason;
-use portcullis_snapshot::paths::PathMatch;
+use portcullis_snapshot::routing::paths::PathMatch;
+use values::list;
 
 use super::gateway::{decode_host, generation};
 use super::gateway_fields::{self as fields, check, check_object};
@@ -22,9 +25,6 @@ use super::{Diagnostics, Element, Field, Kind, Metadata, ObjectName};
 use crate::near_misses::words::literal_path;
 use crate::routes::Owner;
 use crate::routes::gateway::{Filters, GatewayRoute, GatewayRule, ParentRef, RuleMatch};
-use filters::{FilterContext, decode_backend, decode_filters};
-use matches::PatternText;
-use values::list;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct RouteObject {

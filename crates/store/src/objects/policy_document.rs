@@ -7,11 +7,10 @@
 mod read;
 mod write;
 
+use portcullis_snapshot::mesh::policies::Authorization;
 pub use read::{DocumentError, decode, reach};
-pub use write::to_value;
-
-use portcullis_snapshot::policies::Authorization;
 use serde_saphyr::SerializeError;
+pub use write::to_value;
 
 /// YAML documents with sorted keys, separated by `---`.
 pub fn to_yaml<'a>(

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_snapshot::policies::Authorization;
+use portcullis_snapshot::mesh::policies::Authorization;
 
 use super::policy_document::{self, reach};
 use super::{Diagnostics, Element, Kind, Metadata, Object, ObjectName, is_label, quoted};

@@ -1,7 +1,7 @@
 use http::HeaderName;
 use portcullis_base::diagnostics::Reason;
-use portcullis_snapshot::providers::KeySource;
-use portcullis_snapshot::tokens::{ACCESS_TOKEN, TokenSource, TokenUsage};
+use portcullis_snapshot::access::providers::KeySource;
+use portcullis_snapshot::access::tokens::{ACCESS_TOKEN, TokenSource, TokenUsage};
 use portcullis_tokens::claims::ClaimName;
 use portcullis_tokens::keys::KeySet;
 use portcullis_tokens::token::Audiences;

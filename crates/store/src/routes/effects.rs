@@ -12,23 +12,23 @@ use portcullis_base::regex::{BoundedRegex, RegexError};
 use portcullis_net::proxy_protocol::ProxyVersion;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::{HttpVersion, TlsVersion};
-use portcullis_snapshot::access::SourceRanges;
-use portcullis_snapshot::affinity::{Affinity, Hashing};
-use portcullis_snapshot::client_auth::VerifyClient;
-use portcullis_snapshot::closure::Cause;
-use portcullis_snapshot::clusters::{ClusterKey, Endpoint};
-use portcullis_snapshot::cors::Cors;
-use portcullis_snapshot::error_pages::ErrorPages;
-use portcullis_snapshot::external_auth::AuthCache;
-use portcullis_snapshot::fixed_response::FixedResponse;
-use portcullis_snapshot::limits::{DownloadRate, Limits};
-use portcullis_snapshot::redirects::{Location, Redirect};
-use portcullis_snapshot::retries::RetryRules;
-use portcullis_snapshot::rewrites::{PathTarget, Template, UrlTarget};
-use portcullis_snapshot::route_policy::{
+use portcullis_snapshot::access::client_addresses::SourceRanges;
+use portcullis_snapshot::access::external_auth::AuthCache;
+use portcullis_snapshot::access::limits::{DownloadRate, Limits};
+use portcullis_snapshot::backends::affinity::{Affinity, Hashing};
+use portcullis_snapshot::backends::clusters::{ClusterKey, Endpoint};
+use portcullis_snapshot::backends::retries::RetryRules;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::cors::Cors;
+use portcullis_snapshot::routing::error_pages::ErrorPages;
+use portcullis_snapshot::routing::fixed_response::FixedResponse;
+use portcullis_snapshot::routing::redirects::{Location, Redirect};
+use portcullis_snapshot::routing::rewrites::{PathTarget, Template, UrlTarget};
+use portcullis_snapshot::routing::route_policy::{
     BackendProtocol, HttpsRedirect, Persistence, RoutePolicy, StatedPolicy,
 };
-use portcullis_snapshot::traces::TraceOptions;
+use portcullis_snapshot::routing::traces::TraceOptions;
+use portcullis_snapshot::tls::client_auth::VerifyClient;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::header_rules::HeaderRules;
 use portcullis_snippets::replacements::{Replacement, ResponsePart};

@@ -1,6 +1,6 @@
 //! The guards that an object names, as written, so that two versions can be compared even if one cannot be used.
 
-use portcullis_snapshot::clusters::hash;
+use portcullis_snapshot::backends::clusters::hash;
 
 /// An annotation or a filter that can keep a request from a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::oidc::ClientOptions;
+use portcullis_snapshot::access::oidc::ClientOptions;
 use portcullis_tokens::rules::ClaimRules;
 
 use super::references::SecretNameError;

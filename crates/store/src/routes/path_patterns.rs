@@ -4,7 +4,7 @@
 use std::sync::{Arc, Weak};
 
 use ahash::HashMap;
-use portcullis_snapshot::paths::patterns::{PathPattern, PatternError};
+use portcullis_snapshot::routing::paths::patterns::{PathPattern, PatternError};
 
 /// Bytes of all regular expressions of an object.
 pub(crate) const MAX_PATTERN_TEXT: usize = 512 << 10;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::{ObjectName, PortProtocol, ServicePortRef, is_subdomain};
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::ServiceBackend;
 

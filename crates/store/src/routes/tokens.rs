@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use http::HeaderName;
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::providers::KeySource;
-use portcullis_snapshot::tokens::TokenSource;
+use portcullis_snapshot::access::providers::KeySource;
+use portcullis_snapshot::access::tokens::TokenSource;
 use portcullis_tokens::claims::ClaimName;
 use portcullis_tokens::rules::ClaimRules;
 use portcullis_tokens::token::Audiences;

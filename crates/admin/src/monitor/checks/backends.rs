@@ -5,8 +5,8 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
 use portcullis_base::names::kind::Kind;
 use portcullis_compile::report::Subject;
-use portcullis_snapshot::clusters::{Cluster, ClusterKey, Endpoint};
-use portcullis_snapshot::endpoint_health::FailureKind;
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
+use portcullis_snapshot::backends::endpoint_health::FailureKind;
 
 use super::Checks;
 use crate::monitor::hosts::ServedRoute;

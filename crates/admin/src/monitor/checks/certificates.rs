@@ -12,7 +12,7 @@ use portcullis_certs::map::Certificate;
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::{Listener, ListenerMode};
+use portcullis_snapshot::routing::gateways::{Listener, ListenerMode};
 use serde::Serialize;
 
 use super::{Checks, is_error};

@@ -2,10 +2,10 @@
 
 use portcullis_base::diagnostics::{ObjectRef, Reason};
 use portcullis_base::names::kind::Kind;
-use portcullis_snapshot::authentication::AuthRule;
-use portcullis_snapshot::clusters::resolution::Unresolved;
-use portcullis_snapshot::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::subrequests::server::Server;
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::backends::clusters::resolution::Unresolved;
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::routing::subrequests::server::Server;
 
 use super::Checks;
 use crate::monitor::hosts::ServedRoute;

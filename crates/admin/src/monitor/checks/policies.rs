@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use portcullis_base::diagnostics::{self, ObjectRef};
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::policies::{
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::mesh::policies::{
     Action, Authorization, ConnectionAttributes, Decision, Reason, Values, is_peer_authentication,
 };
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::Reason;
 use portcullis_proxy::exchange::providers::Outage;
-use portcullis_snapshot::providers::Provider;
+use portcullis_snapshot::access::providers::Provider;
 
 use super::Checks;
 use crate::monitor::hosts::ServedRoute;

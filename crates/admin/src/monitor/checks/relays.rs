@@ -1,7 +1,7 @@
 //! Problems of TCP and UDP ports.
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
-use portcullis_snapshot::hosts::RouteAction;
+use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::routes::streams::field_of;
 
 use super::{CLOSED_CONNECTION, Checks, is_error};

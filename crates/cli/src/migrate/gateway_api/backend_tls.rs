@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_store::Store;
 
 use crate::migrate::served::sorted_hosts;

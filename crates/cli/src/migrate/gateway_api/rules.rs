@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use portcullis_base::names::object::{PortProtocol, ServicePortRef};
-use portcullis_snapshot::canary::{CanaryRules, HeaderValues};
-use portcullis_snapshot::hosts::{Host, Route, RouteAction};
-use portcullis_snapshot::paths::{PathMap, PathMatch};
+use portcullis_snapshot::routing::canary::{CanaryRules, HeaderValues};
+use portcullis_snapshot::routing::hosts::{Host, Route, RouteAction};
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
 use portcullis_store::Store;
 use regex_syntax::escape;
 use serde_json::{Value, json};

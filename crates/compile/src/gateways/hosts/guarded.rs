@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::hosts::{Conditional, Host, Passthrough, Route};
+use portcullis_snapshot::routing::hosts::{Conditional, Host, Passthrough, Route};
 use portcullis_store::routes::gateway::GatewayRoute;
 
 use super::HostBuilder;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use http::header::CONTENT_TYPE;
 use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::kind::Kind;
-use portcullis_snapshot::hosts::{Conditional, Route, RouteAction};
-use portcullis_snapshot::paths::{PathMap, PathMatch};
+use portcullis_snapshot::routing::hosts::{Conditional, Route, RouteAction};
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
 use portcullis_store::annotations;
 use portcullis_store::routes::gateway::{GatewayRoute, RuleMatch};
 

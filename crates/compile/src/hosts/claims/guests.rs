@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
-use portcullis_snapshot::paths::{PathMap, PathMatch, Reservations};
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch, Reservations};
 use portcullis_store::routes::RouteSet;
 
 use super::{Claimed, PathClaim, PathClaims, path_conflict};

@@ -1,11 +1,10 @@
 //! PeerAuthentication against the documented semantics, exhaustively for one and two ports.
 
-use portcullis_snapshot::policies::{CONVERTED_PREFIX, Reason, STATIC_STRICT};
+use MtlsMode::{Disable, Permissive, Strict, Unset};
+use portcullis_snapshot::mesh::policies::{CONVERTED_PREFIX, Reason, STATIC_STRICT};
 use portcullis_store::objects::{Metadata, MtlsMode};
 
 use super::*;
-
-use MtlsMode::{Disable, Permissive, Strict, Unset};
 
 const MODES: [MtlsMode; 4] = [Unset, Disable, Permissive, Strict];
 

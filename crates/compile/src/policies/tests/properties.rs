@@ -1,6 +1,6 @@
 //! Properties of all policies, objects and inputs.
 
-use portcullis_snapshot::policies::Action;
+use portcullis_snapshot::mesh::policies::Action;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

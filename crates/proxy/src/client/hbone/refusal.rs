@@ -8,7 +8,7 @@ use http::{HeaderValue, StatusCode};
 use portcullis_base::fields::Fields;
 use portcullis_http::http2::ResponseStream;
 use portcullis_http::response_stream::ResponseStream as _;
-use portcullis_snapshot::policies::Reason;
+use portcullis_snapshot::mesh::policies::Reason;
 
 use super::target::TargetError;
 use crate::exchange::budgets::Exhausted;

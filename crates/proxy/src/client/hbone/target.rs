@@ -7,9 +7,9 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_net::connect::canonical;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::{Cluster, Endpoint};
-use portcullis_snapshot::mesh_services::{AppProtocol, MeshServices, Waypoint};
-use portcullis_snapshot::workloads::{NODE_PROXY_PORTS, Workloads};
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
+use portcullis_snapshot::mesh::mesh_services::{AppProtocol, MeshServices, Waypoint};
+use portcullis_snapshot::mesh::workloads::{NODE_PROXY_PORTS, Workloads};
 
 pub enum TunnelTarget {
     Pod(PodTarget),
@@ -205,7 +205,7 @@ impl PodTarget {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_snapshot::workloads::Workload;
+    use portcullis_snapshot::mesh::workloads::Workload;
 
     use super::*;
 

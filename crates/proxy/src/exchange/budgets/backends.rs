@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ahash::AHashMap;
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 
 /// A namespace may have this many requests for each free slot, and a backend as many as its namespace has left.
 const HELD_PER_FREE: usize = 16;

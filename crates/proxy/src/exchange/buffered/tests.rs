@@ -6,7 +6,7 @@ use http::HeaderMap;
 use http_body_util::StreamBody;
 use portcullis_base::names::object::ObjectName;
 use portcullis_net::deadlines::Deadlines;
-use portcullis_snapshot::clusters::ClusterKey;
+use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::*;
 use crate::exchange::budgets::Budgets;

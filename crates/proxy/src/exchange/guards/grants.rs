@@ -3,9 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use portcullis_snapshot::api_keys::KeyId;
-use portcullis_snapshot::gateways::SiteKey;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::access::api_keys::KeyId;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::Route;
 use zeroize::Zeroizing;
 
 use super::{ExchangeGuard, ExchangeRegistry};

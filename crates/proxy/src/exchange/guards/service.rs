@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::mesh_services::Waypoint;
-use portcullis_snapshot::policies::{
+use portcullis_snapshot::mesh::mesh_services::Waypoint;
+use portcullis_snapshot::mesh::policies::{
     ConnectionAttributes, Reason, RequestAttributes, WorkloadPolicies,
 };
 use portcullis_tls::mesh::MeshClient;

@@ -1,11 +1,11 @@
 use std::future::poll_fn;
 
 use portcullis_certs::testing::certificates::Authority;
-use portcullis_snapshot::policies::{
+use portcullis_snapshot::mesh::policies::{
     Action, Authorization, Condition, Group, Match, PolicySet, Rule, STATIC_STRICT, Scope,
     StringMatch, Values, WorkloadPolicies,
 };
-use portcullis_snapshot::workloads::Workload;
+use portcullis_snapshot::mesh::workloads::Workload;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 

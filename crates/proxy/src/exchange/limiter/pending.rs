@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ahash::AHashMap;
 use aws_lc_rs::digest::{Context, SHA256};
-use portcullis_snapshot::limits::{Rate, RateLimit};
+use portcullis_snapshot::access::limits::{Rate, RateLimit};
 
 use super::LimitedObject;
 
@@ -178,7 +178,7 @@ mod tests {
 
     use portcullis_base::names::kind::Kind;
     use portcullis_base::names::object::ObjectName;
-    use portcullis_snapshot::limits::{Limits, StatedLimits};
+    use portcullis_snapshot::access::limits::{Limits, StatedLimits};
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use portcullis_snapshot::limits::Rate;
+use portcullis_snapshot::access::limits::Rate;
 
 const WAYS: usize = 8;
 /// How many bursts a client can owe. A server that knows of more reports that again after the next request, and one that

@@ -1,4 +1,4 @@
-use portcullis_snapshot::providers::KeySource;
+use portcullis_snapshot::access::providers::KeySource;
 use portcullis_tokens::testing::Signer;
 
 use super::*;

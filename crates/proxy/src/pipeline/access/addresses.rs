@@ -1,6 +1,6 @@
 //! The address lists of a route, and `allow` and `deny` of snippets.
 
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::access_rules::Satisfy;
 
 use crate::pipeline::receive::request::ClientRequest;

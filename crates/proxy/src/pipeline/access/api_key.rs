@@ -5,7 +5,7 @@
 
 use http::HeaderValue;
 use portcullis_base::fields::AsValue;
-use portcullis_snapshot::api_keys::{ApiKeyAuth, KeyId};
+use portcullis_snapshot::access::api_keys::{ApiKeyAuth, KeyId};
 use portcullis_telemetry::reasons::Reason;
 
 use super::outcome::Challenge;

@@ -15,8 +15,8 @@ use std::time::Duration;
 use http::HeaderName;
 use portcullis_base::fields::Fields;
 use portcullis_base::message::Response;
-use portcullis_snapshot::auth_filter::{AuthFilter, AuthProtocol, AuthService};
-use portcullis_snapshot::hosts::{Route, RoutePolicy};
+use portcullis_snapshot::access::auth_filter::{AuthFilter, AuthProtocol, AuthService};
+use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
 use portcullis_telemetry::reasons::Reason;
 
 use self::body::ForwardedBody;

@@ -11,8 +11,8 @@ use http::header::{CACHE_CONTROL, EXPIRES, SET_COOKIE, VARY};
 use http::{HeaderName, StatusCode, Uri};
 use portcullis_base::fields::{Fields, Value};
 use portcullis_net::deadlines::Tick;
-use portcullis_snapshot::external_auth::AuthCache;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::access::external_auth::AuthCache;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::request_text::RequestValues;
 
 use super::bounded_map::BoundedMap;

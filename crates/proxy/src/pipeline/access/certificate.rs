@@ -3,8 +3,8 @@
 use http::HeaderValue;
 use portcullis_base::clock;
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::client_auth::{ClientAuth, ClientCheck, VerifyClient};
-use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route, RouteAction};
+use portcullis_snapshot::routing::hosts::{Host, HttpsRedirect, Route, RouteAction};
+use portcullis_snapshot::tls::client_auth::{ClientAuth, ClientCheck, VerifyClient};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tls::accept::TlsPort;
 use portcullis_tls::client_auth::{ChainError, ChainTrust, ClientCertificate};

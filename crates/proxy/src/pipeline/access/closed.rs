@@ -1,7 +1,7 @@
 //! Refusals that no credential lifts: blocklists, and restrictions that cannot be enforced.
 
-use portcullis_snapshot::closure::{Cause, Closure};
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 
 use crate::pipeline::receive::request::ClientRequest;

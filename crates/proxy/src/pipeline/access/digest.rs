@@ -13,8 +13,8 @@ use md5::{Digest, Md5};
 use percent_encoding::percent_decode_str;
 use portcullis_base::clock;
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::passwords::{PasswordAuth, Users};
-use portcullis_snapshot::paths::canonical_path;
+use portcullis_snapshot::access::passwords::{PasswordAuth, Users};
+use portcullis_snapshot::routing::paths::canonical_path;
 
 use crate::exchange::password_cache::PasswordCache;
 use crate::pipeline::receive::request::ClientRequest;

@@ -10,10 +10,10 @@ use http::header::{
 use http::{HeaderName, HeaderValue, StatusCode, Uri};
 use portcullis_base::fields::{Fields, Value};
 use portcullis_base::work;
-use portcullis_snapshot::external_auth::ExternalAuth;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::oidc::USER_FIELDS;
-use portcullis_snapshot::subrequests::{Fault, Purpose, is_same_resource};
+use portcullis_snapshot::access::external_auth::ExternalAuth;
+use portcullis_snapshot::access::oidc::USER_FIELDS;
+use portcullis_snapshot::routing::hosts::Route;
+use portcullis_snapshot::routing::subrequests::{Fault, Purpose, is_same_resource};
 use portcullis_snippets::facts::{ResponseValues, Upstream};
 use portcullis_snippets::request_text::RequestValues;
 use portcullis_snippets::script::{Course, Run, ScriptOutcome};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use http::header::COOKIE;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::oidc::USER_FIELDS;
+use portcullis_snapshot::access::oidc::USER_FIELDS;
+use portcullis_snapshot::routing::hosts::Route;
 
 use super::addresses::{self, Requirement};
 use super::{certificate, closed};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::hosts::guards::Guard;
-use portcullis_snapshot::passwords::PasswordAuth;
+use portcullis_snapshot::access::passwords::PasswordAuth;
+use portcullis_snapshot::routing::hosts::Route;
+use portcullis_snapshot::routing::hosts::guards::Guard;
 use tokio::task::yield_now;
 
 use super::identities::Accepted;

@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
-use portcullis_snapshot::api_keys::KeyId;
-use portcullis_snapshot::hosts::RoutePolicy;
-use portcullis_snapshot::limits::Credential;
+use portcullis_snapshot::access::api_keys::KeyId;
+use portcullis_snapshot::access::limits::Credential;
+use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_tokens::claims::Claims;
 
 use super::oidc::cache::OpenSession;

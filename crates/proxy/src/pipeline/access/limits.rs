@@ -7,8 +7,8 @@ use http::header::{CONTENT_LENGTH, RETRY_AFTER};
 use http_body::Body;
 use portcullis_base::work;
 use portcullis_net::subscriber::network_of;
-use portcullis_snapshot::hosts::{Route, RoutePolicy};
-use portcullis_snapshot::limits::{Credential, LimitKey, Limits};
+use portcullis_snapshot::access::limits::{Credential, LimitKey, Limits};
+use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
 use portcullis_snippets::request_text::RequestValues;
 use portcullis_telemetry::reasons::Reason;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::gateways::{Listener, ListenerFilters};
+use portcullis_snapshot::routing::gateways::{Listener, ListenerFilters};
 use portcullis_telemetry::reasons::Reason;
 
 use super::auth_filter::{self, Scope};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue};
 use portcullis_base::clock;
-use portcullis_snapshot::tokens::{MeshTokens, TokenUsage};
+use portcullis_snapshot::access::tokens::{MeshTokens, TokenUsage};
 use portcullis_tokens::claims::Claims;
 use portcullis_tokens::token::{Token, TokenError};
 

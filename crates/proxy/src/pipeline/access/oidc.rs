@@ -25,7 +25,7 @@ use std::sync::Arc;
 use http::header::ACCEPT;
 use http::{HeaderName, HeaderValue, Method};
 use portcullis_base::clock;
-use portcullis_snapshot::oidc::{LOGOUT_PATH, OidcLogin};
+use portcullis_snapshot::access::oidc::{LOGOUT_PATH, OidcLogin};
 use portcullis_telemetry::reasons::Reason;
 
 use self::cache::OpenSession;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_snapshot::passwords::PasswordAuth;
+use portcullis_snapshot::access::passwords::PasswordAuth;
 use portcullis_telemetry::reasons::Reason;
 
 use super::digest;

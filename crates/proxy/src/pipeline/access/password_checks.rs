@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::header::AUTHORIZATION;
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::passwords::{PasswordHash, Users};
+use portcullis_snapshot::access::passwords::{PasswordHash, Users};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use zeroize::Zeroizing;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use http::HeaderValue;
-use portcullis_snapshot::authentication::AuthRule;
-use portcullis_snapshot::providers::Provider;
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::access::providers::Provider;
 
 use super::oidc::{self, NoSession};
 use super::outcome::{Challenge, RuleOutcome, Tally};

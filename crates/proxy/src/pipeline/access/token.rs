@@ -8,7 +8,7 @@ use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use percent_encoding::percent_decode_str;
 use portcullis_base::clock;
 use portcullis_base::fields::{Fields, Value};
-use portcullis_snapshot::tokens::{ACCESS_TOKEN, TokenAuth, TokenIssuer, TokenSource};
+use portcullis_snapshot::access::tokens::{ACCESS_TOKEN, TokenAuth, TokenIssuer, TokenSource};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
 use portcullis_tokens::token::TokenError;

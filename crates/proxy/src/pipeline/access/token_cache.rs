@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use ahash::RandomState;
 use http::{HeaderName, HeaderValue};
-use portcullis_snapshot::tokens::{MeshTokens, TokenAuth};
+use portcullis_snapshot::access::tokens::{MeshTokens, TokenAuth};
 use portcullis_tokens::claims::Claims;
 
 use super::bounded_map::BoundedMap;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use portcullis_net::subscriber::network_of;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::limits::Rate;
+use portcullis_snapshot::access::limits::Rate;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::rate_rules::{RateRule, RateRules};
 use portcullis_snippets::request_text::RequestValues;
 use portcullis_telemetry::reasons::Reason;

@@ -7,8 +7,8 @@ use std::task::Poll;
 
 use http::header::HOST;
 use portcullis_base::message::{Request, Response};
-use portcullis_snapshot::clusters::Endpoint;
-use portcullis_snapshot::policies::{RequestAttributes, RequestPath};
+use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::mesh::policies::{RequestAttributes, RequestPath};
 
 use crate::client::body::RequestBody;
 use crate::exchange::guards::{ExchangeGuard, ServiceTunnel};

@@ -10,9 +10,11 @@ use http::HeaderValue;
 use http::header::USER_AGENT;
 use portcullis_base::clock;
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::affinity::{Affinity, AffinityMode, SameSite, SessionCookie, Token};
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::split::WeightedShare;
+use portcullis_snapshot::backends::affinity::{
+    Affinity, AffinityMode, SameSite, SessionCookie, Token,
+};
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::backends::split::WeightedShare;
 
 use self::nginx::NginxSession;
 use crate::pipeline::cookies;

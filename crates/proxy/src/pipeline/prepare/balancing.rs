@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use portcullis_settings::choices::LoadBalance;
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::endpoint_health::Moment;
-use portcullis_snapshot::endpoint_load::OpenRequest;
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::backends::endpoint_health::Moment;
+use portcullis_snapshot::backends::endpoint_load::OpenRequest;
 
 use crate::upstream::choice::Preference;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use http::HeaderName;
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::canary::{CanaryRules, HeaderRule, HeaderValues};
-use portcullis_snapshot::clusters::{Cluster, ClusterMap};
-use portcullis_snapshot::hosts::{Canary, Route};
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterMap};
+use portcullis_snapshot::routing::canary::{CanaryRules, HeaderRule, HeaderValues};
+use portcullis_snapshot::routing::hosts::{Canary, Route};
 
 use super::affinity::nginx;
 use crate::pipeline::cookies;

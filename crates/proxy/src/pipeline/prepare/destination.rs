@@ -7,9 +7,9 @@ use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::Fields;
 use portcullis_settings::choices::LoadBalance;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::{Cluster, hash, ring};
-use portcullis_snapshot::fixed_response::FixedResponse;
-use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snapshot::backends::clusters::{Cluster, hash, ring};
+use portcullis_snapshot::routing::fixed_response::FixedResponse;
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_snippets::variables::{Assigned, RequestValues, decoded_path};
 use portcullis_telemetry::reasons::Reason;
 

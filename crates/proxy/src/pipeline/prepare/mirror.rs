@@ -6,9 +6,9 @@ use std::sync::Arc;
 use http::header::{EXPECT, HOST, UPGRADE};
 use http::{HeaderName, Uri};
 use portcullis_base::message::Request;
-use portcullis_snapshot::hosts::{Route, RoutePolicy};
-use portcullis_snapshot::mirror::{Mirror, Mirrors, ServiceMirror};
-use portcullis_snapshot::subrequests::Purpose;
+use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
+use portcullis_snapshot::routing::mirror::{Mirror, Mirrors, ServiceMirror};
+use portcullis_snapshot::routing::subrequests::Purpose;
 use tokio::task::spawn_local;
 
 use crate::client::body::RequestBody;

@@ -3,9 +3,9 @@
 use http::header::HOST;
 use http::{HeaderValue, StatusCode, Uri};
 use portcullis_base::message::Request;
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::rewrites::{RewriteError, Spelling};
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::routing::hosts::Route;
+use portcullis_snapshot::routing::rewrites::{RewriteError, Spelling};
 use portcullis_telemetry::reasons::Reason;
 
 use crate::client::body::RequestBody;

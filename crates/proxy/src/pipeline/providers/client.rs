@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use portcullis_base::outgoing::Reach;
 use portcullis_certs::fetch::{Call, Deadline, Fetch, FetchError};
-use portcullis_snapshot::providers::Provider;
+use portcullis_snapshot::access::providers::Provider;
 use portcullis_tls::client::ClientTls;
 use portcullis_tokens::discovery::MetadataError;
 use portcullis_tokens::keys::KeySetError;
@@ -78,14 +78,13 @@ pub async fn send(
 mod tests {
     use std::sync::Arc;
 
+    use portcullis_base::http_exchange::ExchangeError;
     use portcullis_net::deadlines::Deadlines;
     use portcullis_settings::Settings;
-    use portcullis_snapshot::address_rule::Reserved;
-    use portcullis_snapshot::providers::KeySource;
+    use portcullis_snapshot::access::providers::KeySource;
+    use portcullis_snapshot::backends::address_rule::Reserved;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
-
-    use portcullis_base::http_exchange::ExchangeError;
 
     use super::*;
     use crate::upstream::pool::PoolLimits;

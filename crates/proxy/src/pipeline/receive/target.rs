@@ -10,7 +10,9 @@ use portcullis_base::fields::{AsValue, Value};
 use portcullis_base::message::Request;
 use portcullis_base::names::canonical_host;
 use portcullis_base::names::domains::{is_address, is_for_development};
-use portcullis_snapshot::paths::{PathError, canonical_path, forwarded_path, tolerated_path};
+use portcullis_snapshot::routing::paths::{
+    PathError, canonical_path, forwarded_path, tolerated_path,
+};
 use portcullis_telemetry::reasons::Reason;
 
 use crate::client::body::RequestBody;

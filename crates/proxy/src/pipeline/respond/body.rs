@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use portcullis_snapshot::endpoint_load::OpenRequest;
+use portcullis_snapshot::backends::endpoint_load::OpenRequest;
 use portcullis_telemetry::host_events::HostError;
 use portcullis_telemetry::reasons::Cause;
 

@@ -7,8 +7,8 @@ use http::header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN};
 use http::{HeaderValue, Method, StatusCode};
 use portcullis_base::fields::{AsValue, Fields, Value};
 use portcullis_base::message::Response;
-use portcullis_snapshot::cors::Cors;
-use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snapshot::routing::cors::Cors;
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_telemetry::reasons::Reason;
 
 use crate::pipeline::receive::request::ClientRequest;

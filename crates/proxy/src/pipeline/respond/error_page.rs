@@ -11,8 +11,8 @@ use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use portcullis_base::fields::Value;
 use portcullis_base::message::{Request, Response};
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::error_pages::ErrorPages;
-use portcullis_snapshot::hosts::{BackendProtocol, Host, Route, RoutePolicy};
+use portcullis_snapshot::routing::error_pages::ErrorPages;
+use portcullis_snapshot::routing::hosts::{BackendProtocol, Host, Route, RoutePolicy};
 
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{X_FORWARDED_CLIENT_CERT, X_FORWARDED_HOST, X_REQUEST_ID};

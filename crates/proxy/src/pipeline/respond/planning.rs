@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::request_text::RequestText;
 
 use super::error_page::ErrorPage;

@@ -8,7 +8,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_base::fields::Fields;
 use portcullis_base::message::Response;
 use portcullis_base::work;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::cookie_flags::CookieFlags;
 use portcullis_snippets::facts::{ResponseValues, Upstream, Upstreams};
 use portcullis_snippets::header_rules::{HeaderRules, ResponseRule};

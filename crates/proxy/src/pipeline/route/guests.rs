@@ -1,6 +1,6 @@
 //! Restrictions of a host's owner for the routes of other namespaces. In nginx, the options of a route replace them.
 
-use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::routing::hosts::{Host, Route};
 use portcullis_snippets::script::Statement;
 
 use super::view::RouteView;

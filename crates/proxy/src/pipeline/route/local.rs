@@ -3,7 +3,7 @@
 
 use portcullis_base::message::Response;
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::hosts::Host;
+use portcullis_snapshot::routing::hosts::Host;
 use portcullis_telemetry::reasons::Reason;
 
 use super::view::RouteView;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::oidc::{CALLBACK_PATH, LOGOUT_PATH};
+use portcullis_snapshot::access::oidc::{CALLBACK_PATH, LOGOUT_PATH};
+use portcullis_snapshot::routing::hosts::Route;
 
 use super::{matching, misdirected};
 use crate::pipeline::access::listener::{self, DueFilters};

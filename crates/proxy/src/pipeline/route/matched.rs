@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::routing::hosts::Route;
 
 use crate::pipeline::access::certificate::CertificateFields;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::{Listener, ListenerMode, SiteKey};
-use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::routing::gateways::{Listener, ListenerMode, SiteKey};
+use portcullis_snapshot::routing::hosts::{Host, Route};
 use portcullis_tls::accept::{ServedIdentity, TlsPort};
 
 use super::view::RouteView;

@@ -1,6 +1,6 @@
 //! Rejects requests on a connection that was opened for a different host (RFC 9110, section 15.5.20).
 
-use portcullis_snapshot::gateways::SiteKey;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_tls::accept::{ServedIdentity, TlsPort};
 
 use super::matching::is_on_listener;

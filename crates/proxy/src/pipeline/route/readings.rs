@@ -8,10 +8,10 @@ use http::Uri;
 use http::header::LOCATION;
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::guards::Guard;
-use portcullis_snapshot::hosts::{Host, Route};
-use portcullis_snapshot::paths::canonical_path;
-use portcullis_snapshot::paths::readings::{Step, may_have_readings, readings, variants};
+use portcullis_snapshot::routing::hosts::guards::Guard;
+use portcullis_snapshot::routing::hosts::{Host, Route};
+use portcullis_snapshot::routing::paths::canonical_path;
+use portcullis_snapshot::routing::paths::readings::{Step, may_have_readings, readings, variants};
 use portcullis_telemetry::reasons::Reason;
 
 use super::view::RouteView;

@@ -3,9 +3,9 @@
 use http::uri::PathAndQuery;
 use http::{HeaderValue, StatusCode, Uri};
 use portcullis_base::names::canonical_host;
-use portcullis_snapshot::client_auth::ClientAuth;
-use portcullis_snapshot::hosts::{Host, HttpsRedirect, Route, RouteAction};
-use portcullis_snapshot::redirects::{Redirect, RedirectScope, RequestedUrl};
+use portcullis_snapshot::routing::hosts::{Host, HttpsRedirect, Route, RouteAction};
+use portcullis_snapshot::routing::redirects::{Redirect, RedirectScope, RequestedUrl};
+use portcullis_snapshot::tls::client_auth::ClientAuth;
 use portcullis_snippets::request_text::RequestValues;
 use portcullis_telemetry::reasons::Reason;
 

@@ -11,8 +11,8 @@ use http::header::{HOST, REFERER, USER_AGENT};
 use http_body::Body;
 use portcullis_base::work;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::reserved_fields::Reservation;
+use portcullis_snapshot::access::reserved_fields::Reservation;
+use portcullis_snapshot::routing::hosts::Route;
 
 use super::matching;
 use crate::exchange::headers::X_FORWARDED_FOR;

@@ -8,7 +8,7 @@ mod statements;
 use std::sync::Arc;
 
 use http::StatusCode;
-use portcullis_snapshot::hosts::{Host, Route};
+use portcullis_snapshot::routing::hosts::{Host, Route};
 use portcullis_telemetry::reasons::Reason;
 
 use self::statements::Step;

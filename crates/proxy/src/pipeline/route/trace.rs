@@ -4,7 +4,7 @@ use http::Version;
 use http::header::USER_AGENT;
 use portcullis_base::fields::Fields;
 use portcullis_settings::traces::SpanName;
-use portcullis_snapshot::hosts::{Route, RouteAction};
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_telemetry::traces::context::TraceContext;
 use portcullis_telemetry::traces::otlp::{KeyValue, MAX_TEXT, SPAN_KIND_SERVER, Span, truncated};
 

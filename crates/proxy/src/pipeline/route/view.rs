@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::Listener;
-use portcullis_snapshot::hosts::Host;
+use portcullis_snapshot::routing::gateways::Listener;
+use portcullis_snapshot::routing::hosts::Host;
 
 use crate::pipeline::connection::ClientConnection;
 use crate::pipeline::receive::request::ClientRequest;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use http::Version;
 use portcullis_base::message::Request;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::mesh_services::AppProtocol;
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::mesh::mesh_services::AppProtocol;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 
 use crate::client::body::RequestBody;

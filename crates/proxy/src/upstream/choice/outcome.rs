@@ -3,17 +3,17 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use crate::exchange::headers::GRPC_STATUS;
 use http::StatusCode;
 use portcullis_base::message::Response;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_net::subscriber::network_of;
-use portcullis_snapshot::clusters::outcomes::Transition;
-use portcullis_snapshot::endpoint_ejection::{Outcome, Role};
-use portcullis_snapshot::endpoint_health::Moment;
-use portcullis_snapshot::silence::PATIENCE;
+use portcullis_snapshot::backends::clusters::outcomes::Transition;
+use portcullis_snapshot::backends::endpoint_ejection::{Outcome, Role};
+use portcullis_snapshot::backends::endpoint_health::Moment;
+use portcullis_snapshot::backends::silence::PATIENCE;
 
 use super::Choice;
+use crate::exchange::headers::GRPC_STATUS;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::{Phase, UpstreamError};

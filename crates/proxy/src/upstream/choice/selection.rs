@@ -7,9 +7,9 @@
 //! A suspect gets no request that another endpoint passes on, and no preference for its zone if it cannot be ejected.
 //! So it never keeps more than its share of a round robin over all endpoints.
 
-use portcullis_snapshot::clusters::Cluster;
-use portcullis_snapshot::endpoint_ejection::Role;
-use portcullis_snapshot::endpoint_health::{EndpointHealth, Moment, Trial};
+use portcullis_snapshot::backends::clusters::Cluster;
+use portcullis_snapshot::backends::endpoint_ejection::Role;
+use portcullis_snapshot::backends::endpoint_health::{EndpointHealth, Moment, Trial};
 
 use super::{Attempts, Choice, NextEndpoint, Preference};
 

@@ -7,10 +7,10 @@ use http::HeaderValue;
 use http::header::COOKIE;
 use portcullis_base::fields::Fields;
 use portcullis_settings::choices::LoadBalance;
-use portcullis_snapshot::affinity::Affinity;
-use portcullis_snapshot::clusters::ClusterMap;
-use portcullis_snapshot::clusters::balancing::{Balancing, ZoneHints};
-use portcullis_snapshot::endpoint_ejection::Outcome;
+use portcullis_snapshot::backends::affinity::Affinity;
+use portcullis_snapshot::backends::clusters::ClusterMap;
+use portcullis_snapshot::backends::clusters::balancing::{Balancing, ZoneHints};
+use portcullis_snapshot::backends::endpoint_ejection::Outcome;
 
 use super::*;
 use crate::pipeline::prepare::affinity::Session;

@@ -4,7 +4,7 @@ use http::header::{self, HeaderName};
 use http::{Method, Uri, Version};
 use http_body::Body;
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::hosts::Persistence;
+use portcullis_snapshot::routing::hosts::Persistence;
 
 use crate::exchange::field_line::write_field;
 use crate::exchange::headers::upgrade;

@@ -19,7 +19,7 @@ use hyper_util::rt::TokioIo;
 use portcullis_base::message;
 use portcullis_http::testing::fields::{name, value};
 use portcullis_net::deadlines::Deadlines;
-use portcullis_snapshot::hosts::BackendProtocol;
+use portcullis_snapshot::routing::hosts::BackendProtocol;
 use portcullis_tls::testing::server::{Server, server, shop};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

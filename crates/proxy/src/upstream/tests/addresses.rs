@@ -1,6 +1,6 @@
 //! The address rule, with a backend on loopback.
 
-use portcullis_snapshot::address_rule::Reserved;
+use portcullis_snapshot::backends::address_rule::Reserved;
 
 use super::*;
 

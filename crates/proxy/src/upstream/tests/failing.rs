@@ -4,9 +4,9 @@ use std::future::pending;
 
 use portcullis_net::testing::TEST_TIMEOUT;
 use portcullis_net::testing::unreachable::Unreachable;
-use portcullis_snapshot::affinity::{Affinity, AffinityMode, SessionCookie};
-use portcullis_snapshot::clusters::balancing::Balancing;
-use portcullis_snapshot::endpoint_health::FailureKind;
+use portcullis_snapshot::backends::affinity::{Affinity, AffinityMode, SessionCookie};
+use portcullis_snapshot::backends::clusters::balancing::Balancing;
+use portcullis_snapshot::backends::endpoint_health::FailureKind;
 
 use super::*;
 use crate::pipeline::prepare::affinity::Session;

@@ -1,4 +1,4 @@
-use portcullis_snapshot::affinity::{Affinity, AffinityMode, SessionCookie};
+use portcullis_snapshot::backends::affinity::{Affinity, AffinityMode, SessionCookie};
 
 use super::super::retries::MAX_TRIES;
 use super::*;

@@ -10,12 +10,10 @@ use ahash::{AHashMap, AHashSet};
 use portcullis_base::clock;
 use portcullis_base::crash_marks::{self, Refusal};
 use portcullis_base::diagnostics::{Diagnostic, Reason};
-use portcullis_snapshot::clusters::hash;
+use portcullis_snapshot::backends::clusters::hash;
 use portcullis_store::Event;
 use portcullis_store::budget::{SharedFile, has_unknown_hosts, is_compared_with_last_good};
-use portcullis_store::objects::{Object, Unknown};
-
-use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::objects::{Kind, Object, ObjectName, Unknown};
 
 use super::super::content::{self, Content, Defined};
 use super::super::diagnostics::file_error;

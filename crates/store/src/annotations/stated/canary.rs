@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::HeaderName;
 use portcullis_base::regex::BoundedRegex;
-use portcullis_snapshot::canary::{CanaryRules, HeaderRule, HeaderValues};
+use portcullis_snapshot::routing::canary::{CanaryRules, HeaderRule, HeaderValues};
 
 use crate::routes::Role;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_snapshot::cors::{Cors, Origins};
+use portcullis_snapshot::routing::cors::{Cors, Origins};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StatedCors {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::{HeaderValue, StatusCode};
-use portcullis_snapshot::fixed_response::FixedResponse;
+use portcullis_snapshot::routing::fixed_response::FixedResponse;
 
 #[derive(Debug, Default, PartialEq)]
 pub struct StatedResponse {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use http::{HeaderName, Method, StatusCode};
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::external_auth::AuthCache;
-use portcullis_snapshot::redirects::Location;
+use portcullis_snapshot::access::external_auth::AuthCache;
+use portcullis_snapshot::routing::redirects::Location;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::request_text::RequestText;
 

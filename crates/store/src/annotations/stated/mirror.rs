@@ -1,6 +1,6 @@
 //! Values of the mirror annotations.
 
-use portcullis_snapshot::redirects::Location;
+use portcullis_snapshot::routing::redirects::Location;
 use portcullis_snippets::request_text::RequestText;
 
 use crate::routes::effects::{LoginServer, StatedMirror};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use portcullis_snapshot::redirects::{Location, Redirect};
+use portcullis_snapshot::routing::redirects::{Location, Redirect};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Redirects {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_snapshot::affinity::{Affinity, AffinityMode, Hashing, SessionCookie};
+use portcullis_snapshot::backends::affinity::{Affinity, AffinityMode, Hashing, SessionCookie};
 use portcullis_snippets::request_text::RequestText;
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use portcullis_base::diagnostics::quoted;
-use portcullis_snapshot::retries::AttemptRules;
+use portcullis_snapshot::backends::retries::AttemptRules;
 
 use super::values::{Unsupported, list, number, text};
 use crate::objects::Field;

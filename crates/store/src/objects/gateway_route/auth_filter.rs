@@ -2,10 +2,10 @@
 
 use http::HeaderName;
 use portcullis_base::diagnostics::{Reason, quoted};
-use portcullis_snapshot::auth_filter::{
+use portcullis_snapshot::access::auth_filter::{
     AuthFilter, AuthProtocol, FieldEdit, MAX_FORWARDED_BODY, is_control_field,
 };
-use portcullis_snapshot::paths::configured_path;
+use portcullis_snapshot::routing::paths::configured_path;
 
 use super::values::{Unsupported, header_names, list, number, text};
 use crate::objects::reference_grant::decode_referent;

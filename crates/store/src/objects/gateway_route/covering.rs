@@ -3,9 +3,9 @@
 
 use std::collections::HashSet;
 
-use portcullis_snapshot::conditions::{Conditions, ValueMatch};
-use portcullis_snapshot::paths::patterns::PathPattern;
-use portcullis_snapshot::paths::{PathMatch, covering_path};
+use portcullis_snapshot::routing::conditions::{Conditions, ValueMatch};
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use portcullis_snapshot::routing::paths::{PathMatch, covering_path};
 
 use super::matches::{self, PatternText, with_pattern};
 use super::values::header_name;

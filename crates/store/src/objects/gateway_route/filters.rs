@@ -5,10 +5,10 @@ use std::sync::Arc;
 use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_base::diagnostics::{Reason, quoted};
 use portcullis_base::names::HostPattern;
-use portcullis_snapshot::auth_filter::FieldEdit;
-use portcullis_snapshot::cors::{Cors, OriginPattern, Origins};
-use portcullis_snapshot::mirror::Fraction;
-use portcullis_snapshot::paths::configured_path;
+use portcullis_snapshot::access::auth_filter::FieldEdit;
+use portcullis_snapshot::routing::cors::{Cors, OriginPattern, Origins};
+use portcullis_snapshot::routing::mirror::Fraction;
+use portcullis_snapshot::routing::paths::configured_path;
 use portcullis_snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_snippets::request_text::RequestText;
 

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use http::{HeaderName, Method};
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::regex::{BoundedRegex, Bounds, Extent, Options};
-use portcullis_snapshot::conditions::{Conditions, ValueMatch};
-use portcullis_snapshot::paths::patterns::PathPattern;
-use portcullis_snapshot::paths::{PathMatch, canonical_path, covering_path};
+use portcullis_snapshot::routing::conditions::{Conditions, ValueMatch};
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use portcullis_snapshot::routing::paths::{PathMatch, canonical_path, covering_path};
 
 use super::values::{Unsupported, header_name, list, text};
 use crate::objects::{Field, Kind};

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use http::HeaderName;
 use portcullis_base::diagnostics::Reason;
-use portcullis_snapshot::affinity::{Affinity, AffinityMode, SessionCookie};
-use portcullis_snapshot::auth_filter::is_control_field;
-use portcullis_snapshot::clusters::hash;
+use portcullis_snapshot::access::auth_filter::is_control_field;
+use portcullis_snapshot::backends::affinity::{Affinity, AffinityMode, SessionCookie};
+use portcullis_snapshot::backends::clusters::hash;
 
 use super::attempts::duration;
 use super::values::{Unsupported, header_name, text};

@@ -8,7 +8,7 @@ use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use ipnet::IpNet;
 use portcullis_base::diagnostics::Reason;
-use portcullis_snapshot::policies::{
+use portcullis_snapshot::mesh::policies::{
     Action, Authorization, Condition, Group, Match, Rule, Scope, ServiceAccount, StringMatch,
     Values, canonical_network,
 };

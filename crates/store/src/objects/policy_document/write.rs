@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ipnet::IpNet;
-use portcullis_snapshot::policies::{
+use portcullis_snapshot::mesh::policies::{
     Action, Authorization, Condition, Group, Match, Rule, Scope, ServiceAccount, StringMatch,
     Values,
 };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_snapshot::oidc::Credentials;
+use portcullis_snapshot::access::oidc::Credentials;
 use zeroize::Zeroizing;
 
 const COOKIE_SECRET: &str = "cookie-secret";

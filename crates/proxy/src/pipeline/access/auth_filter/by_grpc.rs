@@ -10,8 +10,8 @@ use http_body_util::{BodyExt, Limited};
 use portcullis_base::clock;
 use portcullis_base::fields::{AsValue, Fields};
 use portcullis_base::message::Response;
-use portcullis_snapshot::auth_filter::{AuthService, is_control_field};
-use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_snapshot::access::auth_filter::{AuthService, is_control_field};
+use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_telemetry::reasons::Reason;
 use prost::Message;
 

@@ -1,7 +1,7 @@
 //! The URL of the provider's login page (OpenID Connect Core, section 3.1.2.1).
 
 use http::HeaderValue;
-use portcullis_snapshot::oidc::{CALLBACK_PATH, OidcClient};
+use portcullis_snapshot::access::oidc::{CALLBACK_PATH, OidcClient};
 use portcullis_tokens::discovery::Metadata;
 use portcullis_tokens::vendors;
 

@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use http::{HeaderName, HeaderValue};
-use portcullis_snapshot::oidc::OidcClient;
-use portcullis_snapshot::oidc::seal::Seal;
+use portcullis_snapshot::access::oidc::OidcClient;
+use portcullis_snapshot::access::oidc::seal::Seal;
 
 use super::session::{self, Session};
 use crate::exchange::headers::client_fields::ClientFields;

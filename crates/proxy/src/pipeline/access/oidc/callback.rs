@@ -8,8 +8,8 @@ use aws_lc_rs::digest::{SHA256, digest};
 use http::header::REFERRER_POLICY;
 use http::{HeaderValue, StatusCode};
 use portcullis_base::clock;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::oidc::{CALLBACK_PATH, OidcClient, OidcLogin};
+use portcullis_snapshot::access::oidc::{CALLBACK_PATH, OidcClient, OidcLogin};
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::vendors;
 

@@ -11,7 +11,7 @@ use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{Request, Response, StatusCode};
 use portcullis_base::clock;
 use portcullis_certs::fetch::FetchError;
-use portcullis_snapshot::oidc::{OidcClient, OidcLogin};
+use portcullis_snapshot::access::oidc::{OidcClient, OidcLogin};
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
 use portcullis_tokens::discovery::Metadata;

@@ -9,7 +9,7 @@ use aws_lc_rs::rand;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use http::{HeaderValue, Uri};
 use portcullis_base::fields::AsValue;
-use portcullis_snapshot::oidc::OidcClient;
+use portcullis_snapshot::access::oidc::OidcClient;
 
 use crate::exchange::own_cookies::{self, SetCookies};
 

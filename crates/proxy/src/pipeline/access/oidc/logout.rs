@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use http::{HeaderValue, StatusCode};
 use portcullis_base::fields::AsValue;
-use portcullis_snapshot::hosts::Route;
-use portcullis_snapshot::oidc::{LOGOUT_PATH, OidcClient, OidcLogin};
+use portcullis_snapshot::access::oidc::{LOGOUT_PATH, OidcClient, OidcLogin};
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
 
 use super::exchange::Exchange;

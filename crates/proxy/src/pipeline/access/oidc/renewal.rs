@@ -12,7 +12,7 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA256, digest};
 use http::{HeaderValue, StatusCode};
 use portcullis_base::clock;
-use portcullis_snapshot::oidc::OidcLogin;
+use portcullis_snapshot::access::oidc::OidcLogin;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
 use tokio::task::spawn_local;
@@ -23,11 +23,10 @@ use super::exchange::{Exchange, TokenFailure};
 use super::session::{self, Session, Tokens};
 use super::{SEC_FETCH_MODE, sharing, user};
 use crate::exchange::renewals::{Key, Renewal, RenewedCookies};
-use crate::pipeline::providers;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
-use crate::pipeline::responses;
 use crate::pipeline::shared::Pipeline;
+use crate::pipeline::{providers, responses};
 
 /// How long a request waits for the provider. After that, it passes with the session that it has.
 const MAX_WAIT: Duration = Duration::from_secs(5);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
 use portcullis_base::fields::AsValue;
-use portcullis_snapshot::oidc::{
+use portcullis_snapshot::access::oidc::{
     Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin, USER_FIELDS,
 };
 use serde::{Deserialize, Serialize};
@@ -235,8 +235,8 @@ pub fn deletion(cookies: Option<&HeaderValue>) -> SetCookies {
 #[cfg(test)]
 mod tests {
     use portcullis_base::names::object::ObjectName;
-    use portcullis_snapshot::oidc::{ClientOptions, Credentials};
-    use portcullis_snapshot::providers::Provider;
+    use portcullis_snapshot::access::oidc::{ClientOptions, Credentials};
+    use portcullis_snapshot::access::providers::Provider;
 
     use super::super::testing::{HOST, login, returned};
     use super::*;

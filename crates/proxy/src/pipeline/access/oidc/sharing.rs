@@ -5,9 +5,9 @@ use std::sync::Arc;
 use ahash::HashSet;
 use portcullis_base::work;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::gateways::Listener;
-use portcullis_snapshot::hosts::{Host, Route};
-use portcullis_snapshot::oidc::{OidcClient, OidcLogin};
+use portcullis_snapshot::access::oidc::{OidcClient, OidcLogin};
+use portcullis_snapshot::routing::gateways::Listener;
+use portcullis_snapshot::routing::hosts::{Host, Route};
 
 /// Work units for each route of a host that is searched for logins.
 const ROUTE_COST: usize = 20;

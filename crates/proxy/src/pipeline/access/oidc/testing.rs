@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use portcullis_base::names::object::ObjectName;
-use portcullis_snapshot::oidc::{ClientOptions, Condition, Credentials, OidcClient, OidcLogin};
-use portcullis_snapshot::providers::{KeySource, Provider};
+use portcullis_snapshot::access::oidc::{
+    ClientOptions, Condition, Credentials, OidcClient, OidcLogin,
+};
+use portcullis_snapshot::access::providers::{KeySource, Provider};
 use portcullis_tokens::rules::ClaimRules;
 
 use crate::exchange::own_cookies::SetCookies;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use portcullis_base::work;
-use portcullis_snapshot::oidc::{Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin};
+use portcullis_snapshot::access::oidc::{Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin};
 use portcullis_tokens::claims::{Claims, list_item};
 use portcullis_tokens::rules::is_affirmative;
 use serde_json::Value;

@@ -3,8 +3,8 @@
 use std::cell::Cell;
 
 use portcullis_base::fields::Fields;
-use portcullis_snapshot::affinity::{Affinity, AffinityMode};
-use portcullis_snapshot::clusters::{Cluster, ring};
+use portcullis_snapshot::backends::affinity::{Affinity, AffinityMode};
+use portcullis_snapshot::backends::clusters::{Cluster, ring};
 
 use super::MAX_DRAWS;
 use crate::pipeline::cookies;

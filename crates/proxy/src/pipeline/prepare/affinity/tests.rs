@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use http::header::COOKIE;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
-use portcullis_snapshot::clusters::{ClusterKey, Endpoint};
+use portcullis_snapshot::backends::clusters::{ClusterKey, Endpoint};
 use proptest::prelude::*;
 
 use super::*;

@@ -1,7 +1,7 @@
 //! Prepares the responses of `error_page`. The request may be gone when the error occurs.
 
 use http::StatusCode;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::error_rules::{ErrorRule, Page, PageStatus};
 
 use super::statements;

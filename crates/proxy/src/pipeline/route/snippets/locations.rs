@@ -1,7 +1,7 @@
 //! Enters the `location` blocks of snippets. As in nginx, only the statements of the innermost block run.
 
 use http::StatusCode;
-use portcullis_snapshot::hosts::Route;
+use portcullis_snapshot::routing::hosts::Route;
 use portcullis_snippets::locations::{LocationBlock, LocationPath};
 use portcullis_snippets::variables::decoded_path;
 use portcullis_snippets::{Snippet, locations};

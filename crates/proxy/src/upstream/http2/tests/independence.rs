@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use h2::server::Builder;
 use http_body::{Body, Frame};
 use portcullis_net::testing::TEST_TIMEOUT;
-use portcullis_snapshot::clusters::Endpoint;
+use portcullis_snapshot::backends::clusters::Endpoint;
 use tokio::sync::{mpsc, oneshot};
 
 use super::streams::each_stream;

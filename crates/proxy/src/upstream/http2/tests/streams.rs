@@ -4,7 +4,7 @@ use std::future::poll_fn;
 
 use h2::server::SendResponse;
 use portcullis_net::testing::eventually_async;
-use portcullis_snapshot::hosts::RoutePolicy;
+use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_tls::client::ClientTls;
 use tokio::sync::{Notify, mpsc};
 

@@ -1,0 +1,49 @@
+//! External authentication (`auth-url`): another service allows or denies each request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{HeaderName, Method, StatusCode};
+use portcullis_snippets::Snippet;
+use portcullis_snippets::request_text::RequestText;
+
+use crate::routing::redirects::Location;
+use crate::routing::subrequests::server::Server;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ExternalAuth {
+    /// Requested for each request. 2xx allows it.
+    pub url: Location,
+    pub server: Server,
+    pub method: Method,
+    /// Login page for unauthenticated clients.
+    pub sign_in: Option<RequestText>,
+    /// Fields that are copied from the response to the request for the backend.
+    pub response_fields: Box<[HeaderName]>,
+    /// Fields for the authentication service, in addition to those of the request.
+    pub request_fields: Box<[(HeaderName, RequestText)]>,
+    /// `auth-snippet`, for its statements and variables.
+    pub snippet: Option<Arc<Snippet>>,
+    /// `X-Auth-Request-Redirect`; by default the path and query of the request.
+    pub request_redirect: Option<RequestText>,
+    /// Forwards cookies of the service to the client for every status.
+    pub always_set_cookie: bool,
+    pub cache: Option<AuthCache>,
+}
+
+/// Cache for responses of the authentication service.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AuthCache {
+    pub key: RequestText,
+    pub lifetimes: Box<[(StatusCode, Duration)]>,
+}
+
+impl AuthCache {
+    /// `None` if responses with this status are not cached.
+    pub fn lifetime(&self, status: StatusCode) -> Option<Duration> {
+        self.lifetimes
+            .iter()
+            .find(|(known, _)| *known == status)
+            .map(|(_, lifetime)| *lifetime)
+    }
+}

@@ -1,0 +1,15 @@
+//! Where requests go: the endpoints of Services, with their health and load. Start reading at
+//! [`clusters`].
+
+pub mod address_rule;
+pub mod affinity;
+pub mod clusters;
+pub mod endpoint_ejection;
+pub mod endpoint_health;
+pub mod endpoint_host;
+pub mod endpoint_load;
+pub(crate) mod moment;
+pub mod retries;
+pub mod silence;
+pub mod slow_start;
+pub mod split;

@@ -1,0 +1,279 @@
+//! Session affinity (sticky sessions) and its cookie.
+//!
+//! The cookie has no address, only a key that selects an endpoint and one that identifies the backend. The selection
+//! depends on nothing but the endpoints, so all workers and replicas agree. It is a [`Token`], or with the controller
+//! class of ingress-nginx a value for the [ring](super::clusters::ring).
+
+use http::HeaderName;
+use portcullis_snippets::request_text::RequestText;
+
+use super::split::WeightedShare;
+
+/// Session affinity of a route.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Affinity {
+    pub mode: AffinityMode,
+    /// After a failure, a session moves to another endpoint permanently.
+    pub change_on_failure: bool,
+    pub cookie: SessionCookie,
+    /// Carries the token in place of the cookie, in responses and requests.
+    pub header: Option<HeaderName>,
+    /// Seconds after which a session ends. The token is then followed by `-` and that time.
+    pub lifetime: Option<u32>,
+    /// Set for one of several backends of a rule.
+    pub share: Option<WeightedShare>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum AffinityMode {
+    /// New endpoints take over a share of the existing sessions.
+    #[default]
+    Balanced,
+    /// A session keeps its endpoint as long as that exists.
+    Persistent,
+}
+
+/// Attributes of the session cookie. All texts are valid in a `Set-Cookie` field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SessionCookie {
+    pub name: Box<str>,
+    /// `None`: the path of the route.
+    pub path: Option<Box<str>>,
+    pub domain: Option<Box<str>>,
+    /// In seconds. Without `max_age` and `expires` it is a session cookie.
+    pub max_age: Option<u32>,
+    /// Seconds until `Expires`, for browsers without support for `Max-Age`.
+    pub expires: Option<u32>,
+    pub same_site: Option<SameSite>,
+    /// Omits `SameSite=None` for browsers that reject it.
+    pub conditional_same_site_none: bool,
+    /// `None`: `Secure` is set on HTTPS connections only.
+    pub secure: Option<bool>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SameSite {
+    None,
+    Lax,
+    Strict,
+}
+
+impl Default for SessionCookie {
+    fn default() -> Self {
+        Self {
+            name: "INGRESSCOOKIE".into(),
+            path: None,
+            domain: None,
+            max_age: None,
+            expires: None,
+            same_site: None,
+            conditional_same_site_none: false,
+            secure: None,
+        }
+    }
+}
+
+impl SameSite {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "None",
+            Self::Lax => "Lax",
+            Self::Strict => "Strict",
+        }
+    }
+}
+
+impl Affinity {
+    /// The token in a value that a client sent, unless its session has ended by `now`.
+    pub fn read(&self, value: &[u8], now: impl FnOnce() -> u64) -> Option<Token> {
+        if self.lifetime.is_none() {
+            return Token::parse(value);
+        }
+        let (token, end) = str::from_utf8(value).ok()?.split_once('-')?;
+        Token::parse(token.as_bytes()).filter(|_| end.parse().is_ok_and(|end: u64| end > now()))
+    }
+
+    /// The value for a session that starts `now`, in seconds since the Unix epoch.
+    pub fn write(&self, token: Token, now: u64) -> String {
+        match self.lifetime {
+            Some(lifetime) => format!("{token}-{}", now + u64::from(lifetime)),
+            None => token.to_string(),
+        }
+    }
+}
+
+/// Value of the session cookie.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Token {
+    /// The identity of an endpoint, or a key for rendezvous hashing.
+    pub key: u64,
+    /// The [`tag`](super::clusters::Cluster::tag) of the backend, plus its [`repetition`](WeightedShare::repetition).
+    pub tag: u32,
+}
+
+impl Token {
+    const LENGTH: usize = 24;
+
+    /// Accepts only the canonical form, which [`Display`](std::fmt::Display) writes.
+    pub fn parse(value: &[u8]) -> Option<Self> {
+        let canonical = |byte: &u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        if value.len() != Self::LENGTH || !value.iter().all(canonical) {
+            return None;
+        }
+        let (key, tag) = std::str::from_utf8(value).ok()?.split_at_checked(16)?;
+        Some(Self {
+            key: u64::from_str_radix(key, 16).ok()?,
+            tag: u32::from_str_radix(tag, 16).ok()?,
+        })
+    }
+}
+
+impl std::fmt::Display for Token {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:016x}{:08x}", self.key, self.tag)
+    }
+}
+
+/// Consistent hashing (`upstream-hash-by`).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hashing {
+    pub key: RequestText,
+    /// Number of endpoints that share the requests with the same key.
+    pub subset: usize,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
+
+    use portcullis_base::names::object::{ObjectName, ServicePortRef};
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::backends::clusters::{Cluster, ClusterKey, Endpoint};
+
+    fn cluster(service: &str, hosts: impl IntoIterator<Item = u8>) -> Cluster {
+        let key = ClusterKey {
+            service: ObjectName::new("a", service),
+            port: ServicePortRef::Number(80),
+            by_service: false,
+        };
+        let endpoint = |host| Arc::new(Endpoint::Address(([10, 0, 0, host], 8080).into()));
+        Cluster::new(
+            Arc::new(key),
+            hosts.into_iter().map(endpoint).collect::<Vec<_>>(),
+            None,
+        )
+    }
+
+    fn chosen(cluster: &Cluster, key: u64) -> String {
+        cluster.endpoints[cluster.first_for(key, |_| true).unwrap()].to_string()
+    }
+
+    /// All versions and replicas of the gateway must agree, so these values must never change.
+    #[test]
+    fn identities_never_change() {
+        let cluster = cluster("web", [1, 2]);
+        assert_eq!(
+            cluster.ids(),
+            [0xebb5_e2ce_f585_a93d, 0xa216_d91a_aac0_a491]
+        );
+        assert_eq!(cluster.tag(), 0x6cba_0872);
+        assert_eq!(
+            (chosen(&cluster, 1), chosen(&cluster, 3)),
+            ("10.0.0.2:8080".into(), "10.0.0.2:8080".into())
+        );
+    }
+
+    #[test]
+    fn identities_differ_between_backends() {
+        assert_ne!(cluster("web", [1]).ids(), cluster("other", [1]).ids());
+        assert_ne!(cluster("web", [1]).tag(), cluster("other", [1]).tag());
+    }
+
+    #[test]
+    fn sessions_are_spread_evenly() {
+        let cluster = cluster("web", 1..=5);
+        let mut counts = BTreeMap::<_, u32>::new();
+        for key in 0..10_000_u64 {
+            *counts
+                .entry(chosen(&cluster, key.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
+                .or_default() += 1;
+        }
+        assert_eq!(counts.len(), 5);
+        assert!(
+            counts.values().all(|count| (1700..2300).contains(count)),
+            "{counts:?}"
+        );
+    }
+
+    #[test]
+    fn only_sessions_of_new_and_removed_endpoints_move() {
+        let (before, after) = (cluster("web", 1..=5), cluster("web", [1, 2, 4, 5, 6]));
+        for key in (0..1000_u64).map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15)) {
+            let (old, new) = (chosen(&before, key), chosen(&after, key));
+            assert!(
+                old == new || old == "10.0.0.3:8080" || new == "10.0.0.6:8080",
+                "{old} {new}"
+            );
+        }
+    }
+
+    #[test]
+    fn without_endpoints_none_is_selected() {
+        assert_eq!(cluster("web", []).first_for(1, |_| true), None);
+        assert_eq!(cluster("web", [1]).first_for(1, |_| false), None);
+    }
+
+    #[test]
+    fn only_canonical_tokens_are_accepted() {
+        let token = Token {
+            key: 0xdead,
+            tag: 7,
+        };
+        assert_eq!(token.to_string(), "000000000000dead00000007");
+        assert_eq!(Token::parse(token.to_string().as_bytes()), Some(token));
+        for other in [
+            "",
+            "000000000000DEAD00000007",
+            "+00000000000dead00000007",
+            "000000000000dead000000070",
+            "x",
+        ] {
+            assert_eq!(Token::parse(other.as_bytes()), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_session_with_a_lifetime_ends() {
+        let (affinity, token) = (
+            Affinity {
+                lifetime: Some(60),
+                ..Affinity::default()
+            },
+            Token { key: 1, tag: 2 },
+        );
+        let value = affinity.write(token, 1000);
+        assert_eq!(
+            [1059, 1060].map(|now| affinity.read(value.as_bytes(), || now)),
+            [Some(token), None]
+        );
+        assert_eq!(affinity.read(token.to_string().as_bytes(), || 0), None);
+    }
+
+    proptest! {
+        #[test]
+        fn no_bytes_panic(value in proptest::collection::vec(any::<u8>(), 0..64)) {
+            if let Some(token) = Token::parse(&value) {
+                prop_assert_eq!(token.to_string().into_bytes(), value);
+            }
+        }
+
+        #[test]
+        fn tokens_survive_a_round_trip(key: u64, tag: u32) {
+            let token = Token { key, tag };
+            prop_assert_eq!(Token::parse(token.to_string().as_bytes()), Some(token));
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The addresses of a backend that is a name. They form a cluster of their own, which workers renew and share.
+
+use std::net::SocketAddr;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
+use tokio::sync::Mutex;
+
+use super::balancing::Balancing;
+use super::{Cluster, Endpoint};
+use crate::backends::address_rule::Reserved;
+use crate::backends::endpoint_host::EndpointHost;
+use crate::backends::moment::Moment;
+
+/// Shared by the versions of a cluster while its name stays the same.
+#[derive(Debug, Default)]
+pub struct Resolution {
+    /// `None` until the first lookup has ended.
+    pub answer: ArcSwapOption<Answer>,
+    /// Locked during a lookup that requests wait for.
+    pub lookup: Arc<Mutex<()>>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Answer {
+    pub addresses: Result<Arc<Cluster>, Unresolved>,
+    pub received: Moment,
+    pub expires: Moment,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unresolved {
+    /// With the error of the lookup.
+    NotFound(Arc<str>),
+    /// The address rule refuses all addresses.
+    Refused(Reserved),
+}
+
+/// One address of a name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ResolvedAddress {
+    pub address: SocketAddr,
+    /// An address of the other family, probably of the same server. It is used if `address` accepts no connection.
+    pub fallback: Option<SocketAddr>,
+    pub host: EndpointHost,
+    /// The name has no other endpoint, so it identifies this one.
+    pub is_only: bool,
+}
+
+impl ResolvedAddress {
+    pub fn name(&self) -> Endpoint {
+        Endpoint::Name {
+            host: self.host.clone(),
+            port: self.address.port(),
+        }
+    }
+}
+
+/// A cluster with the endpoints that get its requests.
+pub enum LiveCluster<'a> {
+    Configured(&'a Cluster),
+    Newer(Arc<Cluster>),
+}
+
+impl Deref for LiveCluster<'_> {
+    type Target = Cluster;
+
+    #[inline]
+    fn deref(&self) -> &Cluster {
+        match self {
+            Self::Configured(cluster) => cluster,
+            Self::Newer(cluster) => cluster,
+        }
+    }
+}
+
+impl Cluster {
+    /// The name of the backend with its port, if it has one in place of addresses.
+    #[inline]
+    pub fn name(&self) -> Option<(&EndpointHost, u16, &Arc<Resolution>)> {
+        let resolution = self.resolution.as_ref()?;
+        let Endpoint::Name { host, port } = &**self.endpoints.first()? else {
+            return None;
+        };
+        Some((host, *port, resolution))
+    }
+
+    /// The addresses of its name as far as they are known, or else the cluster itself.
+    pub fn live(&self) -> LiveCluster<'_> {
+        let resolved = self
+            .resolution
+            .as_ref()
+            .and_then(|it| it.answer.load().as_ref()?.addresses.clone().ok());
+        resolved.map_or(LiveCluster::Configured(self), LiveCluster::Newer)
+    }
+
+    /// Shares the addresses of `other`, which must have the same name.
+    #[must_use]
+    pub fn resolved_like(self, other: &Self) -> Self {
+        Self {
+            resolution: other.resolution.clone(),
+            ..self
+        }
+    }
+
+    /// A copy for a task that outlives the snapshot. It shares all state.
+    #[must_use]
+    pub fn detached(&self) -> Self {
+        let copy = self.with_endpoints(
+            self.endpoints.iter().map(|it| (**it).clone()).collect(),
+            self.unavailable,
+        );
+        Self {
+            balancing: self.balancing.clone(),
+            check: self.check.clone(),
+            ..copy
+        }
+    }
+
+    /// The cluster of the `addresses` of its name. Those in the family of the first one become endpoints, and keep
+    /// their health if they were known.
+    #[must_use]
+    pub fn resolved_to(&self, host: &EndpointHost, addresses: &[SocketAddr]) -> Self {
+        let is_preferred = |it: &SocketAddr| {
+            addresses
+                .first()
+                .is_some_and(|first| first.is_ipv4() == it.is_ipv4())
+        };
+        let (mut preferred, mut others): (Vec<_>, Vec<_>) =
+            addresses.iter().copied().partition(is_preferred);
+        for family in [&mut preferred, &mut others] {
+            family.sort();
+            family.dedup();
+        }
+        let mut fallbacks = others.into_iter().cycle();
+        let is_only = preferred.len() == 1;
+        let endpoints = preferred.into_iter().map(|address| {
+            let fallback = fallbacks.next();
+            Endpoint::Resolved(Arc::new(ResolvedAddress {
+                address,
+                fallback,
+                host: host.clone(),
+                is_only,
+            }))
+        });
+        let cluster = match self.live() {
+            LiveCluster::Newer(previous) => previous.with_endpoints(endpoints.collect(), None),
+            // The first addresses do not start slowly.
+            LiveCluster::Configured(_) => Self::new(
+                self.key.clone(),
+                Vec::from_iter(endpoints.map(Arc::new)),
+                None,
+            ),
+        };
+        let cluster = Self {
+            failures: self.failures.clone(),
+            check: self.check.clone(),
+            ..cluster
+        };
+        cluster.with_balancing(Balancing {
+            hints: None,
+            ..self.balancing.clone()
+        })
+    }
+}

@@ -1,0 +1,565 @@
+//! Ejection of endpoints that accept connections and then fail (ADR 63).
+//!
+//! Failures alone prove nothing, because a client can direct failing requests at one endpoint. They only start a
+//! comparison, in which a coin decides whether a request for the suspect goes to it or to a peer. If the cause is in the
+//! requests, both sides fail equally often, whatever the client sends.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64};
+use std::time::Duration;
+
+use portcullis_base::backoff::Backoff;
+use serde::{Deserialize, Serialize};
+
+use super::moment::Moment;
+
+const PAUSE: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(80));
+/// The pause doubles with each level, up to 80 s.
+const MAX_LEVEL: u8 = 4;
+/// An endpoint that is ejected within this time after its return continues with the next level.
+const MEMORY: Duration = Duration::from_secs(300);
+/// Consecutive successful probes that end an ejection.
+const PROBES: u8 = 3;
+
+/// A failure adds this many strikes, and a success removes one.
+const STRIKES_PER_FAILURE: u8 = 3;
+/// Strikes that start a comparison.
+const MAX_STRIKES: u8 = 7;
+/// Minimum time between the starts of two comparisons, which limits how often a client can try its luck.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Clients that must have failed since the last success before requests that are pinned to the suspect take part.
+const MIN_CLIENTS: u32 = 5;
+
+const FAILURES: Score = Score {
+    gain: 4,
+    loss: 14,
+    limit: 48,
+};
+const SUCCESSES: Score = Score {
+    gain: 2,
+    loss: 3,
+    limit: 24,
+};
+
+/// Failed samples and successful controls that suffice while no comparison of the backend has a contrary result.
+const UNOPPOSED: (i8, i8) = (5, 4);
+/// A contrary result counts this long, so a client gets one try at the short comparison in this time.
+const OPPOSITION: Duration = Duration::from_secs(600);
+
+/// Weights of a sequential test. The suspect is ejected when both scores are at their limit, and cleared when their
+/// sum is negative.
+struct Score {
+    /// For a result that speaks against the suspect.
+    gain: i8,
+    /// For one that speaks for it.
+    loss: i8,
+    limit: i8,
+}
+
+impl Score {
+    fn raise(&self, score: i8) -> i8 {
+        score.saturating_add(self.gain).min(self.limit)
+    }
+
+    fn lower(&self, score: i8) -> i8 {
+        score.saturating_sub(self.loss)
+    }
+}
+
+/// The purpose of an attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Ordinary,
+    /// The coin left the request with the suspect.
+    Sample,
+    /// The coin sent the request here instead of to the endpoint at this position.
+    Control {
+        suspect: u32,
+    },
+    /// The only request to an ejected endpoint.
+    Probe,
+    /// An ejected endpoint keeps the request because it has no trusted peer. A failure does not extend the pause.
+    StandIn,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    Success,
+    /// A timeout, a broken exchange, or a status from 502 to 504.
+    Failure,
+    /// Another 5xx status. It does not count against an endpoint, but shows that a peer is no better than the suspect.
+    ServerError,
+}
+
+/// Lock-free; an endpoint without recent failures costs one atomic load.
+#[derive(Debug, Default)]
+pub struct Ejection {
+    /// The bits of a [`Standing`].
+    standing: AtomicU64,
+    /// The [`Moment`] at which the last comparison is [`INTERVAL`] old.
+    interval_end: AtomicU64,
+    /// The [`Moment`] at which the last result that spoke for this endpoint as a suspect is [`OPPOSITION`] old.
+    opposition_end: AtomicU64,
+    /// Level of the last ejection, which counts until the [`Moment`] `memory_end`.
+    last_level: AtomicU8,
+    memory_end: AtomicU64,
+    /// In seconds since the Unix epoch.
+    since: AtomicI64,
+}
+
+/// An ejection, exported for the next generation. Versions can differ: never change the meaning of a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedEjection {
+    level: u8,
+    /// Milliseconds until the next probe.
+    pause: u64,
+    /// In seconds since the Unix epoch.
+    since: i64,
+}
+
+/// `clients` has a bit for each client that failed since the last success. Clients can share a bit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Standing {
+    InUse {
+        strikes: u8,
+        clients: u32,
+    },
+    Suspect {
+        failures: i8,
+        successes: i8,
+        clients: u32,
+    },
+    Ejected {
+        level: u8,
+        passed: u8,
+        probe_at: Moment,
+    },
+}
+
+impl Standing {
+    const CLEAR: Self = Self::InUse {
+        strikes: 0,
+        clients: 0,
+    };
+    const MAX_TIME: u64 = (1 << 40) - 1;
+
+    /// One byte for the variant, one for each small field, and 40 bits for the last field. [`Self::CLEAR`] is 0.
+    fn pack(self) -> u64 {
+        let (variant, first, second, last) = match self {
+            Self::InUse { strikes, clients } => (0, strikes, 0, clients.into()),
+            Self::Suspect {
+                failures,
+                successes,
+                clients,
+            } => (
+                1,
+                failures.cast_unsigned(),
+                successes.cast_unsigned(),
+                clients.into(),
+            ),
+            Self::Ejected {
+                level,
+                passed,
+                probe_at,
+            } => (2, level, passed, probe_at.0.min(Self::MAX_TIME)),
+        };
+        u64::from_be_bytes([variant, first, second, 0, 0, 0, 0, 0]) | last
+    }
+
+    #[inline]
+    fn unpack(bits: u64) -> Self {
+        let ([variant, first, second, ..], clients) = (bits.to_be_bytes(), bits as u32);
+        match variant {
+            0 => Self::InUse {
+                strikes: first,
+                clients,
+            },
+            1 => Self::Suspect {
+                failures: first.cast_signed(),
+                successes: second.cast_signed(),
+                clients,
+            },
+            _ => Self::Ejected {
+                level: first,
+                passed: second,
+                probe_at: Moment(bits & Self::MAX_TIME),
+            },
+        }
+    }
+
+    fn scored(failures: i8, successes: i8, clients: u32) -> Self {
+        match failures.saturating_add(successes) {
+            ..0 => Self::CLEAR,
+            _ => Self::Suspect {
+                failures,
+                successes,
+                clients,
+            },
+        }
+    }
+
+    fn paused(level: u8, passed: u8, now: Moment) -> Self {
+        let level = level.clamp(1, MAX_LEVEL);
+        Self::Ejected {
+            level,
+            passed,
+            probe_at: now.after(pause(level)),
+        }
+    }
+}
+
+fn pause(level: u8) -> Duration {
+    PAUSE.delay(level.saturating_sub(1).into())
+}
+
+impl Ejection {
+    /// Whether a success would change nothing.
+    #[inline]
+    pub fn is_clear(&self) -> bool {
+        self.standing.load(Relaxed) == 0
+    }
+
+    /// Neither suspect nor ejected.
+    #[inline]
+    pub fn is_trusted(&self) -> bool {
+        matches!(self.standing(), Standing::InUse { .. })
+    }
+
+    #[inline]
+    pub fn is_ejected(&self) -> bool {
+        matches!(self.standing(), Standing::Ejected { .. })
+    }
+
+    /// When the endpoint was ejected, in seconds since the Unix epoch.
+    pub fn since(&self) -> Option<i64> {
+        self.is_ejected().then(|| self.since.load(Relaxed))
+    }
+
+    /// Whether a request for this endpoint takes part in a comparison. One that `is_pinned` may depend on state in the
+    /// endpoint, so it is diverted only after several clients have failed there.
+    pub fn compares(&self, is_pinned: bool, now: Moment) -> bool {
+        let Standing::Suspect { clients, .. } = self.standing() else {
+            return false;
+        };
+        !is_pinned || (clients.count_ones() >= MIN_CLIENTS && self.has_interval_ended(now))
+    }
+
+    /// Not ejected, or due for a probe.
+    pub fn is_usable(&self, now: Moment) -> bool {
+        !matches!(self.standing(), Standing::Ejected { probe_at, .. } if probe_at > now)
+    }
+
+    /// Grants one probe after each pause. If it has no outcome, the next one follows after another pause.
+    pub fn claim_probe(&self, now: Moment) -> bool {
+        let claimed = self.update(|standing| match standing {
+            Standing::Ejected {
+                level,
+                passed,
+                probe_at,
+            } if probe_at <= now => Some(Standing::paused(level, passed, now)),
+            _ => None,
+        });
+        claimed.is_some()
+    }
+
+    /// Whether a suspect has the results that suffice if no endpoint of its backend [is opposed](Self::is_opposed).
+    pub(crate) fn has_lost_short_comparison(&self) -> bool {
+        matches!(self.standing(), Standing::Suspect { failures, successes, .. }
+            if failures >= UNOPPOSED.0 * FAILURES.gain && successes >= UNOPPOSED.1 * SUCCESSES.gain)
+    }
+
+    /// Whether a recent comparison had a result in favor of this endpoint.
+    pub(crate) fn is_opposed(&self, now: Moment) -> bool {
+        now.0 < self.opposition_end.load(Relaxed)
+    }
+
+    fn oppose(&self, now: Moment) {
+        if matches!(self.standing(), Standing::Suspect { .. }) {
+            self.opposition_end.store(now.after(OPPOSITION).0, Relaxed);
+        }
+    }
+
+    /// Returns whether this ends an ejection.
+    pub(crate) fn succeeded(&self, role: Role, now: Moment) -> bool {
+        self.oppose(now);
+        let change = self.update(|standing| match standing {
+            Standing::InUse { strikes, .. } => Some(Standing::InUse {
+                strikes: strikes.checked_sub(1)?,
+                clients: 0,
+            }),
+            Standing::Suspect {
+                failures,
+                successes,
+                ..
+            } => Some(Standing::scored(failures, SUCCESSES.lower(successes), 0)),
+            Standing::Ejected { .. } if !matches!(role, Role::Probe | Role::StandIn) => None,
+            Standing::Ejected { passed, .. } if passed + 1 >= PROBES => Some(Standing::CLEAR),
+            Standing::Ejected { level, passed, .. } => Some(Standing::Ejected {
+                level,
+                passed: passed + 1,
+                probe_at: now,
+            }),
+        });
+        let Some((Standing::Ejected { level, .. }, Standing::InUse { .. })) = change else {
+            return false;
+        };
+        self.last_level.store(level, Relaxed);
+        self.memory_end.store(now.after(MEMORY).0, Relaxed);
+        true
+    }
+
+    /// `client` is a hash of the client address. Returns whether the comparison has shown that the endpoint is at fault.
+    pub(crate) fn failed(&self, role: Role, client: u64, now: Moment) -> bool {
+        let client = 1 << (client % u64::from(u32::BITS));
+        let change = self.update(|standing| match standing {
+            Standing::InUse { strikes, clients } => {
+                let strikes = (strikes + STRIKES_PER_FAILURE).min(MAX_STRIKES);
+                let clients = clients | client;
+                Some(
+                    match strikes == MAX_STRIKES && self.has_interval_ended(now) {
+                        true => Standing::scored(0, 0, clients),
+                        false => Standing::InUse { strikes, clients },
+                    },
+                )
+            }
+            Standing::Suspect {
+                failures,
+                successes,
+                clients,
+            } => {
+                let failures = if role == Role::Sample {
+                    FAILURES.raise(failures)
+                } else {
+                    failures
+                };
+                Some(Standing::scored(failures, successes, clients | client))
+            }
+            Standing::Ejected {
+                level, probe_at, ..
+            } => match role {
+                Role::Probe => Some(Standing::paused(level + 1, 0, now)),
+                Role::StandIn => Some(Standing::Ejected {
+                    level,
+                    passed: 0,
+                    probe_at,
+                }),
+                _ => None,
+            },
+        });
+        let Some((
+            before,
+            Standing::Suspect {
+                failures,
+                successes,
+                ..
+            },
+        )) = change
+        else {
+            return false;
+        };
+        if matches!(before, Standing::InUse { .. }) {
+            self.interval_end.store(now.after(INTERVAL).0, Relaxed);
+        }
+        (failures, successes) == (FAILURES.limit, SUCCESSES.limit)
+    }
+
+    /// Records the outcome of a request that a peer got in place of this endpoint.
+    pub(crate) fn controlled(&self, outcome: Outcome, now: Moment) {
+        if outcome != Outcome::Success {
+            self.oppose(now);
+        }
+        self.update(|standing| {
+            let Standing::Suspect {
+                failures,
+                successes,
+                clients,
+            } = standing
+            else {
+                return None;
+            };
+            Some(match outcome {
+                Outcome::Success => Standing::scored(failures, SUCCESSES.raise(successes), clients),
+                Outcome::Failure | Outcome::ServerError => {
+                    Standing::scored(FAILURES.lower(failures), successes, clients)
+                }
+            })
+        });
+    }
+
+    /// Returns whether the endpoint was still a suspect. `at` is in seconds since the Unix epoch.
+    pub(crate) fn eject(&self, now: Moment, at: i64) -> bool {
+        let earlier = if now.0 < self.memory_end.load(Relaxed) {
+            self.last_level.load(Relaxed)
+        } else {
+            0
+        };
+        let ejected = Standing::paused(earlier + 1, 0, now);
+        let is_new = self
+            .update(|it| matches!(it, Standing::Suspect { .. }).then_some(ejected))
+            .is_some();
+        if is_new {
+            self.since.store(at, Relaxed);
+        }
+        is_new
+    }
+
+    pub(crate) fn save_state(&self, now: Moment) -> Option<SavedEjection> {
+        let Standing::Ejected {
+            level, probe_at, ..
+        } = self.standing()
+        else {
+            return None;
+        };
+        Some(SavedEjection {
+            level,
+            pause: probe_at.0.saturating_sub(now.0),
+            since: self.since.load(Relaxed),
+        })
+    }
+
+    /// Restores the state that the previous generation exported `age` ago.
+    pub(crate) fn restore_state(&self, known: SavedEjection, age: Duration, now: Moment) {
+        let level = known.level.clamp(1, MAX_LEVEL);
+        let probe_at = now.after(
+            Duration::from_millis(known.pause)
+                .min(pause(level))
+                .saturating_sub(age),
+        );
+        self.since.store(known.since, Relaxed);
+        self.standing.store(
+            Standing::Ejected {
+                level,
+                passed: 0,
+                probe_at,
+            }
+            .pack(),
+            Relaxed,
+        );
+    }
+
+    fn has_interval_ended(&self, now: Moment) -> bool {
+        self.interval_end.load(Relaxed) <= now.0
+    }
+
+    #[inline]
+    fn standing(&self) -> Standing {
+        Standing::unpack(self.standing.load(Relaxed))
+    }
+
+    /// Returns the standings before and after, unless `change` returns `None`.
+    fn update(
+        &self,
+        change: impl Fn(Standing) -> Option<Standing>,
+    ) -> Option<(Standing, Standing)> {
+        let mut bits = self.standing.load(Relaxed);
+        loop {
+            let before = Standing::unpack(bits);
+            let after = change(before)?;
+            match self
+                .standing
+                .compare_exchange_weak(bits, after.pack(), Relaxed, Relaxed)
+            {
+                Ok(_) => return Some((before, after)),
+                Err(current) => bits = current,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn seconds(seconds: u64) -> Moment {
+        Moment(seconds * 1000)
+    }
+
+    fn suspect(ejection: &Ejection, now: Moment) {
+        (0..3).for_each(|_| assert!(!ejection.failed(Role::Ordinary, 0, now)));
+    }
+
+    /// Returns the seconds after `start` at which a probe is due.
+    fn next_probe(ejection: &Ejection, start: u64) -> u64 {
+        (0..)
+            .find(|pause| ejection.is_usable(seconds(start + pause)))
+            .unwrap()
+    }
+
+    /// If each result is a fair coin, the expectation of `BASE` to the power of the sum of the scores never grows. By
+    /// Ville's inequality, the chance that the sum ever reaches a limit is then at most `BASE` to the minus limit.
+    #[test]
+    fn an_endpoint_like_its_peers_loses_less_than_one_comparison_in_80_000() {
+        const BASE: f64 = 1.17;
+        for Score { gain, loss, .. } in [FAILURES, SUCCESSES] {
+            assert!((BASE.powi(gain.into()) + BASE.powi((-loss).into())) / 2.0 <= 1.0);
+        }
+        assert!(BASE.powi((FAILURES.limit + SUCCESSES.limit).into()) > 80_000.0);
+    }
+
+    #[test]
+    fn only_samples_count_and_only_if_peers_succeed() {
+        let (ejection, now) = (Ejection::default(), seconds(0));
+        let fails = |role, count| (0..count).any(|_| ejection.failed(role, 0, now));
+        suspect(&ejection, now);
+        assert!(!fails(Role::Sample, 100));
+        (0..12).for_each(|_| ejection.controlled(Outcome::Success, now));
+        ejection.controlled(Outcome::ServerError, now);
+        assert!(!fails(Role::Ordinary, 100) && !fails(Role::Sample, 3) && fails(Role::Sample, 1));
+    }
+
+    #[test]
+    fn a_comparison_starts_at_most_once_per_second() {
+        let ejection = Ejection::default();
+        suspect(&ejection, Moment(0));
+        assert!(!ejection.is_trusted());
+        ejection.controlled(Outcome::Failure, Moment(0));
+        assert!(ejection.is_clear());
+        suspect(&ejection, Moment(999));
+        assert!(ejection.is_trusted());
+        suspect(&ejection, Moment(1000));
+        assert!(!ejection.is_trusted());
+    }
+
+    #[test]
+    fn the_pause_grows_with_failed_probes_and_repeated_ejections() {
+        let (ejection, mut now) = (Ejection::default(), 0);
+        let eject = |now| {
+            suspect(&ejection, seconds(now));
+            assert!(ejection.eject(seconds(now), 7) && !ejection.eject(seconds(now), 8));
+        };
+        let pass = |now| {
+            let probe = || {
+                ejection.claim_probe(seconds(now)) && ejection.succeeded(Role::Probe, seconds(now))
+            };
+            assert_eq!([probe(), probe(), probe()], [false, false, true]);
+        };
+        eject(now);
+        assert!(
+            !ejection.succeeded(Role::Sample, seconds(now)),
+            "a response from before is no probe"
+        );
+        for pause in [10, 20, 40, 80, 80] {
+            assert_eq!(
+                (next_probe(&ejection, now), ejection.since()),
+                (pause, Some(7))
+            );
+            now += pause;
+            assert!(ejection.claim_probe(seconds(now)) && !ejection.claim_probe(seconds(now)));
+            ejection.failed(Role::Probe, 0, seconds(now));
+        }
+        pass(1000);
+        eject(1300);
+        assert_eq!(next_probe(&ejection, 1300), 10);
+        pass(1310);
+        eject(1609);
+        assert_eq!(next_probe(&ejection, 1609), 20);
+
+        let next = Ejection::default();
+        next.restore_state(
+            ejection.save_state(seconds(1611)).unwrap(),
+            Duration::from_secs(3),
+            seconds(0),
+        );
+        assert_eq!((next_probe(&next, 0), next.since()), (15, Some(7)));
+    }
+}

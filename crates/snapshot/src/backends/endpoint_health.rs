@@ -1,0 +1,402 @@
+//! Health of endpoints, shared by all workers and health checks.
+//!
+//! After a failed connection, an endpoint is skipped for [`FIRST_PAUSE`], then twice as long each time, up to
+//! [`MAX_PAUSE`]. After each pause, a single request tries it. After a failed health check, it is skipped until a
+//! check succeeds. An endpoint that is [ejected](super::endpoint_ejection) is unhealthy too. If all endpoints are
+//! unhealthy, none is skipped.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
+
+use http::uri::PathAndQuery;
+use portcullis_base::backoff::Backoff;
+use serde::{Deserialize, Serialize};
+
+use super::endpoint_ejection::{Ejection, SavedEjection};
+use super::endpoint_load::EndpointLoad;
+pub use super::moment::Moment;
+use super::silence::Silence;
+use super::slow_start::SlowStart;
+
+pub const FIRST_PAUSE: Duration = Duration::from_secs(10);
+pub const MAX_PAUSE: Duration = Duration::from_secs(80);
+
+/// Lock-free.
+#[derive(Debug, Default)]
+pub struct EndpointHealth {
+    /// The bits of a [`State`]; 0 while connections and health checks succeed.
+    state: AtomicU64,
+    /// When it became unhealthy, in seconds since the Unix epoch.
+    since: AtomicI64,
+    pub ejection: Ejection,
+    pub start: SlowStart,
+    pub silence: Silence,
+    pub load: Arc<EndpointLoad>,
+    /// The last request with `Expect` had to send its body without `100 Continue`, and got none later.
+    pub ignores_expect: AtomicBool,
+}
+
+/// Active health checks of a backend.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HealthCheck {
+    pub path: PathAndQuery,
+    pub interval: Duration,
+    pub tls: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub kind: FailureKind,
+    /// In seconds since the Unix epoch.
+    pub since: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    Connect,
+    Check,
+    Ejected,
+}
+
+impl FailureKind {
+    /// Value of JSON fields and metric labels.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Connect => "connect",
+            Self::Check => "health_check",
+            Self::Ejected => "ejected",
+        }
+    }
+}
+
+/// An unhealthy state, exported for the next generation. Versions can differ: never change the meaning of a field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedHealth {
+    check_failed: bool,
+    /// Consecutive failed connections.
+    failures: u8,
+    /// Milliseconds until the next attempt.
+    pause: u64,
+    /// In seconds since the Unix epoch.
+    since: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ejection: Option<SavedEjection>,
+}
+
+/// Permission to use an endpoint. Only the state from which it was granted can be changed by its failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Trial(Option<u64>);
+
+impl Trial {
+    pub const HEALTHY: Self = Self(Some(State::HEALTHY));
+    /// The endpoint is tried during its pause because all are unhealthy: a failure changes nothing.
+    pub const WITHOUT_CHOICE: Self = Self(None);
+}
+
+/// An unhealthy state, packed into 64 bits: a flag, 7 bits for `failures` and 56 for `retry_at`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct State {
+    check_failed: bool,
+    /// Consecutive failed connections, at most [`State::MAX_FAILURES`].
+    failures: u8,
+    retry_at: Moment,
+}
+
+impl State {
+    const HEALTHY: u64 = 0;
+    const CHECK: u64 = 1 << 63;
+    const TIME_BITS: u32 = 56;
+    const MAX_FAILURES: u8 = 16;
+
+    fn unpack(bits: u64) -> Self {
+        let failures = ((bits & !Self::CHECK) >> Self::TIME_BITS) as u8;
+        let retry_at = Moment(bits & ((1 << Self::TIME_BITS) - 1));
+        Self {
+            check_failed: bits & Self::CHECK != 0,
+            failures,
+            retry_at,
+        }
+    }
+
+    /// Never returns [`HEALTHY`](Self::HEALTHY) for an unhealthy state.
+    fn pack(self) -> u64 {
+        let time = self.retry_at.0.min((1 << Self::TIME_BITS) - 1);
+        let check = if self.check_failed { Self::CHECK } else { 0 };
+        match self.failures {
+            0 => check,
+            failures => check | u64::from(failures) << Self::TIME_BITS | time,
+        }
+    }
+
+    fn is_due(self, now: Moment) -> bool {
+        !self.check_failed && self.retry_at <= now
+    }
+}
+
+fn pause(failures: u8) -> Duration {
+    Backoff::new(FIRST_PAUSE, MAX_PAUSE).delay(failures.saturating_sub(1).into())
+}
+
+impl EndpointHealth {
+    pub(crate) fn starting_slowly() -> Self {
+        Self {
+            start: SlowStart::pending(),
+            ..Self::default()
+        }
+    }
+
+    pub fn is_healthy(&self) -> bool {
+        self.state.load(Ordering::Relaxed) == State::HEALTHY && !self.ejection.is_ejected()
+    }
+
+    /// Healthy, no suspect and not in slow start: it takes each request for which it is selected.
+    #[inline]
+    pub fn is_ordinary(&self) -> bool {
+        self.state.load(Ordering::Relaxed) == State::HEALTHY
+            && self.ejection.is_trusted()
+            && self.start.has_ended()
+    }
+
+    /// Healthy, or due for a retry.
+    pub fn is_usable(&self, now: Moment) -> bool {
+        State::unpack(self.state.load(Ordering::Relaxed)).is_due(now)
+            && self.ejection.is_usable(now)
+    }
+
+    /// Permission to connect, of which an unreachable endpoint grants one after each pause. The caller must then use
+    /// the endpoint.
+    pub fn claim(&self, now: Moment) -> Option<Trial> {
+        let bits = self.state.load(Ordering::Relaxed);
+        if bits == State::HEALTHY {
+            return Some(Trial::HEALTHY);
+        }
+        let state = State::unpack(bits);
+        // Other requests wait for the outcome, or for this long if there is none.
+        let claimed = State {
+            retry_at: now.after(FIRST_PAUSE),
+            ..state
+        }
+        .pack();
+        (state.is_due(now) && self.replace(bits, claimed)).then_some(Trial(Some(claimed)))
+    }
+
+    /// Records a successful connection or response. Returns whether the endpoint was unhealthy.
+    pub fn connected(&self) -> bool {
+        let bits = self.state.load(Ordering::Relaxed);
+        // A successful connection does not clear a failed health check.
+        let failed_to_connect = bits != State::HEALTHY && !State::unpack(bits).check_failed;
+        self.recovered(failed_to_connect && self.replace(bits, State::HEALTHY))
+    }
+
+    /// Records a failed connection; of several concurrent ones, only the first counts. `at` is in seconds since the
+    /// Unix epoch. Returns whether the endpoint was healthy.
+    pub fn connect_failed(&self, trial: Trial, now: Moment, at: i64) -> bool {
+        let Trial(Some(before)) = trial else {
+            return false;
+        };
+        let state = State::unpack(before);
+        let failures = (state.failures + 1).min(State::MAX_FAILURES);
+        let after = State {
+            failures,
+            retry_at: now.after(pause(failures)),
+            ..state
+        }
+        .pack();
+        let is_new = self.replace(before, after) && before == State::HEALTHY;
+        if is_new {
+            self.since.store(at, Ordering::Relaxed);
+        }
+        is_new
+    }
+
+    /// Returns whether the endpoint was healthy.
+    pub fn check_failed(&self, at: i64) -> bool {
+        let bits = self.state.fetch_or(State::CHECK, Ordering::Relaxed);
+        if bits == State::HEALTHY {
+            self.since.store(at, Ordering::Relaxed);
+        }
+        bits == State::HEALTHY
+    }
+
+    /// Also called when health checks are disabled. Returns whether the endpoint was unhealthy.
+    pub fn check_passed(&self) -> bool {
+        self.recovered(
+            !self.is_healthy()
+                && self.state.swap(State::HEALTHY, Ordering::Relaxed) != State::HEALTHY,
+        )
+    }
+
+    fn recovered(&self, has_recovered: bool) -> bool {
+        if has_recovered {
+            self.start.restart();
+        }
+        has_recovered
+    }
+
+    pub fn failure(&self) -> Option<Failure> {
+        let bits = self.state.load(Ordering::Relaxed);
+        let kind = if bits & State::CHECK == 0 {
+            FailureKind::Connect
+        } else {
+            FailureKind::Check
+        };
+        match bits {
+            State::HEALTHY => self.ejection.since().map(|since| Failure {
+                kind: FailureKind::Ejected,
+                since,
+            }),
+            _ => Some(Failure {
+                kind,
+                since: self.since.load(Ordering::Relaxed),
+            }),
+        }
+    }
+
+    /// State for the next generation; `None` while healthy.
+    pub fn save_state(&self, now: Moment) -> Option<SavedHealth> {
+        let bits = self.state.load(Ordering::Relaxed);
+        let State {
+            check_failed,
+            failures,
+            retry_at,
+        } = State::unpack(bits);
+        let pause = retry_at.0.saturating_sub(now.0);
+        let since = self.since.load(Ordering::Relaxed);
+        let ejection = self.ejection.save_state(now);
+        (!self.is_healthy()).then_some(SavedHealth {
+            check_failed,
+            failures,
+            pause,
+            since,
+            ejection,
+        })
+    }
+
+    /// Restores the state that the previous generation exported `age` ago, except an ejection. A failed health check
+    /// is dropped unless `is_checked`, because no later check could clear it.
+    pub fn restore_state(&self, known: SavedHealth, age: Duration, is_checked: bool, now: Moment) {
+        let pause = Duration::from_millis(known.pause)
+            .min(MAX_PAUSE)
+            .saturating_sub(age);
+        let state = State {
+            check_failed: known.check_failed && is_checked,
+            failures: known.failures.min(State::MAX_FAILURES),
+            retry_at: now.after(pause),
+        };
+        self.since.store(known.since, Ordering::Relaxed);
+        self.state.store(state.pack(), Ordering::Relaxed);
+    }
+
+    fn replace(&self, before: u64, after: u64) -> bool {
+        self.state
+            .compare_exchange(before, after, Ordering::Relaxed, Ordering::Relaxed)
+            .is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn seconds(seconds: u64) -> Moment {
+        Moment(seconds * 1000)
+    }
+
+    #[test]
+    fn an_endpoint_that_fails_again_is_skipped_for_longer() {
+        let health = EndpointHealth::default();
+        assert!(health.is_healthy() && health.failure().is_none());
+        assert!(health.connect_failed(Trial::HEALTHY, seconds(100), 7));
+        assert_eq!(
+            health.failure(),
+            Some(Failure {
+                kind: FailureKind::Connect,
+                since: 7
+            })
+        );
+        let mut now = 100;
+        for pause in [10, 20, 40, 80, 80, 80] {
+            assert_eq!(health.claim(seconds(now + pause - 1)), None, "{pause}");
+            now += pause;
+            assert!(health.is_usable(seconds(now)));
+            let trial = health.claim(seconds(now)).unwrap();
+            assert_eq!(health.claim(seconds(now)), None, "one request at a time");
+            assert!(
+                !health.connect_failed(trial, seconds(now), 8),
+                "no state change"
+            );
+        }
+        assert_eq!(health.failure().unwrap().since, 7);
+        assert!(health.connected() && health.is_healthy() && !health.connected());
+    }
+
+    #[test]
+    fn requests_that_fail_together_count_once() {
+        let health = EndpointHealth::default();
+        assert!(health.connect_failed(Trial::HEALTHY, seconds(1), 0));
+        assert!(!health.connect_failed(Trial::HEALTHY, seconds(2), 0));
+        assert!(!health.connect_failed(Trial::WITHOUT_CHOICE, seconds(10), 0));
+        assert!(health.is_usable(seconds(11)));
+    }
+
+    #[test]
+    fn a_trial_without_an_outcome_is_followed_by_another() {
+        let health = EndpointHealth::default();
+        health.connect_failed(Trial::HEALTHY, seconds(0), 0);
+        assert!(health.claim(seconds(10)).is_some());
+        assert_eq!(health.claim(seconds(19)), None);
+        assert!(health.claim(seconds(20)).is_some());
+    }
+
+    #[test]
+    fn the_next_generation_inherits_unhealthy_states() {
+        let (before, minute) = (EndpointHealth::default(), Duration::from_secs(60));
+        assert_eq!(before.save_state(seconds(0)), None);
+        before.connect_failed(Trial::HEALTHY, seconds(0), 7);
+        let trial = before.claim(seconds(10)).unwrap();
+        before.connect_failed(trial, seconds(10), 8);
+        let known = before.save_state(seconds(12)).unwrap();
+
+        let after = EndpointHealth::default();
+        after.restore_state(known, Duration::from_secs(3), false, seconds(100));
+        assert_eq!(
+            after.failure(),
+            Some(Failure {
+                kind: FailureKind::Connect,
+                since: 7
+            })
+        );
+        assert!(!after.is_usable(seconds(114)) && after.is_usable(seconds(115)));
+        let trial = after.claim(seconds(115)).unwrap();
+        after.connect_failed(trial, seconds(115), 9);
+        assert!(!after.is_usable(seconds(154)), "the third failure in a row");
+        after.restore_state(known, minute, false, seconds(200));
+        assert!(after.is_usable(seconds(200)) && !after.is_healthy());
+
+        before.check_failed(9);
+        let known = before.save_state(seconds(12)).unwrap();
+        after.restore_state(known, minute, true, seconds(200));
+        assert!(!after.is_usable(seconds(1_000_000)));
+        after.restore_state(known, minute, false, seconds(200));
+        assert!(after.is_usable(seconds(200)), "no check could ever pass");
+    }
+
+    #[test]
+    fn only_a_passed_check_clears_a_failed_check() {
+        let health = EndpointHealth::default();
+        assert!(health.check_failed(5) && !health.check_failed(6));
+        assert!(!health.connected() && !health.is_usable(seconds(1_000_000)));
+        assert_eq!(
+            health.failure(),
+            Some(Failure {
+                kind: FailureKind::Check,
+                since: 5
+            })
+        );
+        assert!(health.check_passed() && health.is_healthy() && !health.check_passed());
+        // A passed health check also clears failed connections.
+        health.connect_failed(Trial::HEALTHY, seconds(0), 0);
+        assert!(health.check_passed() && health.is_healthy());
+    }
+}

@@ -1,0 +1,127 @@
+//! Services as destinations of HBONE tunnels. Empty without an HBONE port.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::shared_map::SharedMap;
+
+use super::policies::WorkloadPolicies;
+use crate::backends::clusters::Cluster;
+use crate::routing::hosts::Route;
+
+#[derive(Clone, Default)]
+pub struct MeshServices {
+    pub by_name: SharedMap<ObjectName, Arc<MeshService>>,
+    /// By ClusterIP.
+    pub by_address: SharedMap<IpAddr, ObjectName>,
+    /// The routes of requests at a waypoint, unless their Service has its own.
+    pub routes: Option<WaypointRoutes>,
+}
+
+/// By the protocol to the backend.
+#[derive(Clone)]
+pub struct WaypointRoutes {
+    pub http1: Arc<Route>,
+    pub http2: Arc<Route>,
+}
+
+impl fmt::Debug for WaypointRoutes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("WaypointRoutes")
+            .field(&self.http1.policy.authentication)
+            .finish()
+    }
+}
+
+pub struct MeshService {
+    /// The first ClusterIP; `None` if the Service is headless.
+    pub address: Option<IpAddr>,
+    pub ports: Box<[MeshPort]>,
+}
+
+pub struct MeshPort {
+    pub number: u16,
+    pub protocol: AppProtocol,
+    pub cluster: Arc<Cluster>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppProtocol {
+    /// The backend gets the HTTP version of the client.
+    Http,
+    Http2,
+    Tcp,
+    /// HTTP or TCP, by the first bytes of the client.
+    Detect,
+}
+
+/// The waypoint that a Service names with `istio.io/use-waypoint`.
+#[derive(Debug)]
+pub enum Waypoint {
+    /// This gateway, with the policies for HTTP requests and for other connections. A Service with a
+    /// RequestAuthentication has routes of its own.
+    Own {
+        http: Box<WorkloadPolicies>,
+        tcp: Box<WorkloadPolicies>,
+        routes: Option<WaypointRoutes>,
+    },
+    /// Tunnels are denied, because they would bypass its policies.
+    Other,
+}
+
+impl MeshServices {
+    pub fn port(&self, service: &ObjectName, number: u16) -> Option<&MeshPort> {
+        self.by_name
+            .get(service)?
+            .ports
+            .iter()
+            .find(|port| port.number == number)
+    }
+
+    pub fn clusters(&self) -> impl Iterator<Item = &Arc<Cluster>> {
+        self.by_name
+            .values()
+            .flat_map(|service| &service.ports)
+            .map(|port| &port.cluster)
+    }
+}
+
+impl Waypoint {
+    pub fn routes(&self) -> Option<&WaypointRoutes> {
+        if let Self::Own { routes, .. } = self {
+            routes.as_ref()
+        } else {
+            None
+        }
+    }
+
+    /// The policies of another waypoint are unknown.
+    pub fn may_deny(&self) -> bool {
+        match self {
+            Self::Own { http, routes, .. } => http.may_deny() || routes.is_some(),
+            Self::Other => true,
+        }
+    }
+
+    /// Whether both make the same decisions.
+    pub fn is_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (
+                Self::Own { http, tcp, .. },
+                Self::Own {
+                    http: other_http,
+                    tcp: other_tcp,
+                    ..
+                },
+            ) => {
+                let [ours, theirs] =
+                    [self, other].map(|it| it.routes().map(|routes| &routes.http1.policy));
+                http.is_same(other_http) && tcp.is_same(other_tcp) && ours == theirs
+            }
+            (Self::Other, Self::Other) => true,
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Authorization policies of workloads, ready to be evaluated.
+//!
+//! `compile::policies` builds them; the data plane calls [`WorkloadPolicies::decide`] for each connection. Each
+//! workload has its resolved policies, DENY and ALLOW separate, so that a decision needs no lookup, does not allocate
+//! and cannot fail. Undecidable connections are denied.
+
+mod matching;
+mod request;
+mod workload;
+
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+
+use ipnet::{IpNet, Ipv4Net};
+pub use matching::{ConnectionAttributes, SharedGraphs};
+use portcullis_base::names::object::ObjectName;
+pub use request::{
+    MatchEffect, PathTemplate, Readings, RequestAttributes, RequestMatch, RequestPath,
+};
+pub use workload::{
+    Decision, PolicyGroup, PolicySet, Reason, WorkloadPolicies, is_peer_authentication,
+};
+
+/// Name of the policy that all STRICT workloads without exceptions share. The underscores are invalid in Kubernetes
+/// names, so no AuthorizationPolicy can have it.
+pub const STATIC_STRICT: &str = "istio_converted_static_strict";
+
+/// Prefix for the names of policies that were converted from a PeerAuthentication.
+pub const CONVERTED_PREFIX: &str = "converted_peer_authentication_";
+
+/// A policy in the form of `istio.security.Authorization`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Authorization {
+    pub name: ObjectName,
+    pub scope: Scope,
+    pub action: Action,
+    /// The policy matches if any group does; without groups, it never matches.
+    pub groups: Box<[Group]>,
+    /// Evaluated for metrics, but not enforced.
+    pub dry_run: bool,
+}
+
+impl Authorization {
+    /// DENY for all connections, in place of an unreadable policy.
+    pub fn closed(name: ObjectName, scope: Scope, dry_run: bool) -> Self {
+        Self {
+            name,
+            scope,
+            action: Action::Deny,
+            groups: [Group::default()].into(),
+            dry_run,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Scope {
+    #[default]
+    Global,
+    /// All workloads in the namespace of the policy.
+    Namespace,
+    /// Workloads that refer to the policy.
+    WorkloadSelector,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Action {
+    #[default]
+    Allow,
+    Deny,
+}
+
+impl Action {
+    /// Form in documents and metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Allow => "ALLOW",
+            Self::Deny => "DENY",
+        }
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// Matches if all rules do; without rules, always.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Group {
+    pub rules: Box<[Rule]>,
+}
+
+/// Matches if any entry does; without entries, always.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rule {
+    pub matches: Box<[Match]>,
+}
+
+/// Matches if all conditions do; without conditions, never.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Match {
+    pub conditions: Box<[Condition]>,
+}
+
+/// Compares an attribute of the connection with some values. `negated` requires that none matches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Condition {
+    pub negated: bool,
+    /// Never empty.
+    pub values: Values,
+}
+
+/// An attribute and the values it is compared with. `Namespaces` to `TrustDomains` refer to the identity of the peer,
+/// which requires a verified client certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Values {
+    SourceIps(Box<[IpNet]>),
+    DestinationIps(Box<[IpNet]>),
+    DestinationPorts(Box<[u16]>),
+    /// Without an identity, the empty string is compared.
+    Namespaces(Box<[StringMatch]>),
+    /// `TRUST-DOMAIN/ns/NAMESPACE/sa/SERVICE-ACCOUNT`.
+    Principals(Box<[StringMatch]>),
+    /// In any trust domain.
+    ServiceAccounts(Box<[ServiceAccount]>),
+    TrustDomains(Box<[StringMatch]>),
+    /// Only in the policies of a waypoint.
+    Request(Box<[RequestMatch]>),
+}
+
+/// Byte-wise comparison.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum StringMatch {
+    Exact(Box<str>),
+    Prefix(Box<str>),
+    Suffix(Box<str>),
+    /// Any text that is not empty.
+    Presence,
+}
+
+/// As in an AuthorizationPolicy.
+impl fmt::Display for StringMatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Exact(text) => f.write_str(text),
+            Self::Prefix(text) => write!(f, "{text}*"),
+            Self::Suffix(text) => write!(f, "*{text}"),
+            Self::Presence => f.write_str("*"),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ServiceAccount {
+    pub namespace: Box<str>,
+    pub name: Box<str>,
+}
+
+/// Converts an IPv4-mapped network to IPv4. Addresses are canonical when they are compared, so networks must be too.
+pub fn canonical_network(network: IpNet) -> IpNet {
+    let IpNet::V6(v6) = network else {
+        return network;
+    };
+    let mapped = v6
+        .addr()
+        .to_ipv4_mapped()
+        .zip(v6.prefix_len().checked_sub(96));
+    match mapped.map(|(address, length)| Ipv4Net::new(address, length)) {
+        Some(Ok(v4)) => IpNet::V4(v4),
+        _ => network,
+    }
+}

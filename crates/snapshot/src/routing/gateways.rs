@@ -1,0 +1,368 @@
+//! Data plane configuration of Gateways: a site for each port of each address, with its listeners.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use portcullis_base::message::Request;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::{HostName, HostPattern};
+use portcullis_certs::keys::ClientKeys;
+use portcullis_certs::map::{self, Certificate, HostCertificates};
+use portcullis_tls::policy::TlsPolicy;
+
+use super::host_tree::HostTree;
+use super::hosts::{Host, PassedHost, Passthrough, Route, RoutePolicy, Tenure};
+use crate::Snapshot;
+use crate::access::auth_filter::AuthService;
+use crate::backends::clusters::ClusterMap;
+
+/// The local port of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum SiteKey {
+    /// The HTTP port of the gateway, which Ingresses and Gateways share.
+    Http,
+    /// The HTTPS port, likewise.
+    Https,
+    /// A port that is opened for Gateways and has no Ingresses.
+    Own(SocketAddr),
+}
+
+#[derive(Clone, Default)]
+pub struct Gateways(pub BTreeMap<SiteKey, Arc<Site>>);
+
+/// One port of one address.
+#[derive(Clone, Default)]
+pub struct Site {
+    pub is_tls: bool,
+    pub listeners: HostTree<Arc<Listener>>,
+    /// Number of listeners with TLS passthrough.
+    passthroughs: usize,
+}
+
+/// UDP listeners by local address.
+#[derive(Clone, Default)]
+pub struct UdpListeners(pub BTreeMap<SocketAddr, UdpListener>);
+
+#[derive(Clone)]
+pub struct UdpListener {
+    /// As [`Listener::id`].
+    pub id: Arc<str>,
+    pub route: Option<Arc<Passthrough>>,
+    /// Separate from those of the snapshot, because a Service can have the same port for TCP.
+    pub clusters: ClusterMap,
+}
+
+impl UdpListeners {
+    /// A socket for all addresses has another local address than requested if IPv6 is disabled.
+    pub fn find(&self, local: SocketAddr) -> Option<&UdpListener> {
+        let unspecified = || SocketAddr::from((Ipv6Addr::UNSPECIFIED, local.port()));
+        self.0.get(&local).or_else(|| self.0.get(&unspecified()))
+    }
+}
+
+/// A listener serves the hosts for which no other listener of its site is more specific, even if it has no route or no
+/// certificate for them, unless it cedes them.
+#[derive(Clone)]
+pub struct Listener {
+    /// `Kind namespace/name/listener`, unique.
+    pub id: Arc<str>,
+    /// By the hostname of the routes, which can be wider than that of the listener and the host.
+    pub hosts: HostTree<Arc<Host>>,
+    /// Without any, TLS handshakes fail.
+    pub certificates: Box<[Arc<HostCertificates>]>,
+    /// Refers to no Secret. For names that `certificates` do not cover, it presents a file, an issued certificate or the default one.
+    pub uses_default_certificate: bool,
+    /// Set if the listener validates client certificates.
+    pub tls: Option<Arc<TlsPolicy>>,
+    pub mode: ListenerMode,
+    /// Backends of TLS connections without HTTP.
+    pub backends: HostTree<Arc<Passthrough>>,
+    /// Hosts that stay with a wider listener, because they belong to another namespace.
+    pub ceded: Option<HostTree<()>>,
+    /// The guards in the annotations of the Gateway, as a route without backends. They precede the filters.
+    pub guards: Option<Arc<Route>>,
+    pub filters: Option<Arc<ListenerFilters>>,
+}
+
+/// The `ExternalAuth` filters that run before a request is routed.
+#[derive(Debug, PartialEq)]
+pub struct ListenerFilters {
+    /// Of the Gateway or ListenerSet.
+    pub namespace: Arc<str>,
+    /// In order. `None` if one cannot be resolved: all requests are refused.
+    pub services: Option<Box<[AuthService<RoutePolicy>]>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListenerMode {
+    Http,
+    TlsPassthrough,
+    /// The decrypted bytes are relayed.
+    TlsTerminate,
+    Tcp,
+}
+
+/// The routes of one host that may match a request, and the one that does.
+#[derive(Clone, Copy)]
+pub struct ListenerMatch<'a> {
+    pub host: &'a Arc<Host>,
+    pub route: Option<&'a Arc<Route>>,
+    /// This host or a narrower one guards variants of a path.
+    pub has_variants: bool,
+}
+
+impl Gateways {
+    pub fn site(&self, key: SiteKey) -> Option<&Arc<Site>> {
+        self.0.get(&key)
+    }
+
+    /// Hosts of all listeners.
+    pub fn hosts(&self) -> impl Iterator<Item = &Arc<Host>> {
+        let listeners = self.0.values().flat_map(|site| site.listeners.values());
+        listeners.flat_map(|listener| listener.hosts.values())
+    }
+}
+
+impl Site {
+    /// Replaces or removes the listener for a hostname.
+    pub fn set(&mut self, host: &HostPattern, listener: Option<Arc<Listener>>) {
+        let count =
+            |listener: &Listener| usize::from(listener.mode == ListenerMode::TlsPassthrough);
+        self.passthroughs -= self.listeners.remove(host).as_deref().map_or(0, count);
+        if let Some(listener) = listener {
+            self.passthroughs += count(&listener);
+            self.listeners.insert(host.clone(), listener);
+        }
+    }
+
+    /// The backend of all connections, for a TCPRoute.
+    pub fn tcp_backend(&self) -> Option<Option<PassedHost>> {
+        let listener = self
+            .listener(None)
+            .filter(|listener| listener.mode == ListenerMode::Tcp)?;
+        let passthrough = listener.backends.covering(None).next().cloned();
+        Some(passthrough.map(|passthrough| PassedHost {
+            name: None,
+            passthrough,
+        }))
+    }
+
+    pub fn has_passthrough(&self) -> bool {
+        self.passthroughs > 0
+    }
+
+    /// The listener for a canonical host or server name.
+    pub fn listener(&self, host: Option<&str>) -> Option<&Arc<Listener>> {
+        let cedes = |ceded: &HostTree<()>| ceded.covering(host).next().is_some();
+        self.listeners
+            .covering(host)
+            .find(|listener| !listener.ceded.as_ref().is_some_and(cedes))
+    }
+}
+
+impl Listener {
+    /// A wildcard listener also serves names with further labels, which its certificate does not cover.
+    pub fn inherits_certificates(&self, sni: Option<&str>) -> bool {
+        let covers = |own: &Arc<Certificate>| {
+            sni.is_none_or(|sni| own.pair.names.iter().any(|it| it.matches(sni)))
+        };
+        self.uses_default_certificate && !self.candidates(sni).next().is_some_and(covers)
+    }
+
+    /// The hosts whose routes may serve a name, the most specific first.
+    pub fn serving(&self, name: Option<&str>) -> impl Iterator<Item = &Arc<Host>> {
+        let mut owner = None::<&Tenure>;
+        self.hosts.covering(name).filter(move |&host| {
+            let Some(tenure) = &host.tenure else {
+                return true;
+            };
+            let owner = *owner.get_or_insert(tenure);
+            !(owner.is_exclusive && owner.outranks(tenure))
+        })
+    }
+
+    /// The host whose TLS options apply to a handshake. That is the most specific one, unless they would change the
+    /// handshake for requests that fall through to an older host of another namespace.
+    pub fn for_handshake(&self, sni: Option<&str>) -> Option<&Arc<Host>> {
+        let mut hosts = self.serving(sni);
+        let mut chosen = hosts.next()?;
+        let mut narrower = chosen;
+        for wider in hosts {
+            if narrower.tenure.as_ref().is_some_and(|it| it.has_all_paths) {
+                break;
+            }
+            let is_older = wider
+                .tenure
+                .as_ref()
+                .zip(chosen.tenure.as_ref())
+                .is_some_and(|(a, b)| a.outranks(b));
+            // The request for a client certificate alone rejects no client.
+            if is_older
+                && (chosen.tls.is_some() || wider.tls.is_some() || wider.client_auth.is_some())
+            {
+                chosen = wider;
+            }
+            narrower = wider;
+        }
+        Some(chosen)
+    }
+
+    /// The route for a request; `path` is canonical. If the routes of the most specific hostname do not match, those of
+    /// wider ones may.
+    pub fn find<B>(
+        &self,
+        host: Option<&str>,
+        path: &str,
+        request: &Request<B>,
+    ) -> Option<ListenerMatch<'_>> {
+        let mut first = None::<ListenerMatch<'_>>;
+        let mut has_variants = false;
+        for host in self.serving(host) {
+            let mut yielded = None;
+            has_variants |= !host.guard_index.with_variants.is_empty();
+            let found = host.routes.find_map(path, |route| {
+                Route::for_request(route, request, &mut yielded)
+            });
+            if first.is_none_or(|first| first.route.is_none() && yielded.is_some()) {
+                first = Some(ListenerMatch {
+                    host,
+                    route: yielded,
+                    has_variants,
+                });
+            }
+            if let Some(route) = found {
+                // A GRPCRoute yields only to HTTPRoutes.
+                let earlier =
+                    first.filter(|first| first.route.is_some() && route.kind == Kind::GrpcRoute);
+                return earlier.or(Some(ListenerMatch {
+                    host,
+                    route: Some(route),
+                    has_variants,
+                }));
+            }
+        }
+        first
+    }
+
+    /// The backend of a TLS connection without HTTP.
+    pub fn backend(&self, sni: Option<&str>) -> Option<PassedHost> {
+        let passthrough = self.backends.covering(sni).next()?.clone();
+        Some(PassedHost {
+            name: Some(HostName::new(sni?).ok()?),
+            passthrough,
+        })
+    }
+
+    /// The certificate for a handshake: the first candidate whose key the client supports. If it supports none, the
+    /// first one: rustls then aborts the handshake with the right alert.
+    pub fn certificate_for(
+        &self,
+        sni: Option<&str>,
+        client: ClientKeys,
+    ) -> Option<&Arc<Certificate>> {
+        map::select(
+            self.candidates(sni),
+            |certificate| &certificate.pair,
+            client,
+        )
+        .or_else(|| self.candidates(sni).next())
+    }
+
+    /// The certificates that clients can get for a server name, one for each key algorithm.
+    fn certificates_for(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<Certificate>> {
+        let mut seen = BTreeSet::new();
+        self.candidates(sni)
+            .filter(move |certificate| seen.insert(certificate.pair.algorithm))
+    }
+
+    /// The certificates that cover a server name, otherwise the first one and those for its first name.
+    fn candidates(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<Certificate>> {
+        let all = || {
+            self.certificates
+                .iter()
+                .flat_map(|it| it.iter())
+                .map(|binding| &binding.certificate)
+        };
+        let covers = move |certificate: &Certificate| {
+            sni.is_some_and(|sni| certificate.pair.names.iter().any(|name| name.matches(sni)))
+        };
+        let covering = all().position(|certificate| covers(certificate));
+        let mut rest = all().skip(covering.unwrap_or(0));
+        let first = rest.next();
+        let is_alternative = move |other: &&Arc<Certificate>| match covering {
+            Some(_) => covers(other),
+            None => first
+                .and_then(|first| first.pair.names.first())
+                .is_none_or(|it| other.pair.names.contains(it)),
+        };
+        first.into_iter().chain(rest.filter(is_alternative))
+    }
+}
+
+impl Snapshot {
+    /// The file or issued certificate that covers a server name. Unlike the Secret of an Ingress, it belongs to no
+    /// namespace.
+    pub fn common_certificates(&self, sni: &str) -> Option<&Arc<HostCertificates>> {
+        map::find(&self.certificates.exact, &self.certificates.wildcard, sni)
+            .find(|found| found.iter().all(|binding| binding.ingress.is_none()))
+    }
+
+    /// The certificates that clients of a listener can get for a server name, one for each key algorithm.
+    pub fn certificates_of<'a>(
+        &'a self,
+        listener: &'a Listener,
+        sni: &'a str,
+    ) -> impl Iterator<Item = &'a Arc<Certificate>> {
+        let inherits = listener.inherits_certificates(Some(sni));
+        let inherited = inherits.then(|| {
+            self.common_certificates(sni)
+                .unwrap_or(&self.certificates.default)
+        });
+        let inherited = inherited
+            .into_iter()
+            .flat_map(|it| it.iter())
+            .map(|binding| &binding.certificate);
+        listener
+            .certificates_for(Some(sni))
+            .filter(move |_| !inherits)
+            .chain(inherited)
+    }
+
+    /// The listener that serves `host` on a site. On the ports that Gateways share with Ingresses, there is none if an
+    /// Ingress has a more specific host.
+    pub fn listener(&self, site: SiteKey, host: Option<&str>) -> Option<&Arc<Listener>> {
+        let listener = self.gateways.site(site)?.listener(host)?;
+        if matches!(site, SiteKey::Own(_)) {
+            return Some(listener);
+        }
+        let own = match listener.mode {
+            ListenerMode::Http => listener
+                .hosts
+                .covering(host)
+                .next()
+                .map(|host| &host.pattern),
+            _ => listener
+                .backends
+                .covering(host)
+                .next()
+                .map(|backend| &backend.route.host),
+        };
+        let ingress = host.and_then(|host| self.hosts.find_named(host));
+        let wins = match (own, ingress) {
+            (_, None) => own.is_some() || self.hosts.any.is_none(),
+            (Some(own), Some(ingress)) => specificity(own) >= specificity(&ingress.pattern),
+            (None, Some(_)) => false,
+        };
+        wins.then_some(listener)
+    }
+}
+
+/// Exact names first, then longer wildcards.
+fn specificity(pattern: &HostPattern) -> (bool, usize) {
+    match pattern {
+        HostPattern::Exact(name) => (true, name.as_str().len()),
+        HostPattern::Wildcard(parent) => (false, parent.as_str().len()),
+        HostPattern::Any => (false, 0),
+    }
+}

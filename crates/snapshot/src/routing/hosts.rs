@@ -1,0 +1,538 @@
+//! Hosts and their routes.
+
+pub mod guards;
+
+use std::collections::BTreeMap;
+use std::iter::successors;
+use std::sync::Arc;
+
+use portcullis_base::message::Request;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_base::names::{HostName, HostPattern, parent_of};
+use portcullis_base::shared_map::SharedMap;
+use portcullis_base::work;
+use portcullis_net::proxy_protocol::ProxyVersion;
+use portcullis_snippets::header_rules::HeaderRules;
+use portcullis_snippets::locations::{CompetingRoute, LocationBlock};
+use portcullis_snippets::variables::decoded_path;
+use portcullis_snippets::{Snippet, locations};
+use portcullis_telemetry::route_stats::RouteStats;
+use portcullis_tls::policy::TlsPolicy;
+
+use self::guards::GuardIndex;
+use super::canary::CanaryRules;
+use super::closure::{Cause, Closure};
+use super::conditions::{Conditions, Head};
+use super::fixed_response::FixedResponse;
+use super::paths::PathMap;
+use super::redirects::Redirect;
+use super::rewrites::Rewrite;
+pub use super::route_policy::{
+    BackendProtocol, BackendTls, HttpsRedirect, Persistence, RoutePolicy,
+};
+use crate::backends::clusters::ClusterKey;
+use crate::backends::split::Split;
+use crate::tls::client_auth::ClientAuth;
+
+/// All hosts: exact names, one-label wildcards (held by the name after `*.`) and the rules without a host.
+#[derive(Clone, Default)]
+pub struct HostMap {
+    pub exact: SharedMap<HostName, Arc<Host>>,
+    pub wildcard: SharedMap<HostName, Arc<Host>>,
+    pub any: Option<Arc<Host>>,
+    /// The default backend for requests that match no rule, as a host with one route.
+    pub unmatched: Option<Arc<Host>>,
+    /// The header rules of the settings, for responses without a route.
+    pub default_headers: Option<Arc<HeaderRules>>,
+    /// Number of hosts with client authentication or their own cipher suites.
+    with_tls_policy: usize,
+    /// Number of hosts with TLS passthrough.
+    passed_through: usize,
+}
+
+impl HostMap {
+    /// The host for a canonical `sni`. Skips the lookup and returns `None` if no host has its own TLS policy.
+    pub fn for_handshake(&self, sni: Option<&str>) -> Option<&Arc<Host>> {
+        if self.with_tls_policy == 0 {
+            return None;
+        }
+        sni.map_or(self.any.as_ref(), |sni| self.find(sni))
+    }
+
+    /// Whether any host uses TLS passthrough.
+    pub fn has_passthrough(&self) -> bool {
+        self.passed_through > 0
+    }
+
+    /// The host that serves `host` (canonical): exact, then wildcard, then the rules without a host. An exact host
+    /// without a matching path does not fall through to a wildcard.
+    pub fn find(&self, host: &str) -> Option<&Arc<Host>> {
+        self.find_named(host).or(self.any.as_ref())
+    }
+
+    /// The default route, with `host` if there is one and otherwise with the default host.
+    pub fn find_unmatched<'a>(
+        &'a self,
+        host: Option<&'a Arc<Host>>,
+    ) -> Option<(&'a Arc<Host>, &'a Arc<Route>)> {
+        if let own @ Some(_) = host.and_then(|host| Some((host, host.unmatched.as_ref()?))) {
+            return own;
+        }
+        let unmatched = self.unmatched.as_ref()?;
+        unmatched
+            .routes
+            .find("/")
+            .map(|route| (host.unwrap_or(unmatched), route))
+    }
+
+    /// As [`find`](Self::find), without the rules that have no host.
+    pub fn find_named(&self, host: &str) -> Option<&Arc<Host>> {
+        self.exact
+            .get(host)
+            .or_else(|| self.wildcard.get(parent_of(host)?))
+    }
+
+    pub fn get(&self, pattern: &HostPattern) -> Option<&Arc<Host>> {
+        match pattern {
+            HostPattern::Exact(name) => self.exact.get(name),
+            HostPattern::Wildcard(parent) => self.wildcard.get(parent),
+            HostPattern::Any => self.any.as_ref(),
+        }
+    }
+
+    /// Inserts, replaces or removes the entry for `pattern`.
+    pub fn set(&mut self, pattern: &HostPattern, host: Option<Arc<Host>>) {
+        let before = self.get(pattern);
+        let after = host.as_ref();
+        let count = |has: fn(&Host) -> bool, all: usize| {
+            let counts = |host: Option<&Arc<Host>>| usize::from(host.is_some_and(|host| has(host)));
+            all + counts(after) - counts(before)
+        };
+        let with_tls_policy = count(
+            |host| host.client_auth.is_some() || host.tls.is_some(),
+            self.with_tls_policy,
+        );
+        let passed_through = count(|host| host.passthrough.is_some(), self.passed_through);
+        (self.with_tls_policy, self.passed_through) = (with_tls_policy, passed_through);
+        let (map, name) = match pattern {
+            HostPattern::Exact(name) => (&mut self.exact, name),
+            HostPattern::Wildcard(parent) => (&mut self.wildcard, parent),
+            HostPattern::Any => {
+                self.any = host;
+                return;
+            }
+        };
+        match host {
+            Some(host) => map.insert(name.clone(), host),
+            None => map.remove(name),
+        };
+    }
+
+    /// The patterns of all entries, in no order.
+    pub fn patterns(&self) -> impl Iterator<Item = HostPattern> {
+        let exact = self.exact.keys().cloned().map(HostPattern::Exact);
+        let wildcard = self.wildcard.keys().cloned().map(HostPattern::Wildcard);
+        exact
+            .chain(wildcard)
+            .chain(self.any.as_ref().map(|_| HostPattern::Any))
+    }
+}
+
+pub struct Host {
+    pub pattern: HostPattern,
+    pub routes: PathMap<Arc<Route>>,
+    pub guard_index: GuardIndex,
+    /// The route of visitors for paths without a rule, if an Ingress covers them with its annotations.
+    pub unmatched: Option<Arc<Route>>,
+    /// An Ingress of this host has a `tls` section: plain HTTP is redirected unless a route disables it.
+    pub has_tls: bool,
+    /// `None` if the cipher suites of the settings apply.
+    pub tls: Option<Arc<TlsPolicy>>,
+    /// Client certificate requirements for all routes.
+    pub client_auth: Option<Arc<ClientAuth>>,
+    /// Set if the gateway does not terminate TLS for this host.
+    pub passthrough: Option<Arc<Passthrough>>,
+    /// `server-snippet`, for all of its requests.
+    pub snippet: Option<Arc<Snippet>>,
+    /// The route for requests that a `location` of the snippet forwards, without a backend.
+    pub location_route: Option<Arc<Route>>,
+    /// `None` for the default backend.
+    pub owner: Option<HostOwner>,
+    /// Only on listeners, where requests can fall through to the host of another namespace.
+    pub tenure: Option<Box<Tenure>>,
+}
+
+/// The namespace that owns a host. Routes of other namespaces are guests.
+#[derive(Clone, Default, PartialEq)]
+pub struct HostOwner {
+    pub namespace: Arc<str>,
+    /// Its `server-snippet` can deny requests.
+    pub restricts_access: bool,
+    /// Its snippets that a guest has too, by the namespace of the guest. They run once for both.
+    pub common_snippets: BTreeMap<Arc<str>, Vec<Arc<Snippet>>>,
+}
+
+/// The owner of a host on a listener.
+pub struct Tenure {
+    pub namespace: Arc<str>,
+    /// The creation time of its oldest route.
+    pub since: i64,
+    /// `allow-shared-hosts` is off.
+    pub is_exclusive: bool,
+    /// No request falls through to a wider host.
+    pub has_all_paths: bool,
+}
+
+impl Tenure {
+    /// Whether `other` belongs to another namespace, and is younger.
+    pub(crate) fn outranks(&self, other: &Self) -> bool {
+        self.namespace != other.namespace
+            && (self.since, &self.namespace) < (other.since, &other.namespace)
+    }
+}
+
+impl Host {
+    /// A host without TLS and without an owner. The arguments determine its [`GuardIndex`].
+    pub fn new(
+        pattern: HostPattern,
+        routes: PathMap<Arc<Route>>,
+        client_auth: Option<Arc<ClientAuth>>,
+        snippet: Option<Arc<Snippet>>,
+    ) -> Self {
+        Self {
+            pattern,
+            guard_index: GuardIndex::new(&routes, client_auth.as_deref(), snippet.as_deref()),
+            routes,
+            unmatched: None,
+            has_tls: false,
+            tls: None,
+            client_auth,
+            passthrough: None,
+            snippet,
+            location_route: None,
+            owner: None,
+            tenure: None,
+        }
+    }
+
+    pub fn is_guest(&self, route: &Route) -> bool {
+        self.owner
+            .as_ref()
+            .is_some_and(|owner| owner.namespace != route.owner.namespace)
+    }
+
+    /// Whether `route` is a guest below restrictions of the owner, which none of its options may lift.
+    pub fn binds(&self, route: &Route) -> bool {
+        self.owner
+            .as_ref()
+            .is_some_and(|owner| owner.restricts_access)
+            && !route.policy.is_challenge
+            && self.is_guest(route)
+    }
+
+    /// Whether it is one of the hosts of a large refused Ingress, which share one route that answers 503.
+    pub fn is_refused(&self) -> bool {
+        self.unmatched
+            .as_ref()
+            .is_some_and(|route| route.host != self.pattern)
+    }
+
+    /// The route for a request whose path was rewritten.
+    pub fn route_for<B>(&self, path: &str, request: &Request<B>) -> Option<&Arc<Route>> {
+        let unconditional = self
+            .routes
+            .find(path)
+            .filter(|route| route.conditional.is_none());
+        unconditional.or_else(|| {
+            let mut yielded = None;
+            let found = self.routes.find_map(path, |route| {
+                Route::for_request(route, request, &mut yielded)
+            });
+            found
+                .filter(|route| route.kind != Kind::GrpcRoute)
+                .or(yielded)
+                .or(found)
+        })
+    }
+
+    /// The `location` of the host's snippet that serves a request in place of `route`. `path` is canonical.
+    pub fn location_for(&self, path: &str, route: Option<&Arc<Route>>) -> Option<&LocationBlock> {
+        let rival = route.map(|route| {
+            if self.binds(route) {
+                // Only a more specific path counts for a guest.
+                let path = self.routes.stem(&route.path);
+                return CompetingRoute {
+                    path,
+                    loses_ties: true,
+                    ..CompetingRoute::default()
+                };
+            }
+            CompetingRoute {
+                path: &route.path,
+                is_pattern: self.routes.is_pattern(&route.path),
+                loses_ties: false,
+                restricts_access: route.restricts_access(),
+                locations: route
+                    .policy
+                    .snippet
+                    .as_ref()
+                    .map_or(&[], |snippet| &snippet.locations),
+            }
+        });
+        locations::find(
+            &self.snippet.as_ref()?.locations,
+            &decoded_path(path),
+            rival,
+        )
+    }
+
+    /// Every route that matches a request, in order of precedence.
+    pub fn all_routes_for(&self, path: &str, request: Head<'_>) -> Vec<&Arc<Route>> {
+        let holds = |route: &&Arc<Route>| {
+            route
+                .conditional
+                .as_ref()
+                .is_none_or(|it| it.conditions.hold(request))
+        };
+        let routes = self
+            .routes
+            .find_all(path)
+            .flat_map(Route::with_alternatives);
+        let mut all: Vec<_> = routes
+            .take_while(|_| work::spend(50))
+            .filter(holds)
+            .collect();
+        all.sort_by_key(|route| {
+            route
+                .conditional
+                .as_ref()
+                .is_some_and(|it| it.yields(request))
+        });
+        all
+    }
+}
+
+/// The backend for TLS connections that the gateway does not terminate (`ssl-passthrough`).
+pub struct Passthrough {
+    /// The route of `/`. Only the options that depend on the client address alone apply.
+    pub route: Arc<Route>,
+    /// The PROXY protocol header that the backend gets first.
+    pub proxy_header: Option<ProxyVersion>,
+    /// Set if all connections are closed.
+    pub closed_by: Option<Closure>,
+}
+
+impl PartialEq for Passthrough {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.route, &other.route)
+            && self.proxy_header == other.proxy_header
+            && self.closed_by == other.closed_by
+    }
+}
+
+/// A host whose connection is passed through.
+pub struct PassedHost {
+    /// The SNI name.
+    pub name: Option<HostName>,
+    pub passthrough: Arc<Passthrough>,
+}
+
+/// The action and options for one path of one host.
+#[derive(Clone)]
+pub struct Route {
+    /// The host pattern of the rule, which keeps the cardinality of metrics bounded.
+    pub host: HostPattern,
+    pub path: Arc<str>,
+    /// The object with the rule, whose kind is `kind`.
+    pub owner: ObjectName,
+    pub kind: Kind,
+    /// When that object was created, in seconds since the Unix epoch.
+    pub created: Option<i64>,
+    pub action: RouteAction,
+    /// The Services of the rule, if the route does not forward.
+    pub withheld: Box<[ObjectName]>,
+    /// Used while the main backend has no endpoints.
+    pub fallback: Option<Arc<ClusterKey>>,
+    /// Changes to the forwarded request.
+    pub rewrite: Option<Box<Rewrite>>,
+    pub policy: Arc<RoutePolicy>,
+    /// Only for routes that forward.
+    pub canary: Option<Box<Canary>>,
+    /// Restricts the route to some of the requests for its path.
+    pub conditional: Option<Box<Conditional>>,
+    /// Preserved when the route changes.
+    pub stats: Arc<RouteStats>,
+}
+
+/// Conditions of a route, and the next one for the same path.
+#[derive(Clone)]
+pub struct Conditional {
+    pub conditions: Conditions,
+    /// A GRPCRoute that gets other requests than gRPC only if no HTTPRoute matches them.
+    pub prefers_grpc: bool,
+    pub otherwise: Option<Arc<Route>>,
+}
+
+impl Conditional {
+    fn yields(&self, request: Head<'_>) -> bool {
+        self.prefers_grpc && !request.is_grpc()
+    }
+}
+
+impl Drop for Conditional {
+    /// Without recursion, because a path can have more routes than the stack has room for.
+    fn drop(&mut self) {
+        let mut next = self.otherwise.take();
+        while let Some(route) = next.and_then(Arc::into_inner) {
+            next = route
+                .conditional
+                .and_then(|mut conditional| conditional.otherwise.take());
+        }
+    }
+}
+
+impl Route {
+    /// A route of `object` for the path `/` of any host.
+    pub fn catch_all(
+        kind: Kind,
+        object: ObjectName,
+        action: RouteAction,
+        policy: Arc<RoutePolicy>,
+    ) -> Self {
+        Self {
+            host: HostPattern::Any,
+            path: "/".into(),
+            owner: object,
+            kind,
+            created: None,
+            action,
+            withheld: Box::default(),
+            fallback: None,
+            rewrite: None,
+            policy,
+            canary: None,
+            conditional: None,
+            stats: Arc::default(),
+        }
+    }
+
+    /// Sort key: the oldest first, and those without a time last.
+    pub fn age_order(&self) -> (i64, &ObjectName) {
+        (self.created.unwrap_or(i64::MAX), &self.owner)
+    }
+
+    /// Whether its rule names `service`. A rule whose object is refused could name any Service of its namespace.
+    pub fn is_in_front_of(&self, service: &ObjectName) -> bool {
+        let is_unknown = self.action.cause() == Some(Cause::Object) && self.withheld.is_empty();
+        self.backends().iter().any(|key| key.service == *service)
+            || self.withheld.contains(service)
+            || is_unknown && self.owner.namespace == service.namespace
+    }
+
+    /// All backends that can get its requests, except the fallback.
+    pub fn backends(&self) -> Vec<&ClusterKey> {
+        let own = match &self.action {
+            RouteAction::Forward(backend) => vec![&**backend],
+            RouteAction::Split(split) => {
+                split.routes().flat_map(|route| route.backends()).collect()
+            }
+            _ => Vec::new(),
+        };
+        own.into_iter()
+            .chain(
+                self.canary
+                    .iter()
+                    .flat_map(|canary| canary.route.backends()),
+            )
+            .collect()
+    }
+
+    /// `route`, and the following ones for the same path.
+    pub fn with_alternatives(route: &Arc<Self>) -> impl Iterator<Item = &Arc<Self>> {
+        successors(Some(route), |route| {
+            route.conditional.as_ref()?.otherwise.as_ref()
+        })
+    }
+
+    /// `route`, or the next one for the same path whose conditions hold for the request. `yielded` gets the first
+    /// GRPCRoute that leaves the request to HTTPRoutes.
+    pub fn for_request<'a, B>(
+        mut route: &'a Arc<Self>,
+        request: &Request<B>,
+        yielded: &mut Option<&'a Arc<Self>>,
+    ) -> Option<&'a Arc<Self>> {
+        while let Some(conditional) = &route.conditional {
+            if conditional.conditions.hold(request) {
+                if !conditional.yields(request.into()) {
+                    break;
+                }
+                yielded.get_or_insert(route);
+            }
+            route = conditional
+                .otherwise
+                .as_ref()
+                .filter(|_| !work::is_exhausted())?;
+        }
+        Some(route)
+    }
+}
+
+/// Another backend for some of the requests of a route.
+#[derive(Clone)]
+pub struct Canary {
+    pub rules: Arc<CanaryRules>,
+    /// The route of canary requests. It has the policy and names of the main Ingress.
+    pub route: Arc<Route>,
+}
+
+impl PartialEq for Canary {
+    fn eq(&self, other: &Self) -> bool {
+        self.rules == other.rules && Arc::ptr_eq(&self.route, &other.route)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RouteAction {
+    Forward(Arc<ClusterKey>),
+    /// Several backends, each with a route of its own.
+    Split(Arc<Split<Route>>),
+    /// 500: the route has no valid backend.
+    Fail,
+    /// No backend, or one that Portcullis does not serve, such as a `resource`: 404.
+    NotFound,
+    /// Takes precedence over the redirect to HTTPS.
+    Redirect(Arc<Redirect>),
+    /// Sent in place of the response of a backend, so after all access rules.
+    Respond(Arc<FixedResponse>),
+    /// 503.
+    Refuse(Arc<Closure>),
+}
+
+impl From<Closure> for RouteAction {
+    fn from(closure: Closure) -> Self {
+        Self::Refuse(closure.into())
+    }
+}
+
+impl RouteAction {
+    pub fn forwards(&self) -> bool {
+        matches!(self, Self::Forward(_) | Self::Split(_))
+    }
+
+    pub fn closure(&self) -> Option<&Closure> {
+        if let Self::Refuse(closure) = self {
+            Some(closure)
+        } else {
+            None
+        }
+    }
+
+    pub fn cause(&self) -> Option<Cause> {
+        self.closure().map(|closure| closure.cause)
+    }
+
+    pub fn is_closed(&self) -> bool {
+        matches!(self, Self::Fail | Self::Refuse(_))
+    }
+}

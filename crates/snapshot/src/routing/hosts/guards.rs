@@ -1,0 +1,220 @@
+//! Everything that can keep a request from the backend of a route (`docs/adr/0067-guards-and-readings.md`).
+//!
+//! Code that asks whether or how a route restricts access reads [`Route::guards`] and [`Host::guards`], and matches
+//! exhaustively, so that it cannot overlook a new kind.
+
+use std::sync::Arc;
+
+use portcullis_snippets::Snippet;
+use portcullis_snippets::access_rules::Satisfy;
+
+use super::{Host, Route, RouteAction, RoutePolicy};
+use crate::access::auth_filter::AuthService;
+use crate::access::authentication::AuthRule;
+use crate::access::client_addresses::SourceRanges;
+use crate::access::limits::Limits;
+use crate::routing::closure::Cause;
+use crate::routing::paths::PathMap;
+use crate::tls::client_auth::ClientAuth;
+
+/// A request that has passed a guard has also passed an equal one.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Guard<'a> {
+    ClientCertificate(&'a ClientAuth),
+    Addresses(&'a SourceRanges),
+    Authentication(&'a AuthRule),
+    /// `satisfy: any`: one of the rules, or an address that the ranges name as allowed.
+    AnyOf(&'a [AuthRule], Option<&'a SourceRanges>),
+    /// `ExternalAuth`.
+    Filter(&'a AuthService<RoutePolicy>),
+    /// Rate and connection limits.
+    Rate(&'a Limits),
+    /// A snippet that does more than set header fields.
+    Script(&'a Snippet),
+    /// The gateway responds in place of a backend.
+    Answer(&'a RouteAction),
+    Closed(Cause),
+}
+
+impl Guard<'_> {
+    /// A noun for messages.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::ClientCertificate(_) => "client certificate",
+            Self::Addresses(_) => "address list",
+            Self::Authentication(AuthRule::ApiKey(_)) => "API key",
+            Self::Authentication(AuthRule::MeshToken(_) | AuthRule::Token(_)) => "token",
+            Self::Authentication(AuthRule::Password(_)) => "password",
+            Self::Authentication(AuthRule::Service(_)) => "external authentication",
+            Self::Authentication(AuthRule::Oidc(_)) => "login",
+            Self::AnyOf(..) => "authentication",
+            Self::Filter(_) => "ExternalAuth filter",
+            Self::Rate(_) => "rate limit",
+            Self::Script(_) => "snippet",
+            Self::Answer(RouteAction::Redirect(_)) => "redirect",
+            Self::Answer(_) => "fixed response",
+            Self::Closed(_) => "closure",
+        }
+    }
+
+    /// Whether it admits only the clients that it knows by a credential or an address.
+    pub fn requires_identity(self) -> bool {
+        match self {
+            Self::Addresses(sources) => sources.has_allowlist(),
+            Self::ClientCertificate(_)
+            | Self::Authentication(_)
+            | Self::AnyOf(..)
+            | Self::Filter(_) => true,
+            Self::Rate(_) | Self::Script(_) | Self::Answer(_) | Self::Closed(_) => false,
+        }
+    }
+
+    /// Whether it may hide the backend from a client, and does not just slow that down or respond to all alike.
+    pub fn protects_backend(self) -> bool {
+        match self {
+            Self::ClientCertificate(_)
+            | Self::Addresses(_)
+            | Self::Authentication(_)
+            | Self::AnyOf(..)
+            | Self::Filter(_)
+            | Self::Script(_)
+            | Self::Closed(_) => true,
+            Self::Rate(_) | Self::Answer(_) => false,
+        }
+    }
+}
+
+impl RoutePolicy {
+    pub fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
+        let rules = self.authentication.rules();
+        let sources = self.sources.as_deref();
+        let (choice, sources, rules) = match self.satisfy {
+            Satisfy::Any if !rules.is_empty() => {
+                (Some(Guard::AnyOf(rules, sources)), None, &[][..])
+            }
+            Satisfy::Any | Satisfy::All => (None, sources, rules),
+        };
+        choice
+            .into_iter()
+            .chain(sources.map(Guard::Addresses))
+            .chain(rules.iter().map(Guard::Authentication))
+            .chain(
+                self.auth_filters
+                    .as_deref()
+                    .unwrap_or_default()
+                    .iter()
+                    .map(Guard::Filter),
+            )
+            .chain(self.limits.as_deref().map(Guard::Rate))
+            .chain(script(self.snippet.as_deref()))
+    }
+}
+
+impl Route {
+    /// Without those of its host.
+    pub fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
+        let of_action = match &self.action {
+            RouteAction::Forward(_) | RouteAction::Split(_) => None,
+            RouteAction::Redirect(redirect) => {
+                redirect.is_guard.then_some(Guard::Answer(&self.action))
+            }
+            RouteAction::Respond(_) | RouteAction::NotFound => Some(Guard::Answer(&self.action)),
+            RouteAction::Refuse(closure) => Some(Guard::Closed(closure.cause)),
+            RouteAction::Fail => Some(Guard::Closed(Cause::Path)),
+        };
+        of_action.into_iter().chain(self.policy.guards())
+    }
+
+    pub fn restricts_access(&self) -> bool {
+        self.guards().next().is_some()
+    }
+
+    /// The first guard that a request does not pass if `other` serves it.
+    pub fn guard_missing_from(&self, other: &Self) -> Option<Guard<'_>> {
+        if Arc::ptr_eq(&self.policy, &other.policy) && self.action == other.action {
+            return None;
+        }
+        self.guards().find(|guard| !other.has_guard(*guard))
+    }
+
+    /// Whether it requires credentials of its own that are not among `others`, the guards of the paths that it
+    /// leads to. It is then another entrance to the whole Service, and its rewrites may lead anywhere.
+    pub fn is_entrance_beside<'a>(&self, others: impl Iterator<Item = Guard<'a>> + Clone) -> bool {
+        let is_own =
+            |guard: Guard<'_>| guard.requires_identity() && others.clone().all(|it| it != guard);
+        (self.policy.states_identity || self.policy.auth_filters.is_some())
+            && self.policy.guards().any(is_own)
+    }
+
+    /// `guard-path-variants`. It counts as set if its value or the whole object is refused.
+    pub fn guards_variants(&self) -> bool {
+        self.policy.guards_variants
+            || matches!(
+                self.action.cause(),
+                Some(Cause::Annotation("guard-path-variants") | Cause::Object)
+            )
+    }
+
+    pub fn has_guard(&self, guard: Guard<'_>) -> bool {
+        self.guards().any(|own| own == guard)
+    }
+}
+
+impl Host {
+    /// Those that apply to all its routes.
+    pub fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
+        of_host(self.client_auth.as_deref(), self.snippet.as_deref())
+    }
+}
+
+fn of_host<'a>(
+    client_auth: Option<&'a ClientAuth>,
+    snippet: Option<&'a Snippet>,
+) -> impl Iterator<Item = Guard<'a>> + Clone {
+    client_auth
+        .map(Guard::ClientCertificate)
+        .into_iter()
+        .chain(script(snippet))
+}
+
+fn script(snippet: Option<&Snippet>) -> Option<Guard<'_>> {
+    snippet
+        .filter(|snippet| !snippet.is_passive())
+        .map(Guard::Script)
+}
+
+/// What a request needs to know about the guards of a host without visiting its routes.
+#[derive(Default)]
+pub struct GuardIndex {
+    /// The host or one of its routes has a guard.
+    pub has_guards: bool,
+    /// The paths of the guarded routes with [`Route::guards_variants`].
+    pub with_variants: Box<[Arc<str>]>,
+}
+
+impl GuardIndex {
+    pub fn new(
+        routes: &PathMap<Arc<Route>>,
+        client_auth: Option<&ClientAuth>,
+        snippet: Option<&Snippet>,
+    ) -> Self {
+        let mut index = Self {
+            has_guards: of_host(client_auth, snippet).next().is_some(),
+            ..Self::default()
+        };
+        let mut paths = Vec::new();
+        for route in routes
+            .iter()
+            .flat_map(Route::with_alternatives)
+            .filter(|it| it.restricts_access())
+        {
+            index.has_guards = true;
+            paths.extend(route.guards_variants().then(|| route.path.clone()));
+        }
+        paths.dedup();
+        Self {
+            with_variants: paths.into(),
+            ..index
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Servers that get copies of requests. Their responses are ignored.
+
+use std::sync::Arc;
+
+use portcullis_snippets::request_text::RequestText;
+
+use super::redirects::Location;
+use super::subrequests::server::Server;
+use crate::backends::clusters::ClusterKey;
+
+/// All mirrors of a route. `P` is the route policy, which contains this type.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Mirrors<P> {
+    pub target: Option<Arc<Mirror>>,
+    pub services: Vec<ServiceMirror<P>>,
+}
+
+impl<P> Mirrors<P> {
+    pub fn new(target: Option<Arc<Mirror>>) -> Arc<Self> {
+        Arc::new(Self {
+            target,
+            services: Vec::new(),
+        })
+    }
+}
+
+/// A `RequestMirror` filter: the Service gets the same request as the backend.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ServiceMirror<P> {
+    pub cluster: Arc<ClusterKey>,
+    pub policy: Arc<P>,
+    pub fraction: Fraction,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fraction {
+    pub numerator: u32,
+    pub denominator: u32,
+}
+
+impl Fraction {
+    /// Returns `true` with this probability.
+    pub fn sample(self) -> bool {
+        fastrand::u32(..self.denominator.max(1)) < self.numerator
+    }
+}
+
+/// The annotation `mirror-target`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Mirror {
+    pub url: Location,
+    pub server: Server,
+    /// `Host`; `None` is the host of the URL.
+    pub host: Option<RequestText>,
+    pub gets_body: bool,
+}

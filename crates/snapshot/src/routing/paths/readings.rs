@@ -1,0 +1,223 @@
+//! The other paths that a backend may read in a canonical one.
+
+use std::iter;
+use std::sync::Arc;
+
+use memchr::memchr2;
+use portcullis_base::work;
+
+use super::canonical::{PathError, assembled_path};
+
+/// Work units for one step on one byte.
+const BYTE_COST: usize = 8;
+
+/// Something that real servers do to a path before they route it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// `%2F` separates segments: nginx, and all servers of WSGI and CGI.
+    DecodeSlashes,
+    /// So does `%5C`: servers on Windows.
+    DecodeBackslashes,
+    /// `%40` is `@`, and `%3B` is `;`.
+    DecodeReserved,
+    /// A segment ends at `;`: servlet containers.
+    DropParameters,
+    /// The path ends at `;`: routers that take it for the start of the query.
+    EndAtSemicolon,
+}
+
+impl Step {
+    pub const ALL: [Self; 5] = [
+        Self::DecodeSlashes,
+        Self::DecodeBackslashes,
+        Self::DecodeReserved,
+        Self::DropParameters,
+        Self::EndAtSemicolon,
+    ];
+
+    /// `None` if nothing changes.
+    fn apply(self, path: &str) -> Option<String> {
+        let as_slash = |escape| path.contains(escape).then(|| path.replace(escape, "/"));
+        match self {
+            Self::DecodeSlashes => as_slash("%2F"),
+            Self::DecodeBackslashes => as_slash("%5C"),
+            Self::DecodeReserved => unescape_reserved(path),
+            Self::DropParameters => path
+                .contains(';')
+                .then(|| Vec::from_iter(path.split('/').map(before_semicolon)).join("/")),
+            Self::EndAtSemicolon => path
+                .contains(';')
+                .then(|| before_semicolon(path).to_owned()),
+        }
+    }
+}
+
+fn before_semicolon(text: &str) -> &str {
+    text.split_once(';').map_or(text, |(start, _)| start)
+}
+
+/// `false` if [`readings`] has none.
+#[inline]
+pub fn may_have_readings(path: &str) -> bool {
+    memchr2(b'%', b';', path.as_bytes()).is_some()
+}
+
+/// The canonical forms of all other paths that `steps` lead to, in any order and combination: a request can pass
+/// several servers. `path` is canonical. The list is incomplete if the [`work`] allowance is exhausted.
+///
+/// # Errors
+/// A reading has a dot segment. Servers resolve it before or after they merge slashes, so the result is unknown.
+pub fn readings(path: &str, steps: &[Step]) -> Result<Vec<String>, PathError> {
+    let mut all = Vec::<String>::new();
+    let mut expanded = 0;
+    if !may_have_readings(path) {
+        return Ok(all);
+    }
+    loop {
+        let Some(current) = iter::once(path)
+            .chain(all.iter().map(String::as_str))
+            .nth(expanded)
+        else {
+            return Ok(all);
+        };
+        let results = steps.iter().filter_map(|step| step.apply(current));
+        for result in
+            Vec::from_iter(results.take_while(|result| work::spend(BYTE_COST * result.len())))
+        {
+            let reading = assembled_path(&result)?;
+            if !all.iter().any(|known| *known == reading) {
+                all.push(reading.into_owned());
+            }
+        }
+        expanded += 1;
+    }
+}
+
+/// The paths that a backend which ignores case and a final slash takes for `path`, as far as they can select one of
+/// the routes with the `configured` paths. Regular expressions count as lower case.
+pub fn variants(path: &str, configured: &[Arc<str>]) -> Vec<String> {
+    let respelled = configured
+        .iter()
+        .take_while(|own| work::spend(20 + own.len()))
+        .filter_map(|own| {
+            let own = own.trim_end_matches('/');
+            let (start, rest) = path.split_at_checked(own.len())?;
+            (start != own && start.eq_ignore_ascii_case(own)).then(|| format!("{own}{rest}"))
+        });
+    let mut all: Vec<_> = respelled
+        .chain([path.to_ascii_lowercase(), path.to_owned()])
+        .collect();
+    all.dedup();
+    let toggled = |path: &String| {
+        path.strip_suffix('/')
+            .map_or_else(|| format!("{path}/"), str::to_owned)
+    };
+    all.extend(Vec::from_iter(all.iter().map(toggled)));
+    all.retain(|variant| !variant.is_empty() && variant != path);
+    all
+}
+
+/// Decodes the characters that a segment can contain with or without an escape, such as `@`. Most backends take both
+/// for the same. `None` if `path`, whose escapes are normalized, has none of them.
+pub fn unescape_reserved(path: &str) -> Option<String> {
+    let mut parts = path.split('%');
+    let mut decoded = parts
+        .next()
+        .filter(|start| start.len() < path.len())?
+        .to_owned();
+    for part in parts {
+        let escaped = part
+            .split_at_checked(2)
+            .and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
+        match escaped.filter(|(byte, _)| b"!$&'()*+,:;=@".contains(byte)) {
+            Some((byte, rest)) => {
+                decoded.push(byte.into());
+                decoded.push_str(rest);
+            }
+            None => decoded.extend(["%", part]),
+        }
+    }
+    (decoded.len() < path.len()).then_some(decoded)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::routing::paths::canonical_path;
+
+    fn sorted(mut paths: Vec<String>) -> String {
+        paths.sort();
+        paths.join(" ")
+    }
+
+    #[test]
+    fn steps_combine_in_every_order() {
+        for (path, expected) in [
+            ("/a/b", ""),
+            ("/a%20b/%252F", ""),
+            ("/%2Fa%5Cb", "/%2Fa/b /a%5Cb /a/b"),
+            ("/%40me", "/@me"),
+            ("/a%3Bx/b", "/a /a/b /a;x/b"),
+            ("/;x%2Fa/b", "/ /;x/a/b /a/b /b"),
+        ] {
+            assert_eq!(
+                sorted(readings(path, &Step::ALL).unwrap()),
+                expected,
+                "{path}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_reading_with_dots_is_unknown() {
+        for path in ["/a/..%3B/b", "/a/.%3Bx/b", "/a%2F..%3B/b"] {
+            assert_eq!(canonical_path(path).as_deref(), Ok(path));
+            assert!(readings(path, &Step::ALL).is_err(), "{path}");
+        }
+    }
+
+    #[test]
+    fn a_long_path_with_every_kind_of_escape_leaves_most_of_the_allowance() {
+        let path = "/group%2Fname;v=1/a%5Cb/me%40example.com%3Bq".repeat(45);
+        let mut allowance = work::Allowance::default();
+        assert!(
+            allowance
+                .meter(|| readings(&path, &Step::ALL))
+                .unwrap()
+                .len()
+                > 10
+        );
+        assert!(
+            path.len() > 1900 && allowance.left() > work::LIMIT / 2,
+            "{}",
+            allowance.left()
+        );
+        assert!(work::bounded(|| readings(&path.repeat(30), &Step::ALL)).is_none());
+    }
+
+    #[test]
+    fn variants_have_the_configured_case() {
+        let configured = ["/Admin/".into(), "/other".into()];
+        assert_eq!(
+            sorted(variants("/ADMIN/X", &configured)),
+            "/ADMIN/X/ /Admin/X /Admin/X/ /admin/x /admin/x/"
+        );
+        assert_eq!(sorted(variants("/other/", &configured)), "/other");
+        assert_eq!(sorted(variants("/", &configured)), "");
+    }
+
+    proptest! {
+        #[test]
+        fn readings_are_canonical_and_few(raw in "/(a|/|\\.|;|%2F|%5C|%3B|%40|%25){0,24}") {
+            let Ok(path) = canonical_path(&raw) else { return Ok(()) };
+            let all = readings(&path, &Step::ALL).unwrap_or_default();
+            prop_assert!(all.len() < 100);
+            for reading in &all {
+                prop_assert_eq!(&*canonical_path(reading).unwrap(), reading);
+                prop_assert!(reading.len() < path.len());
+            }
+        }
+    }
+}

@@ -1,0 +1,403 @@
+//! Who receives a request that the gateway sends for a route: to `auth-url` or `mirror-target`.
+//!
+//! | the URL names | the receiver |
+//! |---|---|
+//! | a Service | its endpoints |
+//! | the host of the request, or one whose route is in the same or a trusted namespace | that route |
+//! | any other name | what DNS says; the route if that is an address of this gateway |
+//!
+//! Any namespace can add a route for any host, so a foreign route alone is no reason to send it the credentials of a
+//! visitor, or to let it decide.
+
+mod addresses;
+pub mod server;
+
+use std::sync::Arc;
+
+use http::Uri;
+use portcullis_base::names::{HostPattern, canonical_host, parent_of};
+
+use self::addresses::is_same_address;
+use super::conditions::Head;
+use super::gateways::{Listener, ListenerMode, SiteKey};
+use super::hosts::{Host, Passthrough, Route, RouteAction};
+use super::paths::canonical_path;
+use super::redirects::{Location, RequestedUrl};
+use crate::Snapshot;
+
+/// Subrequests of subrequests, such as that of a login service behind another one.
+pub const MAX_DEPTH: usize = 4;
+
+/// With the URL as it is configured.
+#[derive(Clone, Copy)]
+pub enum Purpose<'a> {
+    Login(&'a Location),
+    Mirror(&'a Location),
+}
+
+pub struct Question<'a> {
+    /// The route that needs the subrequest.
+    pub from: &'a Route,
+    /// Where the visitor arrived.
+    pub site: SiteKey,
+    /// The canonical host that the visitor requested.
+    pub host: Option<&'a str>,
+    pub purpose: Purpose<'a>,
+    pub url: &'a Uri,
+    /// The host of the URL has no variables.
+    pub is_named: bool,
+    pub head: Head<'a>,
+}
+
+pub struct Resolution {
+    pub reach: Reach,
+    /// The route that the subrequest leads to, even if it cannot receive it.
+    pub route: Option<Arc<Route>>,
+    pub target: Result<Target, Fault>,
+    /// The route that a visitor would reach, if that is not the target.
+    pub ignored: Option<Arc<Route>>,
+}
+
+/// Why a route receives a subrequest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reach {
+    /// It is in the same namespace, or in one of `subrequest-namespaces`.
+    Trusted,
+    /// It is on the host that the visitor requested.
+    OwnHost,
+    /// Only if DNS leads to this gateway.
+    Dns,
+}
+
+#[derive(Clone)]
+pub struct Target {
+    pub site: SiteKey,
+    pub listener: Option<Arc<Listener>>,
+    /// `None` for a TLSRoute.
+    pub host: Option<Arc<Host>>,
+    pub route: Arc<Route>,
+    /// Set if the backend terminates TLS.
+    pub passthrough: Option<Arc<Passthrough>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Fault {
+    #[error("its route needs the same subrequest")]
+    Loop,
+    #[error("no route serves it")]
+    NoRoute,
+    /// The route for `/` is older, but would answer in place of an authentication service that it knows nothing of.
+    #[error("its route is in another namespace and younger than the one for /")]
+    Displaced,
+}
+
+/// The routes of one site for the host of a URL.
+struct Offer<'a> {
+    site: SiteKey,
+    listener: Option<&'a Arc<Listener>>,
+    /// The most specific host pattern.
+    pattern: &'a HostPattern,
+    /// Those that match, in order of precedence.
+    routes: Vec<Candidate<'a>>,
+    passthrough: Option<&'a Arc<Passthrough>>,
+}
+
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
+    host: Option<&'a Arc<Host>>,
+    route: &'a Arc<Route>,
+}
+
+/// One resolution of a question.
+struct Search<'a> {
+    snapshot: &'a Snapshot,
+    question: &'a Question<'a>,
+    url: RequestedUrl<'a>,
+    /// The port in the URL, if the author wrote it.
+    port: Option<u16>,
+}
+
+impl Snapshot {
+    /// `None` if the URL is no matter of this gateway.
+    pub fn resolve(&self, question: &Question<'_>) -> Option<Resolution> {
+        let url = question.url;
+        let host = canonical_host(url.host()?).ok()?;
+        let path = canonical_path(url.path()).ok()?;
+        let port = url.port_u16().filter(|_| question.is_named);
+        if port.is_some_and(|port| !self.is_public_port(port) && !self.is_local_port(port)) {
+            return None;
+        }
+        let url = RequestedUrl {
+            https: url.scheme_str() == Some("https"),
+            host: Some(&host),
+            port: url.port_u16(),
+            path: url.path(),
+            canonical: &path,
+            query: url.query(),
+        };
+        let search = Search {
+            snapshot: self,
+            question,
+            url,
+            port,
+        };
+        let usual = if url.https {
+            SiteKey::Https
+        } else {
+            SiteKey::Http
+        };
+        let sites = [usual].into_iter().chain(
+            self.gateways
+                .0
+                .keys()
+                .copied()
+                .filter(|site| *site != usual),
+        );
+        let offers = sites.filter_map(|site| search.offer(site));
+        search.choose(&offers.min_by_key(|offer| search.rank(offer))?)
+    }
+}
+
+impl<'a> Search<'a> {
+    fn is_trusted(&self, route: &Route) -> bool {
+        let namespace = &route.owner.namespace;
+        let listed = &self.snapshot.settings.subrequest_namespaces;
+        *namespace == self.question.from.owner.namespace
+            || listed.iter().any(|it| **it == **namespace)
+    }
+
+    fn is_needed_by(&self, route: &Route) -> bool {
+        self.question.purpose.is_needed_by(route, &self.url)
+    }
+
+    /// Whether the URL names the host of the request. The client chooses the host of a wider pattern, and could choose
+    /// a name that is meant for DNS.
+    fn is_own_host(&self, site: SiteKey) -> bool {
+        let Question {
+            from,
+            host,
+            is_named,
+            ..
+        } = *self.question;
+        host == self.url.host
+            && is_same_address(site, self.question.site)
+            && (!is_named || matches!(from.host, HostPattern::Exact(_)))
+    }
+
+    fn offer(&self, site: SiteKey) -> Option<Offer<'a>> {
+        let name = self.url.host?;
+        let snapshot = self.snapshot;
+        let listener = snapshot.listener(site, Some(name));
+        let (hosts, passthrough): (Vec<_>, _) = match listener.map(|it| (it, it.mode)) {
+            Some((listener, ListenerMode::Http)) => (listener.serving(Some(name)).collect(), None),
+            Some((listener, ListenerMode::TlsPassthrough)) if self.url.https => {
+                (Vec::new(), listener.backends.covering(Some(name)).next())
+            }
+            None if !matches!(site, SiteKey::Own(_)) => {
+                let host = snapshot.hosts.find(name)?;
+                (
+                    vec![host],
+                    host.passthrough.as_ref().filter(|_| self.url.https),
+                )
+            }
+            _ => return None,
+        };
+        if let Some(Passthrough { route, .. }) = passthrough.map(Arc::as_ref) {
+            let routes = vec![Candidate { host: None, route }];
+            return Some(Offer {
+                site,
+                listener,
+                pattern: &route.host,
+                routes,
+                passthrough,
+            });
+        }
+        let pattern = &hosts.first().copied()?.pattern;
+        let mut routes: Vec<_> = hosts
+            .into_iter()
+            .flat_map(|host| self.candidates(host))
+            .collect();
+        // For visitors, the host of an Ingress hides wider ones. Another namespace must not take subrequests that way.
+        let is_foreign = routes
+            .first()
+            .is_some_and(|first| !self.is_trusted(first.route));
+        if listener.is_none() && is_foreign && !self.is_own_host(site) {
+            let wildcard = parent_of(name).and_then(|parent| snapshot.hosts.wildcard.get(parent));
+            let wider = wildcard
+                .into_iter()
+                .chain(&snapshot.hosts.any)
+                .filter(|host| host.pattern != *pattern);
+            routes.extend(
+                wider
+                    .flat_map(|host| self.candidates(host))
+                    .filter(|it| self.is_trusted(it.route)),
+            );
+        }
+        Some(Offer {
+            site,
+            listener,
+            pattern,
+            routes,
+            passthrough,
+        })
+    }
+
+    fn candidates(&self, host: &'a Arc<Host>) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
+        let routes = host.all_routes_for(self.url.canonical, self.question.head);
+        routes.into_iter().map(move |route| Candidate {
+            host: Some(host),
+            route,
+        })
+    }
+
+    /// Sort key for the sites that have the host. One with the other scheme serves if a load balancer terminates TLS, or
+    /// if the first only redirects to HTTPS.
+    fn rank(&self, offer: &Offer<'_>) -> [bool; 6] {
+        let Self {
+            snapshot,
+            question,
+            url,
+            port,
+        } = self;
+        let is_tls = snapshot
+            .gateways
+            .site(offer.site)
+            .map_or(offer.site == SiteKey::Https, |site| site.is_tls);
+        let mapped = snapshot
+            .settings
+            .gateway_ports
+            .iter()
+            .find(|it| Some(it.listener) == *port);
+        let local_port = mapped.map(|it| it.local).or(*port);
+        let redirects = offer
+            .routes
+            .first()
+            .is_some_and(|it| matches!(it.route.action, RouteAction::Redirect(_)));
+        [
+            question.is_named && *offer.pattern == HostPattern::Any,
+            !matches!(offer.site, SiteKey::Own(local) if Some(local.port()) == local_port),
+            !is_same_address(offer.site, question.site),
+            redirects && !is_tls,
+            is_tls != url.https,
+            offer.site != question.site,
+        ]
+    }
+
+    /// Among the namespaces with a matching route, only trusted ones and that of the oldest route can receive it.
+    fn choose(&self, offer: &Offer<'_>) -> Option<Resolution> {
+        let able = offer
+            .routes
+            .iter()
+            .map(|it| it.route)
+            .filter(|route| !self.is_needed_by(route));
+        let oldest = able
+            .min_by(|a, b| a.age_order().cmp(&b.age_order()))
+            .map(|route| &route.owner.namespace);
+        let may_receive = |route: &Route| {
+            self.is_trusted(route) || oldest.is_none_or(|it| *it == route.owner.namespace)
+        };
+        let ignored = offer
+            .routes
+            .first()
+            .map(|first| first.route)
+            .filter(|first| !may_receive(first));
+        let is_own = self.is_own_host(offer.site);
+        let Some(Candidate { host, route }) = offer
+            .routes
+            .iter()
+            .copied()
+            .find(|it| may_receive(it.route))
+        else {
+            let target = Err(Fault::NoRoute);
+            return is_own.then_some(Resolution {
+                reach: Reach::OwnHost,
+                route: None,
+                target,
+                ignored: None,
+            });
+        };
+        // A `location` of the host's snippet responds before the route needs anything.
+        let is_loop = self.is_needed_by(route)
+            && host.is_none_or(|host| host.location_for(self.url.canonical, Some(route)).is_none());
+        // Rules without a host say nothing about where a name leads, and neither does a wildcard that needs it.
+        let is_vague = match route.host {
+            HostPattern::Any => true,
+            HostPattern::Wildcard(_) => is_loop,
+            HostPattern::Exact(_) => false,
+        };
+        let reach = match (is_own, self.is_trusted(route)) {
+            (true, true) => Reach::Trusted,
+            (false, true) if !is_vague => Reach::Trusted,
+            (true, false) => Reach::OwnHost,
+            (false, _) => Reach::Dns,
+        };
+        let target = if is_loop {
+            Err(Fault::Loop)
+        } else if ignored.is_some_and(|ignored| self.may_be_an_application(route, ignored, is_own))
+        {
+            Err(Fault::Displaced)
+        } else {
+            let listener = offer.listener.cloned();
+            let passthrough = offer.passthrough.cloned();
+            Ok(Target {
+                site: offer.site,
+                listener,
+                host: host.cloned(),
+                route: route.clone(),
+                passthrough,
+            })
+        };
+        Some(Resolution {
+            reach,
+            route: Some(route.clone()),
+            target,
+            ignored: ignored.cloned(),
+        })
+    }
+
+    /// Whether `route`, which is chosen in place of `ignored`, matches the URL only because it matches everything. An
+    /// application answers unknown paths with 200, so it must not take the place of a login service.
+    fn may_be_an_application(&self, route: &Route, ignored: &Route, is_own_host: bool) -> bool {
+        let protected = self.question.from.backends();
+        let is_protected = route
+            .backends()
+            .iter()
+            .any(|backend| protected.contains(backend));
+        &*route.path == "/"
+            && (route.host != ignored.host
+                || is_own_host && (is_protected || !self.is_trusted(route)))
+    }
+}
+
+impl Purpose<'_> {
+    /// Whether `route` would send the same subrequest for the subrequest to `url`.
+    fn is_needed_by(self, route: &Route, url: &RequestedUrl<'_>) -> bool {
+        let policy = &route.policy;
+        let (own, other) = match self {
+            Self::Login(own) => (own, policy.authentication.service().map(|auth| &auth.url)),
+            Self::Mirror(own) => (
+                own,
+                policy
+                    .mirror
+                    .as_ref()
+                    .and_then(|it| Some(&it.target.as_ref()?.url)),
+            ),
+        };
+        let leads_back = |other: &Location| {
+            other
+                .fill(url)
+                .and_then(|next| next.parse().ok())
+                .is_some_and(|next| is_same_resource(&next, url))
+        };
+        other.is_some_and(|other| other == own || leads_back(other))
+    }
+}
+
+/// Whether two URLs have the same host and path.
+pub fn is_same_resource(url: &Uri, other: &RequestedUrl<'_>) -> bool {
+    url.host()
+        .and_then(|host| canonical_host(host).ok())
+        .as_deref()
+        == other.host
+        && canonical_path(url.path()).is_ok_and(|path| path == other.canonical)
+}

@@ -1,0 +1,14 @@
+//! The host in the URL of a subrequest.
+
+use std::sync::Arc;
+
+use crate::backends::clusters::{ClusterKey, Endpoint};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Server {
+    /// A Service, and its DNS name as fallback if the gateway does not know the Service.
+    Service(Arc<ClusterKey>, Endpoint),
+    Name(Endpoint),
+    /// Depends on the request. The client can choose it, so it never goes to DNS.
+    Variable,
+}

@@ -1,0 +1,8 @@
+//! What a handshake reads. `handshake` selects the certificate, its staple and the TLS policy.
+
+pub mod address_certificates;
+pub mod challenges;
+pub mod client_auth;
+pub mod expiries;
+pub(crate) mod handshake;
+pub mod unknown_names;

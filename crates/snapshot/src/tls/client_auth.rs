@@ -1,0 +1,154 @@
+//! Client certificate authentication of a host (`auth-tls-*`). The handshake uses its TLS policy, and each request is
+//! checked against the rest.
+
+use std::sync::Arc;
+
+use portcullis_base::regex::{BoundedRegex, Bounds};
+use portcullis_tls::client_auth::ClientAuthorities;
+use portcullis_tls::policy::TlsPolicy;
+
+use crate::routing::redirects::Redirect;
+
+pub enum ClientAuth {
+    /// The configuration of an Ingress is invalid: all requests are rejected.
+    Refused,
+    Checked(ClientCheck),
+}
+
+pub struct ClientCheck {
+    pub verify: VerifyClient,
+    /// Most intermediate certificates between a client certificate and its CA.
+    pub depth: usize,
+    /// Must match the subject, with the semantics of nginx. `None` accepts all subjects.
+    pub subject: Option<Arc<BoundedRegex>>,
+    /// Sends the certificate to the backend.
+    pub pass_certificate: bool,
+    /// Clients with a missing or invalid certificate are redirected here.
+    pub error_page: Option<Redirect>,
+    pub authorities: Arc<ClientAuthorities>,
+    /// `None` if the host requests no certificate.
+    pub policy: Option<Arc<TlsPolicy>>,
+}
+
+/// `auth-tls-verify-client`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum VerifyClient {
+    Off,
+    #[default]
+    On,
+    /// Also accepts clients without a certificate.
+    Optional,
+    /// Also accepts certificates of unknown CAs.
+    OptionalNoCa,
+    /// Accepts all clients and only reports the result: `AllowInsecureFallback` of a Gateway.
+    Unenforced,
+}
+
+impl ClientAuth {
+    pub fn check(&self) -> Option<&ClientCheck> {
+        match self {
+            Self::Refused => None,
+            Self::Checked(check) => Some(check),
+        }
+    }
+
+    /// Whether plain HTTP must be rejected, because clients cannot present a certificate there.
+    pub fn requires_tls(&self) -> bool {
+        self.check()
+            .is_none_or(|check| check.verify != VerifyClient::Off || check.subject.is_some())
+    }
+}
+
+/// Compares TLS policies by pointer.
+impl PartialEq for ClientAuth {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Refused, Self::Refused) => true,
+            (Self::Checked(a), Self::Checked(b)) => {
+                let policies = (
+                    a.policy.as_ref().map(Arc::as_ptr),
+                    b.policy.as_ref().map(Arc::as_ptr),
+                );
+                (a.verify, a.depth, a.pass_certificate) == (b.verify, b.depth, b.pass_certificate)
+                    && (&a.subject, &a.error_page) == (&b.subject, &b.error_page)
+                    && a.authorities.is_same(&b.authorities)
+                    && policies.0 == policies.1
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Limits of `auth-tls-match-cn`. The text is limited by the size of the object.
+pub const SUBJECT_PATTERN: Bounds = Bounds {
+    text: 64 << 10,
+    automaton: 2 << 20,
+};
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn subject_patterns_match_anywhere_and_are_case_sensitive() {
+        let matches = |pattern: &str, subject: &str| {
+            BoundedRegex::new(pattern, SUBJECT_PATTERN)
+                .unwrap()
+                .is_match(subject.as_bytes())
+        };
+        for (pattern, subject, expected) in [
+            ("CN=hello-app", "CN=hello-app", true),
+            ("CN=hello-app", "CN=hello-app-2,O=x", true),
+            ("^CN=hello-app(,|$)", "CN=hello-app-2,O=x", false),
+            ("CN=(hello|world)", "O=x,CN=world", true),
+            ("CN=Hello", "CN=hello", false),
+            ("(?i)CN=Hello", "CN=hello", true),
+            (r"CN=\w+\d,O=Shop\\, Inc", r"CN=web1,O=Shop\, Inc.", true),
+            (".*", "", true),
+            ("CN=", "", false),
+        ] {
+            assert_eq!(
+                matches(pattern, subject),
+                expected,
+                "{pattern} on {subject}"
+            );
+        }
+        assert!(
+            BoundedRegex::new("", SUBJECT_PATTERN)
+                .unwrap()
+                .is_match(b"")
+        );
+        assert!(
+            !BoundedRegex::new("CN=a", SUBJECT_PATTERN)
+                .unwrap()
+                .is_match(b"")
+        );
+    }
+
+    #[test]
+    fn patterns_without_linear_time_matching_are_rejected() {
+        for text in [
+            "(",
+            "CN=(?!admin)",
+            r"(a)\1",
+            "a{1000}{1000}",
+            "[",
+            "*",
+            "(?P<a>",
+            r"\p{Greek}",
+        ] {
+            assert!(BoundedRegex::new(text, SUBJECT_PATTERN).is_err(), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_text_panics(text in "(\\PC|[()|*+?{}\\[\\]^$\\\\.0-9]){0,40}", subject in "[ -~]{0,60}") {
+            if let Ok(pattern) = BoundedRegex::new(&text, SUBJECT_PATTERN) {
+                pattern.is_match(subject.as_bytes());
+            }
+        }
+    }
+}
