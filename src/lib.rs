@@ -15,7 +15,6 @@ pub use portcullis_base::{
 };
 pub use portcullis_ca as ca;
 pub use portcullis_cli::{self as cli, demo};
-pub use portcullis_compile as compile;
 pub use portcullis_controller::{admission, status};
 pub use portcullis_daemon::{app, supervisor};
 pub use portcullis_http::{http2, http3};
@@ -79,4 +78,11 @@ pub mod admin {
 pub mod proxy {
     pub use portcullis_http::{http2, http3};
     pub use portcullis_proxy::*;
+}
+
+pub mod compile {
+    pub use portcullis_compile::mesh::*;
+    pub use portcullis_compile::routing::*;
+    pub use portcullis_compile::tls::*;
+    pub use portcullis_compile::*;
 }

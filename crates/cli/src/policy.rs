@@ -13,7 +13,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use portcullis_base::diagnostics::{Diagnostic, Severity};
-use portcullis_compile::policies::{Mesh, Policies, compile_policies};
+use portcullis_compile::mesh::policies::{Mesh, Policies, compile_policies};
 use portcullis_snapshot::mesh::policies::STATIC_STRICT;
 use portcullis_store::objects::{ObjectName, policy_document};
 use serde_json::{Value, json};

@@ -4,70 +4,22 @@
 //! not affect other objects. Only changed hosts, backends and Ingresses are recompiled; everything else keeps its
 //! `Arc`, so the cost depends on the size of the change. The result does not depend on the order of events.
 
-mod api_keys;
-mod auth;
-mod backend_tls;
-pub mod bundles;
-pub mod certificates;
-mod cipher_suites;
-mod claim_rules;
-mod classes;
-mod client_auth;
-mod closed_hosts;
-mod clusters;
-mod contents;
+pub mod access;
+pub mod backends;
 mod derived;
-mod expiries;
-mod external_auth;
-mod external_names;
-pub mod gateways;
-mod header_fields;
-mod host_certificates;
-mod host_ingresses;
-mod host_wide;
-mod hosts;
-mod inherited_certificates;
-pub mod issuance;
-mod limit_server;
-mod mesh;
-mod mesh_services;
-mod misplaced;
-mod oidc;
-mod outranked;
-mod ownership;
-pub mod policies;
+pub mod mesh;
 mod problem;
-mod providers;
 mod rechecks;
 pub mod report;
-mod reserved_fields;
-mod revocation;
+pub mod routing;
 mod scope;
-pub mod staples;
-mod streams;
-mod subrequests;
 #[cfg(test)]
 mod tests;
-mod ticket_keys;
-mod tokens;
-mod traces;
-mod trust;
-mod waypoints;
-mod workloads;
+pub mod tls;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use certificates::Gate;
-use certificates::doubts::Doubts;
-use classes::Classes;
-pub use clusters::not_ready::not_ready_endpoints;
-pub use clusters::of_settings as backends_of_settings;
-pub use header_fields::MAX_FIELDS as MAX_HEADER_FIELDS;
-use hosts::Hosts;
-use hosts::policies::PolicyDefaults;
-use inherited_certificates::InheritedCertificates;
-use policies::Policies;
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
@@ -89,7 +41,23 @@ use portcullis_tls::tickets::{SharedKeys, Tickets};
 use rechecks::Rechecks;
 use report::{Report, Subject};
 use scope::Scope;
-use staples::{Demand, Leaves, StapleChanges};
+
+use self::access::{outranked, reserved_fields};
+use self::backends::clusters;
+pub use self::backends::clusters::not_ready::not_ready_endpoints;
+pub use self::backends::clusters::of_settings as backends_of_settings;
+use self::mesh::policies::Policies;
+use self::mesh::{closed_hosts, trust, waypoints, workloads};
+use self::routing::classes::Classes;
+pub use self::routing::header_fields::MAX_FIELDS as MAX_HEADER_FIELDS;
+use self::routing::hosts::Hosts;
+use self::routing::hosts::policies::PolicyDefaults;
+use self::routing::{contents, gateways, hosts, streams, subrequests, traces};
+use self::tls::certificates::Gate;
+use self::tls::certificates::doubts::Doubts;
+use self::tls::inherited_certificates::InheritedCertificates;
+use self::tls::staples::{Demand, Leaves, StapleChanges};
+use self::tls::{bundles, certificates, expiries, ticket_keys};
 
 /// A snapshot with its diagnostics and recheck times. Clones share structure.
 #[derive(Clone)]

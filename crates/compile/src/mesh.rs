@@ -1,13 +1,20 @@
 //! The last step of a compile: the parts of the mesh that depend on policies, backends and hosts together.
 
+pub(crate) mod closed_hosts;
+pub(crate) mod mesh_services;
+pub mod policies;
+pub(crate) mod trust;
+pub(crate) mod waypoints;
+pub(crate) mod workloads;
+
 use std::sync::Arc;
 
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_store::{Changes, Store};
 
+use super::Compiled;
 use super::report::Subject;
-use super::{Compiled, mesh_services, waypoints, workloads};
 
 /// Whether there are changes that only the mesh needs.
 pub(super) fn has_changes(changes: &Changes, settings: &Settings) -> bool {

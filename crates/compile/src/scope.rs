@@ -10,8 +10,10 @@ use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_store::{Changes, Store};
 
+use super::Compiled;
 use super::report::Subject;
-use super::{Compiled, clusters, trust};
+use crate::backends::clusters;
+use crate::mesh::trust;
 
 pub(super) struct Scope {
     /// Hosts whose routes changed.

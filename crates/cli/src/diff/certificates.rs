@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use portcullis_base::clock::now;
 use portcullis_base::diagnostics::Diagnostic;
-use portcullis_compile::certificates::preview;
+use portcullis_compile::tls::certificates::preview;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_store::Event;

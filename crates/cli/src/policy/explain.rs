@@ -1,6 +1,6 @@
 //! `portcullis policy explain`: describes policies in plain English.
 
-use portcullis_compile::policies::{Policies, Transport};
+use portcullis_compile::mesh::policies::{Policies, Transport};
 use portcullis_snapshot::mesh::policies::{
     Action, Authorization, CONVERTED_PREFIX, Condition, Group, Match, Rule, STATIC_STRICT, Scope,
     StringMatch, Values, WorkloadPolicies,

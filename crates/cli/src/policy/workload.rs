@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use clap::Args;
-use portcullis_compile::policies::{Mesh, Policies};
+use portcullis_compile::mesh::policies::{Mesh, Policies};
 use portcullis_snapshot::mesh::policies::{Authorization, Scope, WorkloadPolicies};
 use portcullis_store::objects::ObjectName;
 

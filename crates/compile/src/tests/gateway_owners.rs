@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::objects::{IngressBuilder, ingress};
 use super::workloads::decode;
 use super::*;
-use crate::gateways::assessments::{Condition, HOST_CONFLICT};
+use crate::routing::gateways::assessments::{Condition, HOST_CONFLICT};
 
 const HOST: &str = "www.shop.test";
 

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::World;
-use crate::gateways::assessments::Condition;
+use crate::routing::gateways::assessments::Condition;
 
 /// All objects are called `web`.
 pub fn object(kind: Kind, spec: Value) -> Object {

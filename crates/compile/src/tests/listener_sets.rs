@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::gateway_owners::{answer, document, gateway, route, with, world};
 use super::workloads::decode;
 use super::*;
-use crate::gateways::CHECKED;
+use crate::routing::gateways::CHECKED;
 
 const HOSTS: &[&str] = &[
     "www.shop.test",

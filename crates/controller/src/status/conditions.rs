@@ -4,8 +4,9 @@ use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 
 use k8s_openapi::jiff::Timestamp;
-use portcullis_compile::gateways::assessments::{
-    self, ACCEPTED, CLOSED, HOST_CONFLICT, PROGRAMMED, RESOLVED_REFS,
+use portcullis_compile::routing::gateways::assessments;
+use portcullis_compile::routing::gateways::assessments::{
+    ACCEPTED, CLOSED, HOST_CONFLICT, PROGRAMMED, RESOLVED_REFS,
 };
 use serde_json::{Value, json};
 

@@ -2,8 +2,9 @@
 
 use std::borrow::Cow;
 
-use portcullis_compile::gateways::assessments::{
-    self, Assessments, ListenerAssessment, PROGRAMMED,
+use portcullis_compile::routing::gateways::assessments;
+use portcullis_compile::routing::gateways::assessments::{
+    Assessments, ListenerAssessment, PROGRAMMED,
 };
 use portcullis_store::routes::gateway::GROUP;
 use serde_json::{Value, json};

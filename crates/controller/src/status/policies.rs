@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use imbl::OrdSet;
 use portcullis_base::diagnostics::Reason;
-use portcullis_compile::policies::Policies;
+use portcullis_compile::mesh::policies::Policies;
 use portcullis_store::objects::ObjectName;
 use serde_json::{Value, json};
 

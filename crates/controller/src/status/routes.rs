@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 
-use portcullis_compile::gateways::assessments::Assessments;
+use portcullis_compile::routing::gateways::assessments::Assessments;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::routes::gateway::{GROUP, ParentRef};
 use serde::Deserialize;
@@ -174,7 +174,7 @@ fn ancestor(gateway: &ObjectName) -> ParentRef {
 
 #[cfg(test)]
 mod tests {
-    use portcullis_compile::gateways::assessments::Condition;
+    use portcullis_compile::routing::gateways::assessments::Condition;
 
     use super::*;
 

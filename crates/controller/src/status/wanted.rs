@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
 use portcullis_base::diagnostics::{DiagnosticSet, ObjectRef};
-use portcullis_compile::gateways::assessments;
 use portcullis_compile::is_served;
-use portcullis_compile::policies::Policies;
+use portcullis_compile::mesh::policies::Policies;
+use portcullis_compile::routing::gateways::assessments;
 use portcullis_kube::ObjectStatus;
 use portcullis_settings::Settings;
 use portcullis_store::objects::{Kind, ObjectName};

@@ -16,7 +16,7 @@ use portcullis_base::{pem, state_files};
 use portcullis_certs::keys::{CaCertificate, KeyPair};
 use portcullis_certs::map::{Binding, Certificate, Hold};
 use portcullis_compile::Compiled;
-use portcullis_compile::certificates::doubts::{Doubt, Doubts};
+use portcullis_compile::tls::certificates::doubts::{Doubt, Doubts};
 use portcullis_settings::Settings;
 use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, Store};

@@ -17,7 +17,7 @@ use portcullis_base::names::{HostName, HostPattern};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::Compiled;
-use portcullis_compile::issuance::{Requester, issued_secret};
+use portcullis_compile::tls::issuance::{Requester, issued_secret};
 use portcullis_issuers::acme::{AcmeTask, Issued, Revocations, Solver, Storage, Subject, Wanted};
 use portcullis_issuers::local_ca::{CurrentCa, LocalCa};
 use portcullis_issuers::{acme, local_ca};

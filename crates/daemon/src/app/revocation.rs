@@ -5,8 +5,8 @@ use std::collections::HashMap;
 
 use portcullis_certs::ocsp::{OcspState, OcspStatus};
 use portcullis_certs::revocation::CrlAnswer;
-use portcullis_compile::bundles::WantedLists;
-use portcullis_compile::staples::Demand;
+use portcullis_compile::tls::bundles::WantedLists;
+use portcullis_compile::tls::staples::Demand;
 use portcullis_issuers::chain_completion::ChainCompletion;
 use portcullis_issuers::list_downloads::ListDownloads;
 use portcullis_issuers::revocation::{

@@ -13,7 +13,7 @@ use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 use portcullis_certs::stapler::{
     Cache, Environment, HttpFetch, OcspSettings, StapleEvent, StapleRequest, Update, run,
 };
-use portcullis_compile::staples::Demand;
+use portcullis_compile::tls::staples::Demand;
 use portcullis_issuers::revocation::private_roots;
 use portcullis_settings::Settings;
 use portcullis_sources::Batch;

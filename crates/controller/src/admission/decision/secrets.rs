@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_compile::Compiled;
-use portcullis_compile::certificates::preview;
+use portcullis_compile::tls::certificates::preview;
 use portcullis_settings::Settings;
 use portcullis_store::Store;
 use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, Secret};

@@ -1,0 +1,13 @@
+//! The guards of routes: their Secrets and servers, and reports about guards without effect.
+
+pub(crate) mod api_keys;
+pub(crate) mod auth;
+pub(crate) mod claim_rules;
+pub(crate) mod external_auth;
+pub(crate) mod limit_server;
+pub(crate) mod misplaced;
+pub(crate) mod oidc;
+pub(crate) mod outranked;
+pub(crate) mod providers;
+pub(crate) mod reserved_fields;
+pub(crate) mod tokens;

@@ -1,0 +1,60 @@
+//! API keys: lookup of the Secret in `api-key-secret`.
+
+use std::sync::Arc;
+
+use http::HeaderName;
+use portcullis_base::diagnostics::Reason;
+use portcullis_snapshot::access::api_keys::{ApiKeyAuth, MAX_LENGTH, MIN_LENGTH};
+use portcullis_store::Store;
+use portcullis_store::routes::effects::StatedApiKey;
+
+use crate::problem::{Problem, required_secret};
+
+pub(crate) const API_KEY_SECRET: &str = "api-key-secret";
+
+pub(crate) fn rule() -> String {
+    format!(
+        "each needs {MIN_LENGTH} to {MAX_LENGTH} ASCII characters without spaces, and must differ from the others"
+    )
+}
+
+pub(crate) fn resolve(stated: &StatedApiKey, store: &Store) -> Result<Arc<ApiKeyAuth>, Problem> {
+    let invalid = |why: String| Problem::closing(API_KEY_SECRET, Reason::InvalidAnnotation, why);
+    let Some(name) = stated.secret.clone() else {
+        return Err(invalid(format!(
+            "The other api-key annotations require {API_KEY_SECRET}, the name of a Secret with keys"
+        )));
+    };
+    let name = name.map_err(|error| invalid(format!("The value of {API_KEY_SECRET} {error}")))?;
+    let lists = required_secret(store, API_KEY_SECRET, &name)?
+        .users
+        .as_ref();
+    let Some(keys) = lists
+        .map(|lists| lists.api_keys.clone())
+        .filter(|keys| !keys.is_empty())
+    else {
+        let why = format!("Secret {name} has no usable API key: {}", rule());
+        return Err(Problem::closing(API_KEY_SECRET, Reason::NoApiKeys, why));
+    };
+    let (field, name_field) = fields(stated);
+    Ok(Arc::new(ApiKeyAuth {
+        keys,
+        secret: name,
+        field,
+        name_field,
+    }))
+}
+
+/// The request fields for the key and for its name.
+pub(crate) fn fields(stated: &StatedApiKey) -> (HeaderName, HeaderName) {
+    (
+        stated
+            .field
+            .clone()
+            .unwrap_or(HeaderName::from_static("x-api-key")),
+        stated
+            .name_field
+            .clone()
+            .unwrap_or(HeaderName::from_static("x-api-key-name")),
+    )
+}

@@ -1,0 +1,65 @@
+//! Password authentication: lookup of the users in the Secret of `auth-secret`.
+
+use std::sync::Arc;
+
+use http::HeaderValue;
+use portcullis_base::diagnostics::Reason;
+use portcullis_snapshot::access::passwords::PasswordAuth;
+use portcullis_store::Store;
+use portcullis_store::routes::effects::Password;
+
+use crate::problem::{Problem, required_secret};
+
+pub(crate) const AUTH_SECRET: &str = "auth-secret";
+
+pub(crate) fn resolve(password: &Password, store: &Store) -> Result<Arc<PasswordAuth>, Problem> {
+    let invalid = |why: String| Problem::closing(AUTH_SECRET, Reason::InvalidAnnotation, why);
+    let name = match &password.secret {
+        Some(Ok(name)) => name,
+        Some(Err(error)) => return Err(invalid(format!("The value of {AUTH_SECRET} {error}"))),
+        None => {
+            return Err(invalid(format!(
+                "auth-type requires {AUTH_SECRET}, the name of a Secret with users"
+            )));
+        }
+    };
+    let lacks = |what| {
+        Problem::closing(
+            AUTH_SECRET,
+            Reason::NoUsers,
+            format!("Secret {name} has no {what}"),
+        )
+    };
+    let lists = required_secret(store, AUTH_SECRET, name)?.users.as_deref();
+    let list = lists.and_then(|lists| {
+        if password.is_map {
+            lists.map.as_ref()
+        } else {
+            lists.file.as_ref()
+        }
+    });
+    let users = list.ok_or_else(|| lacks("key \"auth\" with lines of the form user:hash"))?;
+    if password.is_digest && !users.has_realm(&password.realm) {
+        return Err(lacks(
+            "line of the form user:realm:hash, as htdigest writes it, for the value of auth-realm",
+        ));
+    }
+    if !password.is_digest && users.is_empty() {
+        return Err(lacks(
+            "user with a supported password hash (bcrypt, SHA-2, MD5 or SHA-1): write lines of USER:HASH, with hashes from `openssl passwd -6`",
+        ));
+    }
+    let realm = password.realm.replace('\\', "\\\\").replace('"', "\\\"");
+    let scheme = if password.is_digest {
+        "Digest"
+    } else {
+        "Basic"
+    };
+    let challenge = HeaderValue::try_from(format!("{scheme} realm=\"{realm}\""));
+    Ok(Arc::new(PasswordAuth {
+        users: users.clone(),
+        digest_realm: password.is_digest.then(|| password.realm.clone()),
+        // The annotation was validated before.
+        challenge: challenge.unwrap_or(HeaderValue::from_static("Basic realm=\"\"")),
+    }))
+}

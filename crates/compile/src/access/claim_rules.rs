@@ -1,0 +1,179 @@
+//! Rules on claims that are valid, but admit other users than their author means.
+
+use portcullis_base::diagnostics::quoted;
+use portcullis_snapshot::access::oidc::{EMAIL, EMAIL_DOMAIN};
+use portcullis_tokens::rules::{ClaimRule, ClaimRules};
+use portcullis_tokens::vendors;
+
+/// Claims with one value.
+const SINGLE: [&str; 6] = [EMAIL, EMAIL_DOMAIN, "azp", "hd", "sub", "tid"];
+/// Further claims that are not mistaken for a value.
+const USUAL: [&str; 7] = [
+    "acr",
+    "amr",
+    "email_verified",
+    "groups",
+    "preferred_username",
+    "roles",
+    "scope",
+];
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "The issuer stands for all tenants, and anyone can create one: add a rule such as \"tid = ID or OTHER-ID\""
+)]
+pub(crate) struct AnyTenant;
+
+pub(crate) fn check_tenants(issuer: &str, rules: &ClaimRules) -> Result<(), AnyTenant> {
+    if vendors::is_for_all_tenants(issuer) && !rules.names("tid") {
+        Err(AnyTenant)
+    } else {
+        Ok(())
+    }
+}
+
+/// Says why probably no token meets the rules.
+pub(crate) fn unmeetable_by_tokens(rules: &ClaimRules) -> Option<String> {
+    let of_login = rules.names(EMAIL_DOMAIN).then(|| {
+        format!(
+            "{EMAIL_DOMAIN} is computed only for a login, and tokens lack it: name a claim such as hd or tid."
+        )
+    });
+    of_login.or_else(|| unmeetable(rules))
+}
+
+pub(crate) fn about_user_flow(issuer: &str, rules: &ClaimRules) -> Option<String> {
+    let advice = "All user flows of the tenant sign with the same keys: add a rule on tfp or acr to accept only this one.";
+    (vendors::is_user_flow(issuer) && !rules.names("tfp") && !rules.names("acr"))
+        .then(|| advice.into())
+}
+
+/// Says why probably no user meets the rules.
+pub(crate) fn unmeetable(rules: &ClaimRules) -> Option<String> {
+    let mut previous = None;
+    rules.0.iter().find_map(|rule| {
+        let before = previous.replace(rule);
+        about_values(rule)
+            .or_else(|| about_comma(before?, rule))
+            .or_else(|| about_conflict(rule, rules))
+    })
+}
+
+fn about_values(rule: &ClaimRule) -> Option<String> {
+    let is_domain = |text: &str| {
+        !text.is_empty()
+            && text
+                .split('.')
+                .all(|it| !it.is_empty() && !it.contains(['@', '*', ',', ' ', '/', '|']))
+    };
+    let (is_valid, advice): (&dyn Fn(&str) -> bool, _) = match rule.name.as_str() {
+        EMAIL_DOMAIN | "hd" => (
+            &is_domain,
+            "write whole domains, as in \"= example.com or example.org\"",
+        ),
+        EMAIL => (
+            &|text| {
+                text.split_once('@')
+                    .is_some_and(|(local, rest)| !["", "*"].contains(&local) && is_domain(rest))
+            },
+            "write whole addresses, or a rule on their domain",
+        ),
+        _ => return None,
+    };
+    let value = rule.any_of.iter().find(|value| !is_valid(value))?;
+    Some(format!(
+        "No user has the {} {}: {advice}.",
+        rule.name,
+        quoted(value)
+    ))
+}
+
+fn about_comma(before: &ClaimRule, rule: &ClaimRule) -> Option<String> {
+    let name = rule.name.as_str();
+    let is_value = rule.any_of.is_empty() && !SINGLE.contains(&name) && !USUAL.contains(&name);
+    (is_value && !before.any_of.is_empty()).then(|| {
+        format!(
+            "A comma starts another rule, so only users with a claim named {} pass. For another value of {}, write \
+             \"or\" in place of the comma. If that claim is meant, put it first.",
+            quoted(name),
+            before.name
+        )
+    })
+}
+
+fn about_conflict(rule: &ClaimRule, rules: &ClaimRules) -> Option<String> {
+    let is_shared = |other: &ClaimRule| {
+        other.any_of.is_empty()
+            || other
+                .any_of
+                .iter()
+                .any(|a| rule.any_of.iter().any(|b| a.eq_ignore_ascii_case(b)))
+    };
+    let is_single = SINGLE.contains(&rule.name.as_str()) && !rule.any_of.is_empty();
+    (is_single
+        && !rules
+            .0
+            .iter()
+            .filter(|it| it.name == rule.name)
+            .all(is_shared))
+    .then(|| {
+        format!(
+            "A user has one {} and must meet all rules: write its values in one rule, with \"or\".",
+            rule.name
+        )
+    })
+}
+
+/// Says where the addresses of a provider do not mean what the rules of a login assume.
+pub(crate) fn about_provider(issuer: &str, rules: &ClaimRules) -> Option<&'static str> {
+    let is_public = |rule: &ClaimRule| {
+        rule.any_of
+            .iter()
+            .all(|it| it.eq_ignore_ascii_case("gmail.com"))
+    };
+    let names_company = rules
+        .0
+        .iter()
+        .any(|it| it.name.as_str() == EMAIL_DOMAIN && !is_public(it));
+    if vendors::is_google(issuer) && names_company && !rules.names("hd") {
+        return Some(
+            "email_domain also admits a private Google account that was created with a company address: write \
+             \"hd = DOMAIN\" instead.",
+        );
+    }
+    (vendors::is_entra(issuer) && (rules.names(EMAIL) || rules.names(EMAIL_DOMAIN))).then_some(
+        "Entra ID marks an address as verified only with the optional claims email and xms_edov, and all users are \
+         denied without them: add them to the ID token, or name groups, roles or tid.",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_rules_that_match_no_user_are_reported() {
+        let is_reported = |text| unmeetable(&ClaimRules::parse(text).unwrap()).is_some();
+        for text in [
+            "email_domain = @corp.example",
+            "email_domain = a.example, b.example",
+            "email_domain = \"a.example, b.example\"",
+            "email_domain = a.example or *.a.example",
+            "email_domain = .corp.example",
+            "email = corp.example",
+            "email = *@corp.example",
+            "groups = admins, support",
+            "email_domain = a.example, email_domain = b.example",
+        ] {
+            assert!(is_reported(text), "{text}");
+        }
+        for text in [
+            "email_domain = a.example or B.example, groups = admins or \"cn=a,dc=b\"",
+            "email = ann+x@corp.example, email_verified",
+            "department, groups = admins, groups = support",
+            "tid = a or b, tid = b, tid",
+        ] {
+            assert!(!is_reported(text), "{text}");
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! External authentication: the server of `auth-url`, and fields from a ConfigMap for its requests.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_settings::Settings;
+use portcullis_snapshot::access::external_auth::ExternalAuth;
+use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::routing::subrequests::server::Server;
+use portcullis_store::Store;
+use portcullis_store::routes::effects::{Login, LoginServer};
+
+use crate::backends::external_names::{ExternalNameError, guarded_endpoint};
+use crate::routing::header_fields;
+use crate::routing::header_fields::FieldsError;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum LoginError {
+    #[error("The server of auth-url is not allowed: {0}")]
+    Server(#[from] ExternalNameError),
+    #[error(transparent)]
+    Fields(#[from] FieldsError),
+}
+
+impl LoginError {
+    pub fn annotation(&self) -> &'static str {
+        match self {
+            Self::Server(_) => "auth-url",
+            Self::Fields(_) => "auth-proxy-set-headers",
+        }
+    }
+
+    pub fn reason(&self) -> Reason {
+        match self {
+            Self::Server(_) => Reason::ExternalNameRefused,
+            Self::Fields(error) => error.reason(),
+        }
+    }
+}
+
+/// Who wrote a URL. Only the operator may name addresses that no tenant may reach.
+#[derive(Clone, Copy)]
+pub(crate) enum Author<'a> {
+    Operator,
+    Tenant(&'a Settings),
+}
+
+pub(crate) fn resolve(
+    login: &Login,
+    store: &Store,
+    author: Author<'_>,
+) -> Result<Arc<ExternalAuth>, LoginError> {
+    let mut request_fields = login
+        .snippet
+        .as_ref()
+        .map(|it| it.headers.request.clone())
+        .unwrap_or_default();
+    if let Some(name) = &login.request_fields {
+        request_fields.extend(header_fields::resolve(name, &login.variables, store)?);
+    }
+    Ok(Arc::new(ExternalAuth {
+        url: login.url.clone(),
+        server: server(&login.server, author)?,
+        method: login.method.clone(),
+        sign_in: login.sign_in.clone(),
+        response_fields: login.response_fields.clone(),
+        request_fields: request_fields.into(),
+        snippet: login.snippet.clone(),
+        request_redirect: login.request_redirect.clone(),
+        always_set_cookie: login.always_set_cookie,
+        cache: login.cache.clone(),
+    }))
+}
+
+/// Resolves the server of `auth-url` or `mirror-target`.
+pub(crate) fn server(
+    stated: &LoginServer,
+    author: Author<'_>,
+) -> Result<Server, ExternalNameError> {
+    let endpoint = match (&stated.endpoint, author) {
+        (None, _) => return Ok(Server::Variable),
+        (Some(endpoint), Author::Operator) => endpoint.clone().of_operator(),
+        (Some(Endpoint::Address(address)), Author::Tenant(settings)) => {
+            guarded_endpoint(&address.ip().to_string(), address.port(), settings)?
+        }
+        (Some(Endpoint::Name { host, port }), Author::Tenant(settings)) => {
+            guarded_endpoint(host, *port, settings)?
+        }
+        (Some(Endpoint::Resolved(_) | Endpoint::Unix(_)), Author::Tenant(_)) => {
+            return Err(ExternalNameError::Local);
+        }
+    };
+    Ok(match &stated.service {
+        None => Server::Name(endpoint),
+        Some(backend) => Server::Service(Arc::new(backend.cluster(false)), endpoint),
+    })
+}

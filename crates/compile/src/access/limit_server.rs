@@ -1,0 +1,127 @@
+//! The server for shared rate limits, from the settings and their Secret.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_certs::keys::KeyPairError;
+use portcullis_settings::Settings;
+use portcullis_settings::server_url::ServerUrl;
+use portcullis_snapshot::access::limit_server::{ConfiguredServer, LimitServer};
+use portcullis_store::Store;
+use portcullis_store::objects::{Kind, Secret};
+use portcullis_tls::client::{BackendTlsOptions, BackendTrust, ClientTls};
+use portcullis_tls::client_auth::AuthoritiesError;
+use portcullis_tls::policy::TlsPolicyError;
+
+use crate::Compiled;
+use crate::report::Subject;
+
+/// Between the certificate of the server and the CA in the Secret.
+const MAX_INTERMEDIATES: usize = 4;
+
+#[derive(Debug, thiserror::Error)]
+enum SecretError {
+    #[error("does not exist")]
+    NotFound,
+    #[error("has none of password, ca.crt and tls.crt")]
+    Empty,
+    #[error("has certificates, but rate-limit-server has no TLS: start it with rediss://")]
+    Unencrypted,
+    #[error("has no usable client certificate: {0}")]
+    Pair(KeyPairError),
+    #[error("has no usable ca.crt: {0}")]
+    Ca(AuthoritiesError),
+    #[error("cannot be used: {0}")]
+    Tls(#[from] TlsPolicyError),
+}
+
+impl Compiled {
+    pub(crate) fn compile_limit_server(&mut self, store: &Store) {
+        let settings = &self.snapshot.settings;
+        let mut server = ConfiguredServer::None;
+        let mut found = Vec::new();
+        match (
+            settings
+                .rate_limit_server
+                .as_ref()
+                .map(|url| resolve(url, store, settings)),
+            &settings.rate_limit_server_secret,
+        ) {
+            (Some(Ok(usable)), _) => server = ConfiguredServer::Usable(Arc::new(usable)),
+            (Some(Err(error)), Some(name)) => {
+                let reason = if matches!(error, SecretError::NotFound) {
+                    Reason::SecretNotFound
+                } else {
+                    Reason::InvalidServerSecret
+                };
+                let message = format!(
+                    "Secret {name} of rate-limit-server-secret {error}. Each replica counts alone."
+                );
+                found.push(Diagnostic::new(
+                    Severity::Error,
+                    ObjectRef::new(Kind::Secret, name),
+                    "",
+                    reason,
+                    message,
+                ));
+                server = ConfiguredServer::UnusableSecret(name.clone());
+            }
+            // Only a Secret can cause an error.
+            (None | Some(Err(_)), _) => {}
+        }
+        self.limit_server = server;
+        self.report.set(Subject::LimitServer, found);
+    }
+}
+
+fn resolve(
+    url: &ServerUrl,
+    store: &Store,
+    settings: &Settings,
+) -> Result<LimitServer, SecretError> {
+    let name = settings.rate_limit_server_secret.as_ref();
+    let secret: Option<&Secret> = match name {
+        Some(name) => Some(store.secret(name).ok_or(SecretError::NotFound)?),
+        None => None,
+    };
+    let account = secret.and_then(|secret| secret.account.clone());
+    let has_certificates =
+        secret.is_some_and(|secret| secret.pair.is_some() || secret.client_ca.is_some());
+    if has_certificates && !url.is_tls {
+        return Err(SecretError::Unencrypted);
+    }
+    if secret.is_some() && account.is_none() && !has_certificates {
+        return Err(SecretError::Empty);
+    }
+    let tls = url.is_tls.then(|| client(secret)).transpose()?;
+    Ok(LimitServer {
+        url: url.clone(),
+        tls,
+        account,
+        timeout: settings.rate_limit_server_timeout,
+    })
+}
+
+fn client(secret: Option<&Secret>) -> Result<ClientTls, SecretError> {
+    let own = secret
+        .and_then(|secret| secret.pair.clone())
+        .transpose()
+        .map_err(SecretError::Pair)?;
+    let accepted = match secret.and_then(|secret| secret.client_ca.as_ref()) {
+        Some(ca) => {
+            let authorities = ca
+                .authorities()
+                .map_err(|error| SecretError::Ca(error.clone()))?;
+            BackendTrust::IssuedBy(authorities.clone(), MAX_INTERMEDIATES)
+        }
+        None => BackendTrust::Public,
+    };
+    let options = BackendTlsOptions {
+        own: own.as_deref(),
+        accepted,
+        versions: &[],
+        ciphers: &[],
+        sends_name: true,
+    };
+    Ok(ClientTls::to_backends(&options)?)
+}

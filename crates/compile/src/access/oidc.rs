@@ -1,0 +1,89 @@
+//! Login by OpenID Connect: the client of a route, from its annotations and its Secret.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_settings::Settings;
+use portcullis_snapshot::access::oidc::{Condition, OidcClient, OidcLogin};
+use portcullis_snapshot::access::providers::KeySource;
+use portcullis_store::Store;
+use portcullis_store::objects::CredentialsError;
+use portcullis_store::routes::effects::StatedProvider;
+use portcullis_store::routes::oidc::StatedOidc;
+
+use super::{claim_rules, providers};
+use crate::problem::{Problem, required_secret};
+
+const LIFETIME: Duration = Duration::from_secs(8 * 3600);
+
+pub(crate) fn resolve(
+    stated: &StatedOidc,
+    store: &Store,
+    settings: &Settings,
+) -> Result<Arc<OidcLogin>, Problem> {
+    let missing = |annotation: &'static str, what: &str| {
+        let why = format!("A login requires {annotation}, {what}");
+        Problem::closing(annotation, Reason::InvalidAnnotation, why)
+    };
+    let (issuer, namespace) = stated
+        .issuer
+        .clone()
+        .ok_or_else(|| missing("oidc-issuer", "the URL of the provider"))?;
+    let name = stated
+        .secret
+        .as_ref()
+        .ok_or_else(|| missing("oidc-secret", "the Secret of the client"))?;
+    let Some(rules) = stated.rules.as_ref().filter(|rules| !rules.0.is_empty()) else {
+        let example = "such as \"email_domain = example.com\": anyone can have an account at a public provider";
+        return Err(missing("oidc-allow", example));
+    };
+    claim_rules::check_tenants(&issuer, rules)
+        .map_err(|error| Problem::closing("oidc-allow", Reason::InvalidAnnotation, error))?;
+    let secret = required_secret(store, "oidc-secret", name)?;
+    let credentials = secret
+        .users
+        .as_ref()
+        .and_then(|users| users.oidc_client.clone());
+    let credentials = credentials.unwrap_or(Err(CredentialsError::Missing("client-id")));
+    let credentials = credentials.map_err(|error| {
+        Problem::closing(
+            "oidc-secret",
+            Reason::InvalidClientCredentials,
+            format!("Secret {name} {error}"),
+        )
+    })?;
+    let provider = StatedProvider {
+        issuer,
+        namespace,
+        keys: KeySource::Discovery,
+        ca_secret: stated.ca_secret.clone(),
+    };
+    let provider = providers::resolve(&provider, store, settings).map_err(|error| {
+        let annotation = if error.is_about_ca() {
+            "oidc-ca-secret"
+        } else {
+            "oidc-issuer"
+        };
+        Problem::closing(annotation, error.reason(), error)
+    })?;
+    let lifetime = stated.lifetime.unwrap_or(LIFETIME);
+    if stated
+        .options
+        .renewal
+        .is_some_and(|interval| interval >= lifetime)
+    {
+        let why = "oidc-renew-interval must be shorter than oidc-session-lifetime, or sessions end before it";
+        return Err(Problem::closing(
+            "oidc-renew-interval",
+            Reason::InvalidAnnotation,
+            why,
+        ));
+    }
+    Ok(Arc::new(OidcLogin {
+        client: OidcClient::new(name, credentials, provider, stated.options.clone()),
+        conditions: Condition::all(rules),
+        after_logout: stated.after_logout.clone(),
+        lifetime,
+    }))
+}

@@ -1,0 +1,114 @@
+//! Identity providers: their first URL, and the CA of their servers.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_base::names::http_url::{HttpUrl, UrlError};
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::Settings;
+use portcullis_snapshot::access::providers::{KeySource, Provider};
+use portcullis_store::Store;
+use portcullis_store::routes::effects::StatedProvider;
+use portcullis_store::routes::references::SecretNameError;
+use portcullis_tls::client::{BackendTlsOptions, BackendTrust, ClientTls};
+use portcullis_tls::client_auth::AuthoritiesError;
+use portcullis_tls::policy::TlsPolicyError;
+use portcullis_tokens::discovery;
+
+use crate::backends::external_names::{ExternalNameError, guarded_endpoint};
+
+/// Between the certificate of a server and the CA in the Secret.
+const MAX_INTERMEDIATES: usize = 4;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ProviderError {
+    #[error("The keys of the issuer cannot be fetched: {0}")]
+    Url(#[from] UrlError),
+    #[error("The server of the issuer is not allowed: {0}")]
+    Server(#[from] ExternalNameError),
+    #[error("The name of the Secret {0}")]
+    CaName(SecretNameError),
+    #[error("Secret {0} does not exist")]
+    CaNotFound(ObjectName),
+    #[error("Secret {0} has no ca.crt to verify the issuer with")]
+    CaMissing(ObjectName),
+    #[error("Secret {0} cannot be used to verify the issuer with: {1}")]
+    Ca(ObjectName, AuthoritiesError),
+    #[error(transparent)]
+    Tls(#[from] TlsPolicyError),
+}
+
+impl ProviderError {
+    pub fn reason(&self) -> Reason {
+        match self {
+            Self::Url(_) | Self::Tls(_) => Reason::InvalidAnnotation,
+            Self::Server(_) => Reason::ExternalNameRefused,
+            Self::CaName(_) => Reason::InvalidSecretName,
+            Self::CaNotFound(_) => Reason::SecretNotFound,
+            Self::CaMissing(_) => Reason::BackendCaMissing,
+            Self::Ca(..) => Reason::InvalidBackendCa,
+        }
+    }
+
+    pub fn is_about_ca(&self) -> bool {
+        !matches!(self, Self::Url(_) | Self::Server(_))
+    }
+}
+
+pub(crate) fn resolve(
+    stated: &StatedProvider,
+    store: &Store,
+    settings: &Settings,
+) -> Result<Arc<Provider>, ProviderError> {
+    let StatedProvider {
+        issuer,
+        keys,
+        ca_secret,
+        namespace,
+    } = stated.clone();
+    let url = match &keys {
+        KeySource::Discovery => Some(discovery::url_of(&issuer)),
+        KeySource::Url(url) => Some(url.to_string()),
+        KeySource::Inline(_) => None,
+    };
+    if let Some(url) = url.as_deref().map(HttpUrl::parse_trusted).transpose()? {
+        guarded_endpoint(&url.host(), url.port, settings)?;
+    }
+    let ca_secret = ca_secret.transpose().map_err(ProviderError::CaName)?;
+    let tls = ca_secret
+        .as_ref()
+        .map(|name| client(name, store))
+        .transpose()?;
+    // With the name of the Secret and not its content, so that the keys stay when the CA is renewed.
+    let ca = ca_secret.map(|name| name.to_string()).unwrap_or_default();
+    let id = format!("{issuer} {} {ca}", url.unwrap_or_default()).into();
+    Ok(Arc::new(Provider {
+        issuer,
+        namespace,
+        id,
+        keys,
+        tls,
+    }))
+}
+
+fn client(name: &ObjectName, store: &Store) -> Result<ClientTls, ProviderError> {
+    let secret = store
+        .secret(name)
+        .ok_or_else(|| ProviderError::CaNotFound(name.clone()))?;
+    let ca = secret
+        .client_ca
+        .as_ref()
+        .ok_or_else(|| ProviderError::CaMissing(name.clone()))?;
+    let authorities = ca
+        .authorities()
+        .map_err(|error| ProviderError::Ca(name.clone(), error.clone()))?;
+    let accepted = BackendTrust::IssuedBy(authorities.clone(), MAX_INTERMEDIATES);
+    let options = BackendTlsOptions {
+        own: None,
+        accepted,
+        versions: &[],
+        ciphers: &[],
+        sends_name: true,
+    };
+    Ok(ClientTls::to_backends(&options)?)
+}

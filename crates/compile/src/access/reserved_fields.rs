@@ -1,0 +1,79 @@
+//! The request fields that annotations reserve on their hosts. They depend on no Secret, so a route that is closed
+//! keeps them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::HeaderName;
+use http::header::{AUTHORIZATION, COOKIE};
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::access::oidc::USER_FIELDS;
+use portcullis_snapshot::access::reserved_fields::{FieldNames, Reservation};
+use portcullis_snapshot::routing::host_tree::HostTree;
+use portcullis_store::routes::Owner;
+use portcullis_store::routes::effects::Effects;
+
+use super::api_keys;
+
+/// One for each namespace with such annotations.
+pub(crate) fn of<'a>(objects: impl Iterator<Item = (&'a Owner, &'a Effects)>) -> Vec<Reservation> {
+    let mut by_namespace = BTreeMap::<_, (Vec<HeaderName>, Vec<HeaderName>)>::new();
+    for (owner, effects) in objects {
+        let has_login = effects.oidc.is_some()
+            || effects
+                .refusal
+                .is_some_and(|it| it.name().starts_with("oidc-"));
+        if !has_login && effects.token.is_none() && effects.api_key.is_none() {
+            continue;
+        }
+        let (identity, credentials) = by_namespace.entry(&owner.name.namespace).or_default();
+        identity.extend(USER_FIELDS.iter().filter(|_| has_login).cloned());
+        identity.extend(
+            effects
+                .oidc
+                .as_ref()
+                .and_then(|oidc| oidc.options.token_field.clone()),
+        );
+        if let Some(token) = &effects.token {
+            identity.extend(token.fields.iter().map(|(name, _)| name.clone()));
+            credentials.push(token.source.field().cloned().unwrap_or(COOKIE));
+        }
+        if let Some((key, name)) = effects.api_key.as_deref().map(api_keys::fields) {
+            identity.push(name);
+            credentials.push(key);
+        }
+    }
+    let reservations = by_namespace
+        .into_iter()
+        .map(|(namespace, (identity, credentials))| {
+            let credentials: FieldNames = credentials.iter().collect();
+            // Access rules must read these first. The route that names one replaces it afterwards.
+            let is_read = |name: &HeaderName| {
+                name == AUTHORIZATION || name == COOKIE || credentials.contains(name)
+            };
+            let identity = identity.iter().filter(|name| !is_read(name)).collect();
+            Reservation {
+                namespace: namespace.clone(),
+                identity,
+                credentials,
+            }
+        });
+    reservations.collect()
+}
+
+/// Replaces the reservations of `host`. `count` is the number of hosts that have any.
+pub(crate) fn set(
+    tree: &mut HostTree<Arc<[Reservation]>>,
+    count: &mut usize,
+    host: &HostPattern,
+    new: Vec<Reservation>,
+) {
+    if tree.get(host).map_or(&[][..], |old| old) == new {
+        return;
+    }
+    *count -= usize::from(tree.remove(host).is_some());
+    if !new.is_empty() {
+        tree.insert(host.clone(), new.into());
+        *count += 1;
+    }
+}

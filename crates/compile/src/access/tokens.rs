@@ -1,0 +1,209 @@
+//! The issuers whose tokens a route accepts, each with its keys and rules.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_base::names::object::ObjectName;
+use portcullis_settings::Settings;
+use portcullis_snapshot::access::providers::KeySource;
+use portcullis_snapshot::access::tokens::TokenIssuer;
+use portcullis_store::Store;
+use portcullis_store::routes::tokens::{
+    CLUSTER, KEY_SET_KEYS, StatedIssuer, StatedProvider, StatedToken, StoredKeys,
+};
+use portcullis_tokens::keys::{KeySet, KeySetError};
+use portcullis_tokens::token::Audiences;
+use portcullis_tokens::vendors;
+
+use super::claim_rules::{self, AnyTenant};
+use super::providers::{self, ProviderError};
+use crate::problem::Problem;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TokenError {
+    #[error(
+        "The other jwt annotations require jwt-issuer; with jwt-issuers, each entry has its own options"
+    )]
+    NoIssuer,
+    #[error("jwt-issuer requires jwt-audiences: the accepted values of the claim aud, or *")]
+    NoAudiences,
+    #[error(transparent)]
+    Tenants(#[from] AnyTenant),
+    #[error(
+        "An issuer has one source of keys: keep one of jwks-url, jwks-secret, jwks-config-map and the issuer cluster"
+    )]
+    SeveralSources,
+    #[error("Secret {0} does not exist")]
+    SecretNotFound(ObjectName),
+    #[error("ConfigMap {0} does not exist")]
+    ConfigMapNotFound(ObjectName),
+    #[error("{0} has no key jwks.json with the key set of the issuer")]
+    NoKeys(String),
+    #[error("The key set in {0} cannot be used: {1}")]
+    Keys(String, KeySetError),
+    #[error(
+        "Keys from elsewhere do not tell what tokens have in iss: name that issuer, or let discovery find the keys"
+    )]
+    Alias,
+    #[error(
+        "The issuer cluster requires a Kubernetes source and the setting accept-service-account-tokens"
+    )]
+    ClusterForbidden,
+    #[error("The keys for ServiceAccount tokens cannot be read from the API server: {0}")]
+    ClusterUnavailable(String),
+    #[error(
+        "A token for this audience also gives access to the API server: name one for this application alone"
+    )]
+    ClusterAudience,
+    #[error(transparent)]
+    Provider(#[from] ProviderError),
+}
+
+impl TokenError {
+    pub fn reason(&self) -> Reason {
+        match self {
+            Self::SecretNotFound(_) => Reason::SecretNotFound,
+            Self::ConfigMapNotFound(_) => Reason::ConfigMapNotFound,
+            Self::NoKeys(_) | Self::Keys(..) | Self::ClusterUnavailable(_) => {
+                Reason::UnusableKeySet
+            }
+            Self::Provider(error) => error.reason(),
+            _ => Reason::InvalidAnnotation,
+        }
+    }
+
+    fn annotation(&self, stated: &StatedIssuer) -> &'static str {
+        match (self, stated.stored_keys.first(), &stated.provider.keys) {
+            (Self::Provider(error), ..) if error.is_about_ca() => "jwt-ca-secret",
+            (Self::Provider(_), _, KeySource::Url(_)) => "jwt-jwks-url",
+            (Self::ClusterAudience, ..) => "jwt-audiences",
+            (Self::NoIssuer | Self::NoAudiences | Self::Tenants(_), ..) | (_, None, _) => {
+                "jwt-issuer"
+            }
+            (_, Some(StoredKeys::Secret(_)), _) => "jwt-jwks-secret",
+            (_, Some(StoredKeys::ConfigMap(_)), _) => "jwt-jwks-config-map",
+        }
+    }
+}
+
+/// An error comes with its annotation.
+pub(crate) fn resolve(
+    stated: &StatedToken,
+    store: &Store,
+    settings: &Settings,
+) -> Result<Box<[TokenIssuer]>, Problem> {
+    let mut all: Vec<TokenIssuer> = Vec::new();
+    for (stated, is_listed) in stated.issuers() {
+        let problem = |error: TokenError| {
+            let annotation = if is_listed {
+                "jwt-issuers"
+            } else {
+                error.annotation(stated)
+            };
+            Problem::closing(annotation, error.reason(), error)
+        };
+        let issuer = resolve_one(stated, store, settings).map_err(problem)?;
+        if all
+            .iter()
+            .any(|other| other.provider.issuer == issuer.provider.issuer)
+        {
+            let why = format!(
+                "The issuer {} is named twice: give it one entry",
+                issuer.provider.issuer
+            );
+            return Err(Problem::closing(
+                "jwt-issuers",
+                Reason::InvalidAnnotation,
+                why,
+            ));
+        }
+        all.push(issuer);
+    }
+    // The entry for one tenant takes precedence over that for all.
+    all.sort_by_key(|it| vendors::is_alias(&it.provider.issuer));
+    Ok(all.into())
+}
+
+fn resolve_one(
+    stated: &StatedIssuer,
+    store: &Store,
+    settings: &Settings,
+) -> Result<TokenIssuer, TokenError> {
+    let StatedIssuer {
+        mut provider,
+        stored_keys,
+        audiences,
+        required,
+    } = stated.clone();
+    if provider.issuer.is_empty() {
+        return Err(TokenError::NoIssuer);
+    }
+    let audiences = audiences.ok_or(TokenError::NoAudiences)?;
+    claim_rules::check_tenants(&provider.issuer, &required)?;
+    match (&*provider.issuer == CLUSTER, &provider.keys, &*stored_keys) {
+        (false, _, []) => {}
+        (true, KeySource::Discovery, []) => provider = of_cluster(provider, &audiences, store)?,
+        (false, KeySource::Discovery, [stored]) => {
+            provider.keys = KeySource::Inline(read(stored, store)?)
+        }
+        _ => return Err(TokenError::SeveralSources),
+    }
+    if provider.keys != KeySource::Discovery && vendors::needs_discovery(&provider.issuer) {
+        return Err(TokenError::Alias);
+    }
+    Ok(TokenIssuer {
+        provider: providers::resolve(&provider, store, settings)?,
+        audiences,
+        required,
+    })
+}
+
+fn of_cluster(
+    stated: StatedProvider,
+    audiences: &Audiences,
+    store: &Store,
+) -> Result<StatedProvider, TokenError> {
+    let cluster = store.cluster_issuer().ok_or(TokenError::ClusterForbidden)?;
+    let cluster = cluster.clone().map_err(TokenError::ClusterUnavailable)?;
+    match audiences {
+        Audiences::OneOf(named) if named.iter().all(|it| !cluster.own_audiences.contains(it)) => {
+            Ok(StatedProvider {
+                issuer: cluster.issuer.clone(),
+                keys: KeySource::Inline(cluster.keys.clone()),
+                ..stated
+            })
+        }
+        Audiences::OneOf(_) | Audiences::Any => Err(TokenError::ClusterAudience),
+    }
+}
+
+fn read(stored: &StoredKeys, store: &Store) -> Result<Arc<KeySet>, TokenError> {
+    let (object, keys) = match stored {
+        StoredKeys::Secret(name) => {
+            let secret = store
+                .secret(name)
+                .ok_or_else(|| TokenError::SecretNotFound(name.clone()))?;
+            (
+                format!("Secret {name}"),
+                secret
+                    .users
+                    .as_ref()
+                    .and_then(|users| users.key_set.clone()),
+            )
+        }
+        StoredKeys::ConfigMap(name) => {
+            let map = store
+                .config_map(name)
+                .ok_or_else(|| TokenError::ConfigMapNotFound(name.clone()))?;
+            let text = KEY_SET_KEYS.iter().find_map(|key| map.data.get(*key));
+            (
+                format!("ConfigMap {name}"),
+                text.map(|text| KeySet::from_json(text.as_bytes()).map(Arc::new)),
+            )
+        }
+    };
+    match keys {
+        Some(keys) => keys.map_err(|error| TokenError::Keys(object, error)),
+        None => Err(TokenError::NoKeys(object)),
+    }
+}

@@ -1,0 +1,133 @@
+//! TLS to backends (`proxy-ssl-*`): the client certificate of the gateway, and the CAs that verify backends.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::Reason;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::keys::KeyPair;
+use portcullis_settings::Settings;
+use portcullis_snapshot::routing::hosts::{BackendProtocol, BackendTls};
+use portcullis_store::Store;
+use portcullis_store::objects::Secret;
+use portcullis_store::routes::RouteSet;
+use portcullis_store::routes::effects::{BackendEffects, Effects, StatedTls};
+use portcullis_tls::client::{self, BackendTrust, ClientTls};
+
+use crate::problem::{Problem, required_secret};
+
+const PROXY_SSL_SECRET: &str = "proxy-ssl-secret";
+
+/// The warning for a client certificate that backends will reject. It is still presented: some do not check the usage.
+pub(crate) fn without_client_auth(secret: &ObjectName, pair: &KeyPair) -> Option<String> {
+    pair.lacks_client_auth.then(|| {
+        format!(
+            "The extended key usage of the certificate in Secret {secret} lacks clientAuth, so backends that verify \
+             client certificates reject it. Public CAs no longer include clientAuth: use a certificate of a private CA."
+        )
+    })
+}
+
+/// Whether connections to a backend use these options.
+pub(crate) fn applies(backend: &BackendEffects) -> bool {
+    use BackendProtocol::{ClientScheme, Grpcs, Https};
+    matches!(backend.protocol(), Https | Grpcs | ClientScheme) && !backend.mtls
+}
+
+/// Whether the requests that the gateway itself sends to the passthrough backend of `set` need TLS. A backend that gets
+/// no connections passed through may be without it.
+pub(crate) fn has_tls_backend(set: &RouteSet, settings: &Settings) -> bool {
+    set.host_effects.passthrough.is_some()
+        && settings.is_nginx()
+        && (settings.enable_ssl_passthrough || set.effects.backend.protocol.is_none())
+}
+
+/// `effects` for a backend that terminates TLS.
+pub(crate) fn with_tls(effects: &Effects) -> Effects {
+    let mut secured = effects.clone();
+    secured.backend.protocol = Some(match effects.backend.protocol() {
+        BackendProtocol::H2c | BackendProtocol::Grpcs => BackendProtocol::Grpcs,
+        BackendProtocol::Http1 | BackendProtocol::Https | BackendProtocol::ClientScheme => {
+            BackendProtocol::Https
+        }
+    });
+    secured
+}
+
+pub(crate) fn resolve(stated: &StatedTls, store: &Store) -> Result<Arc<BackendTls>, Problem> {
+    let secret = match &stated.secret {
+        None => None,
+        Some(Err(error)) => {
+            let why = format!("The value of {PROXY_SSL_SECRET} {error}");
+            return Err(Problem::closing(
+                PROXY_SSL_SECRET,
+                Reason::InvalidSecretName,
+                why,
+            ));
+        }
+        Some(Ok(name)) => Some((name, &**required_secret(store, PROXY_SSL_SECRET, name)?)),
+    };
+    let tls = ClientTls::to_backends(&client::BackendTlsOptions {
+        own: secret.map(own_certificate).transpose()?.flatten(),
+        accepted: accepted(store, stated, secret)?,
+        versions: &stated.versions,
+        ciphers: &stated.ciphers,
+        sends_name: !stated.hides_name,
+    });
+    let tls = tls.map_err(|error| {
+        let why = format!("proxy-ssl-ciphers and proxy-ssl-protocols cannot be used: {error}");
+        Problem::closing("proxy-ssl-ciphers", Reason::InvalidAnnotation, why)
+    })?;
+    Ok(Arc::new(BackendTls {
+        tls,
+        name: stated.name.clone(),
+    }))
+}
+
+fn own_certificate<'a>(
+    (name, secret): (&ObjectName, &'a Secret),
+) -> Result<Option<&'a KeyPair>, Problem> {
+    match &secret.pair {
+        None => Ok(None),
+        Some(Ok(pair)) => Ok(Some(pair)),
+        Some(Err(error)) => Err(unusable(
+            name,
+            error.reason(),
+            &format!("has no usable client certificate: {error}"),
+        )),
+    }
+}
+
+fn accepted(
+    store: &Store,
+    stated: &StatedTls,
+    secret: Option<(&ObjectName, &Secret)>,
+) -> Result<BackendTrust, Problem> {
+    if !stated.verify {
+        return Ok(BackendTrust::Any);
+    }
+    let Some((name, secret)) = secret else {
+        return Ok(BackendTrust::Public);
+    };
+    let authorities = store.authorities_of(secret).ok_or_else(|| {
+        unusable(
+            name,
+            Reason::BackendCaMissing,
+            "has no ca.crt to verify backends with",
+        )
+    })?;
+    let authorities = authorities.map_err(|error| {
+        unusable(
+            name,
+            Reason::InvalidBackendCa,
+            &format!("cannot be used to verify backends with: {error}"),
+        )
+    })?;
+    Ok(BackendTrust::IssuedBy(
+        authorities,
+        stated.depth.unwrap_or(1),
+    ))
+}
+
+fn unusable(secret: &ObjectName, reason: Reason, why: &str) -> Problem {
+    Problem::closing(PROXY_SSL_SECRET, reason, format!("Secret {secret} {why}"))
+}

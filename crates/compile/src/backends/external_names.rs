@@ -1,0 +1,202 @@
+//! Validation of ExternalName targets.
+//!
+//! In a cluster, a tenant who can write Services must not reach services that only the gateway can reach: names and
+//! addresses of the local machine, of metadata services and of the API server are rejected. Other names can still
+//! resolve to such addresses, which `snapshot::address_rule` judges. With the directory source, all targets are
+//! allowed, because the author of the manifests owns the machine.
+
+use std::net::{IpAddr, SocketAddr};
+
+use portcullis_base::names::socket::{SocketPathError, socket_path};
+use portcullis_base::names::{HostName, HostNameError};
+use portcullis_settings::Settings;
+pub(crate) use portcullis_snapshot::backends::address_rule::is_local;
+use portcullis_snapshot::backends::clusters::Endpoint;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ExternalNameError {
+    #[error("it is disabled by the setting allow-external-name")]
+    Off,
+    #[error("{0}")]
+    Host(#[from] HostNameError),
+    #[error("a host name must not end with a number, because it could be read as an IP address")]
+    Number,
+    #[error("it leads to the machine of the gateway, a metadata service or the API server")]
+    Local,
+    #[error("the port is missing")]
+    Port,
+    #[error(
+        "a Unix socket can only be a backend in a folder of manifests; use a Service with endpoints"
+    )]
+    SocketInCluster,
+    #[error("a Unix socket cannot be the backend of a UDP service")]
+    SocketForDatagrams,
+    #[error("{0}")]
+    SocketPath(#[from] SocketPathError),
+}
+
+pub(crate) fn endpoint(
+    target: &str,
+    port: u16,
+    settings: &Settings,
+) -> Result<Endpoint, ExternalNameError> {
+    if !settings.allow_external_name {
+        return Err(ExternalNameError::Off);
+    }
+    if let Some(path) = socket_path(target) {
+        if settings.source.capabilities().shared {
+            return Err(ExternalNameError::SocketInCluster);
+        }
+        return Ok(Endpoint::Unix(path?.into()));
+    }
+    if port == 0 {
+        return Err(ExternalNameError::Port);
+    }
+    guarded_endpoint(target, port, settings)
+}
+
+/// Validates a host that an object refers to, regardless of `allow-external-name`.
+pub(crate) fn guarded_endpoint(
+    target: &str,
+    port: u16,
+    settings: &Settings,
+) -> Result<Endpoint, ExternalNameError> {
+    let guarded = settings.source.capabilities().shared;
+    if let Ok(address) = target.parse::<IpAddr>() {
+        return match guarded {
+            false => Ok(Endpoint::Address(SocketAddr::new(address, port))),
+            true if is_local(&address) => Err(ExternalNameError::Local),
+            // Judged like a name, because only the running gateway knows its own addresses.
+            true => Ok(Endpoint::Name {
+                host: address.to_string().into(),
+                port,
+            }),
+        };
+    }
+    // `externalName` has neither a port nor brackets.
+    if target.contains([':', '[']) {
+        return Err(HostNameError::Character.into());
+    }
+    let host = HostName::new(target)?;
+    if is_number(host.as_str()) {
+        return Err(ExternalNameError::Number);
+    }
+    if guarded && is_local_name(host.as_str()) {
+        return Err(ExternalNameError::Local);
+    }
+    Ok(Endpoint::Name {
+        host: host.as_str().into(),
+        port,
+    })
+}
+
+/// Resolvers accept `127.1`, `0x7f.1` and `2130706433` as IPv4 addresses.
+fn is_number(host: &str) -> bool {
+    let last = host.rsplit('.').next().unwrap_or_default();
+    let hex = last
+        .strip_prefix("0x")
+        .is_some_and(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
+    hex || last.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+fn is_local_name(host: &str) -> bool {
+    const NAMES: [&str; 6] = [
+        "localhost",
+        "localhost.localdomain",
+        "ip6-localhost",
+        "ip6-loopback",
+        "metadata",
+        "metadata.google.internal",
+    ];
+    const API_SERVER: [&str; 2] = ["kubernetes.default", "kubernetes.default.svc"];
+    NAMES.contains(&host)
+        || API_SERVER.contains(&host)
+        || host.ends_with(".localhost")
+        || host.starts_with("kubernetes.default.svc.")
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_settings::choices::Source;
+
+    use super::*;
+
+    #[test]
+    fn local_targets_are_rejected_in_a_cluster() {
+        let settings = Settings {
+            source: Source::Kubernetes,
+            ..Settings::default()
+        };
+        for (target, error) in [
+            ("localhost", ExternalNameError::Local),
+            ("LocalHost.", ExternalNameError::Local),
+            ("a.localhost", ExternalNameError::Local),
+            ("127.0.0.1", ExternalNameError::Local),
+            ("169.254.169.254", ExternalNameError::Local),
+            ("0.0.0.0", ExternalNameError::Local),
+            ("::1", ExternalNameError::Local),
+            ("::ffff:127.0.0.1", ExternalNameError::Local),
+            ("fe80::1", ExternalNameError::Local),
+            ("metadata.google.internal", ExternalNameError::Local),
+            (
+                "kubernetes.default.svc.cluster.local",
+                ExternalNameError::Local,
+            ),
+            ("unix:/run/app.sock", ExternalNameError::SocketInCluster),
+            ("unix:///run/app.sock", ExternalNameError::SocketInCluster),
+            ("127.1", ExternalNameError::Number),
+            ("2130706433", ExternalNameError::Number),
+            ("0x7f000001", ExternalNameError::Number),
+            ("0x7F.1", ExternalNameError::Number),
+            ("[::1]", ExternalNameError::Host(HostNameError::Character)),
+            (
+                "example.com:80",
+                ExternalNameError::Host(HostNameError::Character),
+            ),
+            ("", ExternalNameError::Host(HostNameError::Empty)),
+            ("a b", ExternalNameError::Host(HostNameError::Character)),
+        ] {
+            assert_eq!(endpoint(target, 80, &settings), Err(error), "{target}");
+        }
+        let name = Endpoint::Name {
+            host: "example.com".into(),
+            port: 80,
+        };
+        assert_eq!(endpoint("Example.com.", 80, &settings), Ok(name));
+        let judged = Endpoint::Name {
+            host: "2001:db8::1".into(),
+            port: 80,
+        };
+        assert_eq!(judged.to_string(), "[2001:db8::1]:80");
+        assert_eq!(endpoint("2001:DB8::1", 80, &settings), Ok(judged));
+        assert_eq!(
+            endpoint("example.com", 0, &settings),
+            Err(ExternalNameError::Port)
+        );
+    }
+
+    #[test]
+    fn local_targets_are_allowed_with_the_directory_source() {
+        let mut settings = Settings::default();
+        let address = Endpoint::Address(([127, 0, 0, 1], 80).into());
+        assert_eq!(endpoint("127.0.0.1", 80, &settings), Ok(address));
+        let name = Endpoint::Name {
+            host: "localhost".into(),
+            port: 80,
+        };
+        assert_eq!(endpoint("localhost", 80, &settings), Ok(name));
+        assert_eq!(
+            endpoint("unix:/a.sock", 80, &settings),
+            Ok(Endpoint::Unix("/a.sock".into()))
+        );
+        settings.allow_external_name = false;
+        assert_eq!(
+            endpoint("unix:/a.sock", 80, &settings),
+            Err(ExternalNameError::Off)
+        );
+        assert_eq!(
+            endpoint("localhost", 80, &settings),
+            Err(ExternalNameError::Off)
+        );
+    }
+}

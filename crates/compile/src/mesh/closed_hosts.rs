@@ -1,0 +1,163 @@
+//! Reports the public hosts that a STRICT PeerAuthentication in the root namespace closes.
+//!
+//! Policies apply to the client of the gateway, and browsers have no certificate of the mesh. Operators of Istio do
+//! not expect this, because its ingress gateway presents its own identity.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use imbl::OrdSet;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
+use portcullis_snapshot::routing::hosts::{Route, RouteAction};
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::{Changes, Store};
+
+use super::policies::Policies;
+
+const MAX_NAMED_HOSTS: usize = 20;
+
+/// Backends with an endpoint for which that PeerAuthentication sets the mode.
+#[derive(Clone, Default)]
+pub(crate) struct ClosedBackends(OrdSet<Arc<ClusterKey>>);
+
+impl ClosedBackends {
+    /// Returns the diagnostics if they may have changed. `all` is set for the first snapshot and after a change of
+    /// the settings.
+    pub fn update(
+        &mut self,
+        store: &Store,
+        changes: &Changes,
+        all: bool,
+        policies: &Policies,
+        snapshot: &Snapshot,
+    ) -> Option<Vec<Diagnostic>> {
+        let transport =
+            policies.transport(&snapshot.settings.mesh_root_namespace, &BTreeMap::new());
+        let Some(strict) = transport
+            .base
+            .filter(|_| transport.strict())
+            .map(|it| &it.metadata.name)
+        else {
+            *self = Self::default();
+            return Some(Vec::new());
+        };
+        let all = all || changes.all_hosts || changes.policies;
+        let mut keys: Vec<_> = changes
+            .clusters
+            .iter()
+            .flat_map(|key| [key.reached(false), key.reached(true)])
+            .map(Arc::new)
+            .collect();
+        if all {
+            *self = Self::default();
+        }
+        if all || !changes.pods.is_empty() {
+            let is_affected = |cluster: &&Arc<Cluster>| {
+                all || addresses(cluster).any(|at| changes.pods.contains(&at.ip()))
+            };
+            keys.extend(
+                snapshot
+                    .clusters
+                    .0
+                    .values()
+                    .filter(is_affected)
+                    .map(|cluster| cluster.key.clone()),
+            );
+        }
+        let has_new_routes = changes.gateways
+            || !changes.listener_sets.is_empty()
+            || !changes.gateway_objects.is_empty()
+            || !changes.hosts.is_empty();
+        let mut changed = all || (!self.0.is_empty() && has_new_routes);
+        for key in keys {
+            let is_closed = snapshot
+                .clusters
+                .get(&key)
+                .is_some_and(|it| is_closed(store, policies, strict, it));
+            changed |= if is_closed {
+                self.0.insert(key).is_none()
+            } else {
+                self.0.remove(&key).is_some()
+            };
+        }
+        changed.then(|| self.diagnose(strict, snapshot).into_iter().collect())
+    }
+
+    fn diagnose(&self, strict: &ObjectName, snapshot: &Snapshot) -> Option<Diagnostic> {
+        let hosts = &snapshot.hosts;
+        let all = hosts
+            .exact
+            .values()
+            .chain(hosts.wildcard.values())
+            .chain(&hosts.any)
+            .chain(snapshot.gateways.hosts());
+        let closed = all.filter(|host| host.routes.iter().any(|route| self.closes(route)));
+        let closed: BTreeSet<_> = closed.map(|host| &host.pattern).collect();
+        let name = |host: &&HostPattern| match host {
+            HostPattern::Any => "rules without a host".to_owned(),
+            host => host.to_string(),
+        };
+        let named = closed
+            .iter()
+            .take(MAX_NAMED_HOSTS)
+            .map(name)
+            .collect::<Vec<_>>()
+            .join(", ");
+        let more = match closed.len().saturating_sub(MAX_NAMED_HOSTS) {
+            0 => String::new(),
+            more => format!(" and {more} more hosts"),
+        };
+        let message = format!(
+            "STRICT also applies to clients of the public ports, which get 403 for {named}{more}; to serve them, set \
+             PERMISSIVE for the namespace or the port (portLevelMtls) of their backends"
+        );
+        let object = ObjectRef::new(Kind::PeerAuthentication, strict);
+        (!closed.is_empty()).then(|| {
+            Diagnostic::new(
+                Severity::Warning,
+                object,
+                "spec.mtls.mode",
+                Reason::PublicHostsClosed,
+                message,
+            )
+        })
+    }
+
+    fn closes(&self, route: &Route) -> bool {
+        let closes_one = |route: &Route| match &route.action {
+            RouteAction::Forward(key) => self.0.contains(key),
+            RouteAction::Split(split) => split.routes().any(|leg| self.closes(leg)),
+            _ => false,
+        };
+        let alternatives = std::iter::successors(Some(route), |it| {
+            it.conditional.as_ref()?.otherwise.as_deref()
+        });
+        alternatives
+            .chain(route.canary.as_ref().map(|canary| &*canary.route))
+            .any(closes_one)
+    }
+}
+
+fn addresses(cluster: &Cluster) -> impl Iterator<Item = SocketAddr> {
+    cluster
+        .endpoints
+        .iter()
+        .map(|endpoint| endpoint.policy_address())
+}
+
+fn is_closed(store: &Store, policies: &Policies, strict: &ObjectName, cluster: &Cluster) -> bool {
+    addresses(cluster).any(|address| {
+        let transport = match store.pods_at(&address.ip()).next() {
+            Some(pod) => policies.transport(&pod.metadata.name.namespace, &pod.metadata.labels),
+            None => policies.transport(&cluster.key.service.namespace, &BTreeMap::new()),
+        };
+        transport
+            .base
+            .is_some_and(|base| base.metadata.name == *strict)
+            && !transport.has_own_mode(address.port())
+    })
+}

@@ -1,0 +1,113 @@
+//! Reports policies whose target is well-formed, but leads to no waypoint.
+
+use std::collections::BTreeSet;
+
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_store::Store;
+use portcullis_store::objects::{Kind, ObjectName};
+
+use crate::Compiled;
+use crate::mesh::policies::{Target, unenforced};
+
+impl Compiled {
+    /// The targets of all AuthorizationPolicies and RequestAuthentications.
+    fn policy_targets(&self) -> impl Iterator<Item = &Target> {
+        self.policies
+            .policies()
+            .targets()
+            .chain(self.authentications.targets())
+    }
+
+    pub(super) fn targeted_services(&self) -> BTreeSet<ObjectName> {
+        let service = |target: &Target| {
+            if let Target::Service(name) = target {
+                Some(name.clone())
+            } else {
+                None
+            }
+        };
+        self.policy_targets().filter_map(service).collect()
+    }
+
+    /// For a Service that is missing or uses no waypoint.
+    pub(super) fn unenforced_at_service(
+        &self,
+        store: &Store,
+        service: &ObjectName,
+    ) -> Vec<Diagnostic> {
+        self.report_policies(&[Target::Service(service.clone())], || {
+            match store.service(service) {
+                Some(_) => format!(
+                    "Service {service} has no waypoint: set the label {}",
+                    super::USE_WAYPOINT
+                ),
+                None => format!("Service {service} does not exist: correct the target"),
+            }
+        })
+    }
+
+    /// For the Gateways of this controller other than waypoints.
+    pub(super) fn unenforced_at_gateways(&self, store: &Store) -> Vec<Diagnostic> {
+        let controller = &self.snapshot.settings.gateway_controller;
+        let classes = store
+            .gateways()
+            .classes()
+            .filter(|it| it.controller == *controller);
+        let classes: BTreeSet<_> = classes.map(|class| &*class.metadata.name.name).collect();
+        let mut found = Vec::new();
+        for gateway in store.gateways().gateways() {
+            let name = &gateway.metadata.name;
+            let class = gateway.class.as_str();
+            if classes.contains(class) && !self.waypoints.0.contains_key(name) {
+                let targets = [
+                    Target::Gateway(name.clone()),
+                    Target::GatewayClass(class.into()),
+                ];
+                found.extend(self.report_policies(&targets, || {
+                    format!(
+                        "Gateway {name} is not a waypoint, so its routes are served without the policy. Set \
+                         annotations that do the same (docs/gateway-api.md)."
+                    )
+                }));
+            }
+        }
+        found
+    }
+
+    /// For Gateways and GatewayClasses that do not exist.
+    pub(super) fn unenforced_at_missing_gateways(&self, store: &Store) -> Vec<Diagnostic> {
+        let gateways: BTreeSet<_> = store
+            .gateways()
+            .gateways()
+            .into_iter()
+            .map(|it| &it.metadata.name)
+            .collect();
+        let classes: BTreeSet<_> = store
+            .gateways()
+            .classes()
+            .map(|it| &it.metadata.name.name)
+            .collect();
+        let mut found = Vec::new();
+        for target in self.policy_targets().collect::<BTreeSet<_>>() {
+            let missing = match target {
+                Target::Gateway(name) if !gateways.contains(name) => format!("Gateway {name}"),
+                Target::GatewayClass(name) if !classes.contains(name) => {
+                    format!("GatewayClass {name}")
+                }
+                _ => continue,
+            };
+            let message = || format!("{missing} does not exist: correct the target");
+            found.extend(self.report_policies(std::slice::from_ref(target), message));
+        }
+        found
+    }
+
+    fn report_policies(&self, targets: &[Target], message: impl Fn() -> String) -> Vec<Diagnostic> {
+        let policies = self.policies.policies().targeting(targets).into_keys();
+        let tokens = self.authentications.targeting(targets).names().into_iter();
+        let policies = policies.map(|name| (Kind::AuthorizationPolicy, name));
+        let all = policies.chain(tokens.map(|name| (Kind::RequestAuthentication, name)));
+        all.map(|(kind, name)| unenforced(kind, name, &message()))
+            .collect()
+    }
+}

@@ -1,0 +1,289 @@
+//! Workloads: pods with the policies that apply to them.
+//!
+//! When a policy changes, all policies are compiled, because one can override another. Comparing the results shows
+//! which workloads are affected. A changed pod is compiled alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::shared_map::SharedMap;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::mesh::policies::{WorkloadPolicies, is_peer_authentication};
+use portcullis_snapshot::mesh::workloads::{Workload, Workloads};
+use portcullis_store::Store;
+use portcullis_store::objects::{AuthorizationPolicy, Kind, ObjectName, PeerAuthentication, Pod};
+use portcullis_tls::spiffe::SpiffeId;
+
+use super::policies::{Mesh, Policies, References, compile_policies};
+
+/// Compiled policies, shared between workloads. Copies share structure.
+#[derive(Clone)]
+pub(crate) struct WorkloadTable {
+    mesh: Arc<Mesh>,
+    policies: Arc<Policies>,
+    /// By namespace and references.
+    resolved: SharedMap<(Arc<str>, References), Arc<WorkloadPolicies>>,
+}
+
+impl WorkloadTable {
+    pub fn new(settings: &Settings) -> Self {
+        let mesh = mesh_of(settings);
+        let policies = Arc::new(compile_policies(&mesh, &[], &[]));
+        Self {
+            mesh: Arc::new(mesh),
+            policies,
+            resolved: SharedMap::default(),
+        }
+    }
+
+    pub fn policies(&self) -> &Arc<Policies> {
+        &self.policies
+    }
+
+    /// Whether `settings` define another mesh.
+    pub fn differs(&self, settings: &Settings) -> bool {
+        *self.mesh != mesh_of(settings)
+    }
+
+    /// Compiles all policies.
+    pub fn recompile(&mut self, store: &Store, settings: &Settings) -> Vec<Diagnostic> {
+        let mesh = mesh_of(settings);
+        let peer: Vec<PeerAuthentication> =
+            store.peer_authentications().active().cloned().collect();
+        let policies: Vec<AuthorizationPolicy> =
+            store.authorization_policies().active().cloned().collect();
+        let mut compiled = compile_policies(&mesh, &peer, &policies);
+        compiled.add_ready(store.ready_policies().active());
+        let mut found = compiled.diagnostics.clone();
+        found.extend(outdated(
+            Kind::PeerAuthentication,
+            store.peer_authentications().outdated(),
+        ));
+        found.extend(outdated(
+            Kind::AuthorizationPolicy,
+            store.authorization_policies().outdated(),
+        ));
+        found.extend(outdated(
+            Kind::Authorization,
+            store.ready_policies().outdated(),
+        ));
+        found.extend(store.listing_pods().flat_map(|pod| missing(&compiled, pod)));
+        let mut resolved = SharedMap::default();
+        for ((namespace, references), before) in &self.resolved {
+            // No workload uses these policies any more.
+            if Arc::strong_count(before) == 1 {
+                continue;
+            }
+            let after = compiled.resolve(namespace, references);
+            let after = if after.is_same(before) {
+                before.clone()
+            } else {
+                Arc::new(after)
+            };
+            resolved.insert((namespace.clone(), references.clone()), after);
+        }
+        (self.mesh, self.policies, self.resolved) = (Arc::new(mesh), Arc::new(compiled), resolved);
+        found
+    }
+
+    /// Compiles all addresses and namespaces, after a change of policies.
+    pub fn compile_all(&mut self, store: &Store, workloads: &mut Workloads) {
+        let known: BTreeSet<IpAddr> = workloads.by_address.keys().copied().collect();
+        for address in known
+            .into_iter()
+            .chain(store.pod_addresses())
+            .collect::<BTreeSet<_>>()
+        {
+            self.compile_address(store, workloads, address);
+        }
+        // A pod can refer to policies in other namespaces.
+        let listing = store.listing_pods().map(|pod| &pod.metadata.name.namespace);
+        let namespaces: BTreeSet<Arc<str>> =
+            self.policies.namespaces().chain(listing).cloned().collect();
+        let mut by_namespace = SharedMap::default();
+        for namespace in namespaces {
+            let before = workloads.by_namespace.get(&namespace);
+            let after = self.without_pod(&namespace, before);
+            by_namespace.insert(namespace, after);
+        }
+        workloads.by_namespace = by_namespace;
+        let elsewhere = self.without_pod("", workloads.elsewhere.as_ref());
+        workloads.elsewhere = elsewhere
+            .iter()
+            .any(|workload| workload.policies.any())
+            .then_some(elsewhere);
+    }
+
+    pub fn compile_address(&mut self, store: &Store, workloads: &mut Workloads, address: IpAddr) {
+        let found: Arc<[Workload]> = store
+            .pods_at(&address)
+            .map(|pod| self.workload(pod))
+            .collect();
+        match workloads.by_address.get(&address) {
+            _ if found.is_empty() => drop(workloads.by_address.remove(&address)),
+            Some(before) if same(before, &found) => {}
+            _ => drop(workloads.by_address.insert(address, found)),
+        }
+    }
+
+    fn workload(&mut self, pod: &Pod) -> Workload {
+        let name = &pod.metadata.name;
+        Workload {
+            pod: Some(name.clone()),
+            principal: SpiffeId::new(
+                &self.mesh.trust_domain,
+                &name.namespace,
+                &pod.service_account,
+            )
+            .ok(),
+            host_network: pod.host_network,
+            hbone: pod.hbone,
+            policies: self.resolve(&name.namespace, references_of(&self.policies, pod)),
+        }
+    }
+
+    fn without_pod(
+        &mut self,
+        namespace: &str,
+        before: Option<&Arc<[Workload]>>,
+    ) -> Arc<[Workload]> {
+        let policies = self.resolve(
+            namespace,
+            self.policies.references(namespace, &BTreeMap::new(), &[]),
+        );
+        let after = [Workload {
+            pod: None,
+            principal: None,
+            host_network: false,
+            hbone: false,
+            policies,
+        }];
+        match before {
+            Some(before) if same(before, &after) => before.clone(),
+            _ => after.into(),
+        }
+    }
+
+    fn resolve(&mut self, namespace: &str, references: References) -> Arc<WorkloadPolicies> {
+        let key = (Arc::from(namespace), references);
+        if let Some(known) = self.resolved.get(&key) {
+            return known.clone();
+        }
+        let fresh = Arc::new(self.policies.resolve(namespace, &key.1));
+        self.resolved.insert(key, fresh.clone());
+        fresh
+    }
+}
+
+fn references_of(policies: &Policies, pod: &Pod) -> References {
+    policies.references(
+        &pod.metadata.name.namespace,
+        &pod.metadata.labels,
+        &pod.listed,
+    )
+}
+
+/// Reports references to missing policies.
+fn missing(policies: &Policies, pod: &Pod) -> Vec<Diagnostic> {
+    let resolved = policies.resolve(&pod.metadata.name.namespace, &references_of(policies, pod));
+    let diagnostic = |key: &ObjectName| {
+        let refused = if is_peer_authentication(key) {
+            "plaintext"
+        } else {
+            "all connections"
+        };
+        let message = format!("the policy {key} does not exist: {refused} to the pod is denied");
+        pod.policy_list_error(Reason::PolicyNotFound, message)
+    };
+    // Invalid references have no namespace and were already reported.
+    resolved
+        .dangling()
+        .iter()
+        .filter(|key| !key.namespace.is_empty())
+        .map(diagnostic)
+        .collect()
+}
+
+/// Compiles the ClusterIP of a Service.
+pub(crate) fn compile_service_address(store: &Store, workloads: &mut Workloads, address: IpAddr) {
+    let namespaces: BTreeSet<Arc<str>> = store
+        .services_at(&address)
+        .map(|service| service.namespace.clone())
+        .collect();
+    if namespaces.is_empty() {
+        drop(workloads.services.remove(&address))
+    } else if workloads
+        .services
+        .get(&address)
+        .is_none_or(|before| before.iter().ne(&namespaces))
+    {
+        drop(
+            workloads
+                .services
+                .insert(address, namespaces.into_iter().collect()),
+        )
+    }
+}
+
+/// Workers authorize their open exchanges again only if this returns `true`.
+pub(crate) fn affects_authorization(before: &Snapshot, after: &Snapshot) -> bool {
+    let Workloads {
+        by_address,
+        by_namespace,
+        elsewhere,
+        services,
+        waypoints,
+        waypoint_only: _,
+        change_count: _,
+    } = &after.workloads;
+    let identity = |snapshot: &Snapshot| snapshot.hbone.as_ref()?.identity.clone();
+    let is_same = by_address.ptr_eq(&before.workloads.by_address)
+        && by_namespace.ptr_eq(&before.workloads.by_namespace)
+        && elsewhere.as_ref().map(|at| at.as_ptr())
+            == before.workloads.elsewhere.as_ref().map(|at| at.as_ptr())
+        && (services.ptr_eq(&before.workloads.services) || after.workloads.is_empty())
+        && waypoints.ptr_eq(&before.workloads.waypoints)
+        && after.trust.as_ref().map(Arc::as_ptr) == before.trust.as_ref().map(Arc::as_ptr)
+        && after.settings.mesh_root_namespace == before.settings.mesh_root_namespace
+        && identity(after) == identity(before);
+    !is_same
+}
+
+fn mesh_of(settings: &Settings) -> Mesh {
+    Mesh {
+        root_namespace: settings.mesh_root_namespace.clone(),
+        trust_domain: settings.mesh_trust_domain.clone(),
+        trust_domain_aliases: settings.mesh_trust_domain_aliases.clone(),
+    }
+}
+
+fn same(before: &[Workload], after: &[Workload]) -> bool {
+    let same = |(a, b): (&Workload, &Workload)| {
+        a.pod == b.pod
+            && a.principal == b.principal
+            && (a.host_network, a.hbone) == (b.host_network, b.hbone)
+            && Arc::ptr_eq(&a.policies, &b.policies)
+    };
+    before.len() == after.len() && before.iter().zip(after).all(same)
+}
+
+pub(crate) fn outdated<'a>(
+    kind: Kind,
+    names: impl Iterator<Item = &'a ObjectName>,
+) -> Vec<Diagnostic> {
+    let message =
+        "the newest version is invalid, so the last valid one stays in use until it is fixed";
+    let diagnostic = |name| {
+        Diagnostic::new(
+            Severity::Warning,
+            ObjectRef::new(kind, name),
+            "",
+            Reason::LastGoodStays,
+            message,
+        )
+    };
+    names.map(diagnostic).collect()
+}

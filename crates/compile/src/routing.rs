@@ -1,0 +1,13 @@
+//! Merges Ingresses and the routes of the Gateway API into hosts. Start reading at `hosts`.
+
+pub(crate) mod classes;
+pub(crate) mod contents;
+pub mod gateways;
+pub(crate) mod header_fields;
+pub(crate) mod host_ingresses;
+pub(crate) mod host_wide;
+pub(crate) mod hosts;
+pub(crate) mod ownership;
+pub(crate) mod streams;
+pub(crate) mod subrequests;
+pub(crate) mod traces;

@@ -1,0 +1,242 @@
+//! Addresses of Gateways (setting `gateway-addresses`), and the local ports of their listeners.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use ipnet::IpNet;
+use portcullis_base::diagnostics::Reason;
+use portcullis_base::names::object::{ObjectName, PortProtocol};
+use portcullis_settings::Settings;
+use portcullis_settings::gateway_addresses::GatewayAddresses;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_store::Store;
+use portcullis_store::objects::Gateway;
+
+use super::assessments::{ConditionResult, GatewayProblem};
+use super::protocol::Protocol;
+use super::services;
+use crate::routing::streams::taken_by;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Placement {
+    /// The addresses of Ingresses.
+    Shared,
+    /// Behind this LoadBalancer Service.
+    Service(ObjectName),
+    Own(Vec<IpAddr>),
+}
+
+/// Assigns addresses, the oldest Gateway first.
+pub(super) struct AddressPool<'a> {
+    settings: &'a Settings,
+    /// Earlier assignments, which stay.
+    assigned: BTreeMap<ObjectName, Vec<IpAddr>>,
+    taken: BTreeSet<IpAddr>,
+}
+
+impl<'a> AddressPool<'a> {
+    pub fn new(settings: &'a Settings, assigned: BTreeMap<ObjectName, Vec<IpAddr>>) -> Self {
+        Self {
+            settings,
+            taken: assigned.values().flatten().copied().collect(),
+            assigned,
+        }
+    }
+
+    pub fn check_types(gateway: &Gateway) -> ConditionResult {
+        let Some(address) = gateway.requested.iter().find(|it| it.kind != "IPAddress") else {
+            return Ok(());
+        };
+        let message = format!(
+            "Addresses of type {} are not supported: use IPAddress, or remove spec.addresses and point the DNS record \
+             at status.addresses.",
+            address.kind
+        );
+        Err(GatewayProblem::new(Reason::UnsupportedAddress, message))
+    }
+
+    pub fn place(&mut self, gateway: &Gateway) -> Result<Placement, GatewayProblem> {
+        let name = &gateway.metadata.name;
+        let requested: Vec<_> = gateway.requested_addresses().collect();
+        match (&self.settings.gateway_addresses, &requested[..]) {
+            (GatewayAddresses::Shared, []) => Ok(Placement::Shared),
+            (GatewayAddresses::Shared, _) => {
+                let message = "Gateways share the addresses of Ingresses: remove spec.addresses and request the \
+                               address in the Service of the controller, or set gateway-addresses to service for a \
+                               load balancer with this address.";
+                Err(GatewayProblem::new(Reason::AddressNotUsable, message))
+            }
+            (GatewayAddresses::Service, [] | [_]) => self.service(name),
+            (GatewayAddresses::Service, _) => Err(GatewayProblem::new(
+                Reason::AddressNotUsable,
+                "A Service can request only one address: remove the others.",
+            )),
+            (GatewayAddresses::Networks(networks), _) => self.assign(name, networks, &requested),
+        }
+    }
+
+    fn service(&self, gateway: &ObjectName) -> Result<Placement, GatewayProblem> {
+        let Settings {
+            source,
+            publish_service,
+            watch_namespace,
+            ..
+        } = self.settings;
+        let is_watched = |service: &&ObjectName| {
+            source.capabilities().api_server
+                && watch_namespace
+                    .as_ref()
+                    .is_none_or(|only| **only == *service.namespace)
+        };
+        let message = "gateway-addresses: service requires a cluster, and publish-service in a watched namespace.";
+        let published = publish_service
+            .as_ref()
+            .filter(is_watched)
+            .ok_or_else(|| GatewayProblem::new(Reason::AddressNotAssigned, message))?;
+        Ok(Placement::Service(services::name_of(published, gateway)))
+    }
+
+    fn assign(
+        &mut self,
+        gateway: &ObjectName,
+        networks: &[IpNet],
+        requested: &[&str],
+    ) -> Result<Placement, GatewayProblem> {
+        let is_ours = |address: &IpAddr| networks.iter().any(|network| network.contains(address));
+        let parse = |text: &&str| {
+            let message = || {
+                format!(
+                    "The address {text} is not in a network of gateway-addresses: add it there, or remove spec.addresses."
+                )
+            };
+            text.parse()
+                .ok()
+                .filter(is_ours)
+                .ok_or_else(|| GatewayProblem::new(Reason::AddressNotUsable, message()))
+        };
+        let mut own = requested.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        if own.is_empty() {
+            let earlier = self
+                .assigned
+                .get(gateway)
+                .into_iter()
+                .flatten()
+                .copied()
+                .find(is_ours);
+            let free = || {
+                networks
+                    .iter()
+                    .flat_map(IpNet::hosts)
+                    .find(|address| !self.taken.contains(address))
+            };
+            let message = "All addresses of gateway-addresses are in use.";
+            own.push(
+                earlier
+                    .or_else(free)
+                    .ok_or_else(|| GatewayProblem::new(Reason::AddressNotAssigned, message))?,
+            );
+        }
+        self.taken.extend(&own);
+        Ok(Placement::Own(own))
+    }
+}
+
+impl Placement {
+    /// The sites of a listener. Empty while its Service does not have the port.
+    pub fn sites(
+        &self,
+        port: u16,
+        protocol: Protocol,
+        store: &Store,
+        settings: &Settings,
+    ) -> Result<Vec<SiteKey>, GatewayProblem> {
+        let transport = protocol.transport();
+        let sites = match self {
+            Self::Own(addresses) => Ok(own_sites(addresses, port)),
+            Self::Shared => shared_sites(port, protocol, store, settings),
+            Self::Service(name) => services::target_port(store, name, (transport, port))
+                .map_or(Ok(Vec::new()), |local| {
+                    local_sites(local, transport, store, settings)
+                }),
+        };
+        sites.map_err(|reason| {
+            GatewayProblem::new(
+                Reason::PortUnavailable,
+                format!("Port {port} is not available: {reason}."),
+            )
+        })
+    }
+
+    /// `None` if a load balancer determines them.
+    pub fn addresses(&self) -> Option<Vec<IpAddr>> {
+        match self {
+            Self::Own(addresses) => Some(addresses.clone()),
+            Self::Shared | Self::Service(_) => None,
+        }
+    }
+}
+
+fn shared_sites(
+    port: u16,
+    protocol: Protocol,
+    store: &Store,
+    settings: &Settings,
+) -> Result<Vec<SiteKey>, String> {
+    let mapped = settings
+        .gateway_ports
+        .iter()
+        .find(|it| (it.listener, it.protocol) == (port, protocol.transport()))
+        .map(|it| it.local);
+    let is = |usual, local| port == usual || mapped.unwrap_or(port) == local;
+    match mapped {
+        _ if protocol == Protocol::Http && is(80, settings.http_port) => Ok(vec![SiteKey::Http]),
+        _ if protocol.is_tls() && is(443, settings.https_port) => Ok(vec![SiteKey::Https]),
+        Some(local) => local_sites(local, protocol.transport(), store, settings),
+        None => {
+            let suffix = if protocol == Protocol::Udp {
+                "/udp"
+            } else {
+                ""
+            };
+            // The gateway may lack the privilege for low ports.
+            let local = if port < 1024 {
+                format!(":{}", 10_000 + port)
+            } else {
+                String::new()
+            };
+            Err(format!(
+                "use 80 for HTTP or 443 for TLS, add {port}{local}{suffix} to the setting gateway-ports, or set \
+                 gateway-addresses to service"
+            ))
+        }
+    }
+}
+
+/// A port on all addresses of this gateway.
+fn local_sites(
+    port: u16,
+    transport: PortProtocol,
+    store: &Store,
+    settings: &Settings,
+) -> Result<Vec<SiteKey>, String> {
+    if let (PortProtocol::Tcp, Some(setting)) = (transport, taken_by(settings, port)) {
+        return Err(format!("the setting {setting} uses the local port {port}"));
+    }
+    match store
+        .stream_services(transport)
+        .filter(|listed| listed.services.iter().any(|it| it.port == port))
+    {
+        Some(listed) => Err(format!(
+            "ConfigMap {} uses the local port {port}",
+            listed.config_map
+        )),
+        None => Ok(own_sites(&settings.bind_address, port)),
+    }
+}
+
+fn own_sites(addresses: &[IpAddr], port: u16) -> Vec<SiteKey> {
+    addresses
+        .iter()
+        .map(|address| SiteKey::Own(SocketAddr::new(*address, port)))
+        .collect()
+}

@@ -1,0 +1,129 @@
+//! The annotations of a Gateway: guards that precede its routes, and defaults for them.
+
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_settings::Settings;
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::access::client_addresses::SourceRanges;
+use portcullis_snapshot::access::tokens::TokenAuth;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
+use portcullis_snapshot::routing::from_gateway::{FromGateway, StatedDefault};
+use portcullis_snapshot::routing::hosts::{Route, RouteAction, RoutePolicy};
+use portcullis_snippets::access_rules::Satisfy;
+use portcullis_store::Store;
+use portcullis_store::objects::gateway::ForRoutes;
+use portcullis_store::routes::RouteSet;
+use portcullis_store::routes::effects::Effects;
+use portcullis_store::routes::gateway::GatewayRoute;
+
+use crate::routing::contents;
+
+pub(super) struct CheckedForRoutes {
+    stated: ForRoutes,
+    /// No setting is part of it, because the routes have those.
+    route: Arc<Route>,
+    pub diagnostics: Vec<Diagnostic>,
+}
+
+impl CheckedForRoutes {
+    pub fn new(stated: &ForRoutes, store: &Store, settings: &Settings) -> Self {
+        let RouteSet { owner, effects, .. } = &*stated.annotated;
+        let [allowed, denied] =
+            [&effects.sources.allowed, &effects.sources.denied].map(|it| it.as_deref());
+        let mut policy = RoutePolicy {
+            satisfy: effects.policy.satisfy.unwrap_or(Satisfy::All),
+            sources: SourceRanges::new(allowed.unwrap_or_default(), denied.unwrap_or_default()),
+            limits: effects.limits.clone(),
+            max_body: None,
+            ..RoutePolicy::new(settings)
+        };
+        let refusal = effects
+            .refusal
+            .or(contents::resolve(effects, store, settings, &mut policy)
+                .err()
+                .map(Cause::Annotation));
+        // The limit of a route can count by any claim.
+        if let Some(auth) = policy.authentication.token() {
+            let auth = TokenAuth {
+                keeps_claims: true,
+                ..TokenAuth::clone(auth)
+            };
+            policy.authentication.set(AuthRule::Token(auth.into()));
+        }
+        let action = refusal.map_or(RouteAction::NotFound, |cause| {
+            cause.of(owner.object()).into()
+        });
+        let route = owner.catch_all(action, policy.into());
+        let of_contents = contents::diagnose(&stated.annotated, store, settings);
+        let diagnostics = stated
+            .annotated
+            .diagnostics
+            .iter()
+            .cloned()
+            .chain(of_contents)
+            .collect();
+        Self {
+            stated: stated.clone(),
+            route: route.into(),
+            diagnostics,
+        }
+    }
+
+    pub fn effects(&self) -> &Arc<Effects> {
+        &self.stated.annotated.effects
+    }
+
+    pub fn guards(&self) -> Option<&Arc<Route>> {
+        (self.refusal().is_some() || self.route.policy.guards().next().is_some())
+            .then_some(&self.route)
+    }
+
+    /// Set if all routes are closed.
+    pub fn refusal(&self) -> Option<&Closure> {
+        self.route.action.closure()
+    }
+
+    /// A guard that can only be enforced for HTTP requests.
+    pub fn http_restriction(&self) -> Option<Closure> {
+        Some(
+            Cause::RequiresHttp(self.stated.annotated.http_restriction()?)
+                .of(self.stated.annotated.object()),
+        )
+    }
+
+    /// What `route` gets from the Gateway.
+    pub fn describe_for(&self, route: &GatewayRoute) -> FromGateway<RoutePolicy> {
+        let defaults = self
+            .stated
+            .defaults
+            .iter()
+            .map(|(annotation, value)| StatedDefault {
+                annotation,
+                value: value.clone(),
+                is_overridden: route.own_annotations().contains(annotation),
+            });
+        let guards = self.guards().map(|route| route.policy.clone());
+        FromGateway {
+            gateway: self.route.owner.clone(),
+            guards,
+            defaults: defaults.collect(),
+        }
+    }
+}
+
+impl PartialEq for CheckedForRoutes {
+    fn eq(&self, other: &Self) -> bool {
+        (
+            &self.stated,
+            &self.route.policy,
+            self.refusal(),
+            &self.diagnostics,
+        ) == (
+            &other.stated,
+            &other.route.policy,
+            other.refusal(),
+            &other.diagnostics,
+        )
+    }
+}

@@ -1,0 +1,259 @@
+//! The paths of one host on a listener: the matches of its routes, in order of precedence.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use http::header::CONTENT_TYPE;
+use portcullis_base::diagnostics::Severity;
+use portcullis_base::names::kind::Kind;
+use portcullis_snapshot::routing::hosts::{Conditional, Route, RouteAction};
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
+use portcullis_store::annotations;
+use portcullis_store::routes::gateway::{GatewayRoute, RuleMatch};
+
+use super::HostBuilder;
+use crate::routing::gateways::rules::{Candidate, RuleTarget};
+use crate::routing::gateways::sharing;
+use crate::routing::ownership::Ownership;
+use crate::routing::ownership::reservations::{HeldPath, reserve};
+
+/// The matches for each path, the oldest first.
+type ByPath<'a> = BTreeMap<(PathMatch, &'a str), Vec<Candidate<'a>>>;
+
+impl HostBuilder<'_, '_> {
+    /// `routes` are sorted, the oldest first.
+    pub(super) fn paths(
+        &mut self,
+        target: RuleTarget<'_>,
+        ownership: Ownership<'_>,
+        routes: &[&GatewayRoute],
+    ) -> PathMap<Arc<Route>> {
+        let by_path = by_path(routes);
+        let held = by_path.iter().filter_map(|(&(kind, path), candidates)| {
+            // A refused route has a wider pattern, which must not apply to the other routes with that path.
+            let patterns = candidates
+                .iter()
+                .filter_map(|candidate| candidate.matched.pattern.as_ref());
+            let pattern = patterns.min_by_key(|pattern| pattern.is_covering());
+            Some(HeldPath {
+                kind,
+                path,
+                pattern,
+                holder: &candidates.first()?.route.owner,
+            })
+        });
+        let patterns: HashMap<_, _> = held
+            .clone()
+            .filter_map(|it| Some((it.path, it.pattern?)))
+            .collect();
+        let reservations = reserve(ownership, held, &mut self.found);
+
+        let mut entries = Vec::from_iter(self.app_root(target, ownership, routes));
+        for ((kind, path), mut candidates) in by_path {
+            self.remove_guests_of_other_kind(ownership, &mut candidates);
+            entries.extend(
+                self.chain(target, candidates)
+                    .map(|route| (kind, path.into(), route)),
+            );
+        }
+        let mut challenges = sharing::challenges(
+            self.store,
+            &self.snapshot.hosts,
+            target.host,
+            target.listener,
+        );
+        if !self.snapshot.settings.allow_shared_hosts {
+            challenges
+                .retain(|(.., route)| route.owner.namespace == ownership.oldest.name.namespace);
+        }
+        entries.extend(challenges);
+        PathMap::with_patterns(entries, |source| patterns.get(source).copied().cloned())
+            .reserving(&reservations)
+    }
+
+    /// Another namespace gets no requests of an older route by their content type, except pages from an open GRPCRoute.
+    fn remove_guests_of_other_kind(
+        &mut self,
+        ownership: Ownership<'_>,
+        candidates: &mut Vec<Candidate<'_>>,
+    ) {
+        let is_unconditional = |it: &Candidate<'_>| it.matched.conditions.is_empty();
+        let Some(oldest) = candidates
+            .iter()
+            .find(|it| is_unconditional(it))
+            .map(|it| it.route)
+        else {
+            return;
+        };
+        if oldest.owner.kind == Kind::GrpcRoute && !oldest.restricts_http() {
+            return;
+        }
+        candidates.retain(|candidate| {
+            let owner = &candidate.route.owner;
+            let loses = is_unconditional(candidate)
+                && owner.kind != oldest.owner.kind
+                && !owner.is_beside(&oldest.owner);
+            if loses && ownership.is_guest(owner) {
+                let consequence =
+                    "does not get the requests for a path that an older route has: use a more specific match";
+                self.found.extend(ownership.report(
+                    owner.object(),
+                    "spec.rules",
+                    Severity::Warning,
+                    consequence,
+                ));
+            }
+            !loses
+        });
+    }
+
+    /// Links the matches for one path: those with more conditions first, then those for gRPC.
+    fn chain(
+        &mut self,
+        target: RuleTarget<'_>,
+        mut candidates: Vec<Candidate<'_>>,
+    ) -> Option<Arc<Route>> {
+        // The sort is stable: among equals, the order of routes and rules decides.
+        candidates.sort_by_key(|it| (Reverse(it.matched.specificity()), !is_any_grpc_call(it)));
+        // After a match without conditions, only one of the other kind can get requests.
+        let mut has_grpc = false;
+        let mut has_all = false;
+        candidates.retain(|candidate| {
+            let is_taken = if is_any_grpc_call(candidate) {
+                &mut has_grpc
+            } else {
+                &mut has_all
+            };
+            let is_reachable = !*is_taken;
+            *is_taken |= candidate.matched.conditions.is_empty();
+            is_reachable
+        });
+        candidates
+            .into_iter()
+            .rev()
+            .fold(None, |otherwise, candidate| {
+                let route = self.route(target, candidate);
+                let conditions = candidate.matched.conditions.clone();
+                // Another content type must not evade the access rules for some services or methods.
+                let is_open_pattern =
+                    candidate.matched.kind == PathMatch::Pattern && !route.restricts_access();
+                let prefers_grpc =
+                    is_any_grpc_call(&candidate) || is_open_pattern && implies_grpc(&candidate);
+                let conditional = (prefers_grpc || !conditions.is_empty()).then(|| {
+                    Box::new(Conditional {
+                        conditions,
+                        prefers_grpc,
+                        otherwise,
+                    })
+                });
+                Some(Arc::new(Route {
+                    conditional,
+                    ..route
+                }))
+            })
+    }
+
+    /// The redirect of the oldest route with `app-root`. That of a guest applies if no other namespace serves `/`.
+    fn app_root(
+        &mut self,
+        target: RuleTarget<'_>,
+        ownership: Ownership<'_>,
+        routes: &[&GatewayRoute],
+    ) -> Option<sharing::PathEntry> {
+        for route in routes {
+            let Some(set) = &route.annotated else {
+                continue;
+            };
+            let Some(redirect) = &set.host_effects.app_root else {
+                continue;
+            };
+            let others = routes
+                .iter()
+                .filter(|other| !other.owner.is_beside(&route.owner));
+            let mut matches = others
+                .flat_map(|other| Candidate::all(other))
+                .map(|it| it.matched);
+            if ownership.is_guest(&route.owner) && matches.any(matches_root) {
+                let field = annotations::field_in(set, "app-root", &self.snapshot.settings);
+                let consequence = "has no effect there: remove it";
+                self.found.extend(ownership.report(
+                    set.object(),
+                    field,
+                    Severity::Warning,
+                    consequence,
+                ));
+                continue;
+            }
+            let Some(first) = Candidate::all(route)
+                .next()
+                .filter(|_| target.listener.closed_by.is_none())
+            else {
+                continue;
+            };
+            // No rule has this index, so the redirect has its own counters.
+            let built = self.route(
+                target,
+                Candidate {
+                    position: (route.rules.len(), 0),
+                    ..first
+                },
+            );
+            let action = RouteAction::Redirect(redirect.clone());
+            return Some((
+                PathMatch::Exact,
+                "/".into(),
+                Route {
+                    path: "/".into(),
+                    action,
+                    ..built
+                }
+                .into(),
+            ));
+        }
+        None
+    }
+}
+
+fn by_path<'a>(routes: &[&'a GatewayRoute]) -> ByPath<'a> {
+    let mut by_path = ByPath::new();
+    let mut prefixes = HashMap::new();
+    for candidate in routes.iter().copied().flat_map(Candidate::all) {
+        let RuleMatch { kind, path, .. } = candidate.matched;
+        let mut path = &**path;
+        // A final slash does not make a prefix more specific, so it must not take it from another namespace.
+        if *kind == PathMatch::Prefix {
+            let first: &Candidate<'_> = prefixes
+                .entry(path.trim_end_matches('/'))
+                .or_insert(candidate);
+            if !first.route.owner.is_beside(&candidate.route.owner) {
+                path = &first.matched.path;
+            }
+        }
+        by_path.entry((*kind, path)).or_default().push(candidate);
+    }
+    by_path
+}
+
+/// A match of a GRPCRoute that names no service or method.
+fn is_any_grpc_call(candidate: &Candidate<'_>) -> bool {
+    let RuleMatch { kind, path, .. } = candidate.matched;
+    (*kind, &**path) == (PathMatch::Prefix, "/") && implies_grpc(candidate)
+}
+
+/// A match of a GRPCRoute without its own condition on the content type.
+fn implies_grpc(Candidate { route, matched, .. }: &Candidate<'_>) -> bool {
+    route.owner.kind == Kind::GrpcRoute
+        && matched
+            .conditions
+            .headers
+            .iter()
+            .all(|(name, _)| name != CONTENT_TYPE)
+}
+
+fn matches_root(matched: &RuleMatch) -> bool {
+    matched
+        .pattern
+        .as_ref()
+        .map_or(&*matched.path == "/", |pattern| pattern.matches("/"))
+}

@@ -1,0 +1,423 @@
+//! Parents of routes: the Gateways of this controller and their ListenerSets.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::iter::once;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use portcullis_base::diagnostics::Reason;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::Snapshot;
+use portcullis_store::Store;
+use portcullis_store::objects::gateway::ListenerSpec;
+use portcullis_store::objects::{Gateway, GatewayClass, ListenerSet, Metadata};
+use portcullis_store::routes::Owner;
+use portcullis_store::routes::gateway::ObjectKey;
+
+use super::addresses::{AddressPool, Placement};
+use super::assessments::{ConditionResult, GatewayProblem};
+use super::auth_filters::AuthServices;
+use super::backend_tls::TlsPolicies;
+use super::certificates::Certificates;
+use super::conflicts;
+use super::for_routes::CheckedForRoutes;
+use super::listener_certificates::{Inherited, ListenerCertificates};
+use super::listeners::{CheckedListener, Clients};
+use super::protocol::Protocol;
+use crate::tls::certificates::Gate;
+
+pub(super) type Parents = OrdMap<ObjectKey, Arc<Parent>>;
+
+#[derive(Clone, PartialEq)]
+pub(super) struct Parent {
+    pub object: Owner,
+    pub generation: i64,
+    /// The parent itself, or the Gateway of a ListenerSet.
+    pub gateway: Arc<CheckedGateway>,
+    /// Regardless of the listeners.
+    pub accepted: ConditionResult,
+    pub listeners: Vec<CheckedListener>,
+    /// Positions in `listeners`, by name.
+    positions: Arc<BTreeMap<String, usize>>,
+}
+
+#[derive(PartialEq)]
+pub(super) struct CheckedGateway {
+    pub spec: Arc<Gateway>,
+    pub placement: Result<Placement, GatewayProblem>,
+    /// Presented to backends with a BackendTLSPolicy.
+    pub client_certificate: Certificates,
+    pub for_routes: Option<Arc<CheckedForRoutes>>,
+}
+
+impl Parent {
+    pub fn gateway_name(&self) -> &ObjectName {
+        &self.gateway.spec.metadata.name
+    }
+
+    pub fn position_of(&self, listener: &str) -> Option<usize> {
+        self.positions.get(listener).copied()
+    }
+
+    /// Those of its listeners, with their names.
+    pub fn certificates(&self) -> impl Iterator<Item = (&str, &Certificates)> + Clone {
+        self.listeners
+            .iter()
+            .map(|listener| (&*listener.id.name, &listener.certificates))
+    }
+
+    /// The time from which its listeners can have been served.
+    pub fn since(&self) -> i64 {
+        self.object
+            .age_order()
+            .0
+            .max(self.gateway.spec.metadata.age_order().0)
+    }
+
+    /// Whether a route compiles to the same result with both.
+    pub fn routes_like(&self, other: &Self) -> bool {
+        fn relevant(listener: &CheckedListener) -> impl PartialEq {
+            (
+                &listener.spec,
+                &listener.sites,
+                &listener.clients,
+                &listener.closed_by,
+                &listener.for_routes,
+            )
+        }
+        self.gateway_name() == other.gateway_name()
+            && self.since() == other.since()
+            && self.gateway.client_certificate == other.gateway.client_certificate
+            && self
+                .listeners
+                .iter()
+                .map(relevant)
+                .eq(other.listeners.iter().map(relevant))
+    }
+}
+
+pub(super) fn check_class(class: &GatewayClass) -> ConditionResult {
+    if let Some(fields) = &class.not_understood {
+        let fields = format!("In the GatewayClass, {fields}");
+        return Err(GatewayProblem::not_understood(
+            &fields,
+            "its Gateways are not served",
+        ));
+    }
+    without_parameters(
+        class.has_parameters,
+        "spec.parametersRef of the GatewayClass",
+    )
+}
+
+fn without_parameters(has_parameters: bool, field: &str) -> ConditionResult {
+    if has_parameters {
+        return Err(GatewayProblem::new(
+            Reason::InvalidParameters,
+            format!(
+                "{field} is not supported: remove it. Configure the pods with settings or Helm values, and the load \
+                 balancer of a Gateway with spec.infrastructure.annotations and gateway-addresses: service."
+            ),
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn check_all(
+    gate: &Gate<'_>,
+    snapshot: &Snapshot,
+    previous: &Parents,
+    inherited: &Inherited,
+) -> BTreeMap<ObjectKey, Parent> {
+    let store = gate.store;
+    let classes = store
+        .gateways()
+        .classes()
+        .filter(|class| class.controller == snapshot.settings.gateway_controller);
+    let classes: BTreeMap<_, _> = classes
+        .map(|class| (&*class.metadata.name.name, class))
+        .collect();
+    let gateways = store.gateways().gateways().into_iter();
+    let gateways: Vec<_> = gateways
+        .filter_map(|it| Some((it, *classes.get(&*it.class)?)))
+        .collect();
+    let checker = Checker {
+        gate,
+        store,
+        snapshot,
+        previous,
+        inherited,
+        tls: RefCell::default(),
+    };
+    // Without a cluster there is no status to remember the addresses.
+    let assigned = gateways.iter().map(|(gateway, _)| {
+        let last = checker
+            .previous_gateway(gateway)
+            .and_then(|it| it.placement.as_ref().ok()?.addresses());
+        (
+            gateway.metadata.name.clone(),
+            last.unwrap_or_else(|| gateway.assigned.clone()),
+        )
+    });
+    let mut addresses = AddressPool::new(&snapshot.settings, assigned.collect());
+    let checked = gateways
+        .iter()
+        .flat_map(|(gateway, class)| checker.check(gateway, class, &mut addresses));
+    let mut parents: Vec<_> = checked.collect();
+    // A ListenerSet of an old Gateway must not take a hostname from a Gateway that is older than the set.
+    parents.sort_by_key(|(_, parent)| parent.since());
+
+    let mut listeners: Vec<_> = parents
+        .iter_mut()
+        .flat_map(|(_, parent)| &mut parent.listeners)
+        .collect();
+    conflicts::resolve(&mut listeners);
+    listeners
+        .into_iter()
+        .for_each(|listener| listener.conclude(store));
+    parents.into_iter().collect()
+}
+
+/// A ListenerSet without regard to other listeners. `None` if it or its Gateway does not exist, or if that belongs to
+/// another controller.
+pub(super) fn check_set(
+    gate: &Gate<'_>,
+    snapshot: &Snapshot,
+    parents: &Parents,
+    name: &ObjectName,
+) -> Option<Parent> {
+    let store = gate.store;
+    let inherited = &Inherited::new();
+    let set = store.gateways().listener_set(name)?;
+    let gateway = parents.get(&(Kind::Gateway, set.parent.name.clone()))?;
+    let checker = Checker {
+        gate,
+        store,
+        snapshot,
+        previous: parents,
+        inherited,
+        tls: RefCell::default(),
+    };
+    Some(checker.set(set, gateway, &mut BTreeMap::new()))
+}
+
+struct Checker<'a> {
+    gate: &'a Gate<'a>,
+    store: &'a Store,
+    snapshot: &'a Snapshot,
+    previous: &'a Parents,
+    inherited: &'a Inherited,
+    tls: RefCell<TlsPolicies>,
+}
+
+impl Checker<'_> {
+    fn previous_gateway(&self, gateway: &Gateway) -> Option<&CheckedGateway> {
+        Some(
+            &self
+                .previous
+                .get(&(Kind::Gateway, gateway.metadata.name.clone()))?
+                .gateway,
+        )
+    }
+
+    /// Returns the Gateway, followed by its ListenerSets in order of precedence.
+    fn check(
+        &self,
+        spec: &Arc<Gateway>,
+        class: &GatewayClass,
+        addresses: &mut AddressPool<'_>,
+    ) -> Vec<(ObjectKey, Parent)> {
+        let store = self.store;
+        let name = &spec.metadata.name;
+        let key = (Kind::Gateway, name.clone());
+        let accepted = check_class(class)
+            .and(without_parameters(
+                spec.has_parameters,
+                "spec.infrastructure.parametersRef",
+            ))
+            .and(AddressPool::check_types(spec));
+        let previous = self
+            .previous_gateway(spec)
+            .into_iter()
+            .flat_map(|it| &it.client_certificate.served)
+            .chain(self.inherited.get("").into_iter().flatten());
+        let client_certificate = spec
+            .client_certificate
+            .as_ref()
+            .map(|it| Certificates::for_backends(store, &key, it, previous));
+        let gateway = Arc::new(CheckedGateway {
+            spec: spec.clone(),
+            placement: accepted.clone().and_then(|()| addresses.place(spec)),
+            client_certificate: client_certificate.unwrap_or(Certificates::NONE),
+            for_routes: self.for_routes(spec),
+        });
+        let object = owner(Kind::Gateway, &spec.metadata);
+        let mut clients = BTreeMap::new();
+        let own = self.parent(
+            object,
+            spec.generation,
+            &gateway,
+            accepted,
+            &spec.listeners,
+            &mut clients,
+        );
+        let sets = store.gateways().sets_of(name).into_iter();
+        let sets: Vec<_> = sets.map(|set| self.set(set, &own, &mut clients)).collect();
+        once(own)
+            .chain(sets)
+            .map(|it| ((it.object.kind, it.object.name.clone()), it))
+            .collect()
+    }
+
+    /// An unchanged result keeps its address, on which the caches of verified tokens depend.
+    fn for_routes(&self, gateway: &Gateway) -> Option<Arc<CheckedForRoutes>> {
+        let new = CheckedForRoutes::new(
+            gateway.for_routes.as_ref()?,
+            self.store,
+            &self.snapshot.settings,
+        );
+        let previous = self
+            .previous_gateway(gateway)
+            .and_then(|it| it.for_routes.clone());
+        Some(
+            previous
+                .filter(|it| **it == new)
+                .unwrap_or_else(|| new.into()),
+        )
+    }
+
+    fn set(
+        &self,
+        set: &ListenerSet,
+        of: &Parent,
+        clients: &mut BTreeMap<u16, Arc<Clients>>,
+    ) -> Parent {
+        let own = &of.gateway_name().namespace;
+        let other = &set.metadata.name.namespace;
+        let accepted = if self
+            .store
+            .allows_namespace(&of.gateway.spec.sets, own, other)
+        {
+            of.accepted.clone().map_err(|_| {
+                GatewayProblem::new(Reason::ParentNotAccepted, "The Gateway is not accepted.")
+            })
+        } else {
+            let message = "spec.allowedListeners of the Gateway excludes this namespace.";
+            Err(GatewayProblem::new(Reason::NotAllowed, message))
+        };
+        let listeners = if accepted.is_ok() {
+            &set.listeners[..]
+        } else {
+            &[]
+        };
+        let object = owner(Kind::ListenerSet, &set.metadata);
+        self.parent(
+            object,
+            set.generation,
+            &of.gateway,
+            accepted,
+            listeners,
+            clients,
+        )
+    }
+
+    fn parent(
+        &self,
+        object: Owner,
+        generation: i64,
+        gateway: &Arc<CheckedGateway>,
+        accepted: ConditionResult,
+        listeners: &[Arc<ListenerSpec>],
+        clients: &mut BTreeMap<u16, Arc<Clients>>,
+    ) -> Parent {
+        #[cfg(test)]
+        CHECKED.set(CHECKED.get() + 1);
+        let key = (object.kind, object.name.clone());
+        let positions = Arc::new(
+            listeners
+                .iter()
+                .map(|it| it.name.clone())
+                .zip(0..)
+                .collect(),
+        );
+        let previous = self
+            .previous
+            .get(&key)
+            .into_iter()
+            .flat_map(|parent| parent.certificates());
+        let served = ListenerCertificates::new(self.gate, self.snapshot, previous, self.inherited);
+        let listeners = listeners
+            .iter()
+            .map(|it| self.listener(&key, it, gateway, &served, clients))
+            .collect();
+        Parent {
+            object,
+            generation,
+            gateway: gateway.clone(),
+            accepted,
+            listeners,
+            positions,
+        }
+    }
+
+    /// `clients` is a cache by port.
+    fn listener(
+        &self,
+        parent: &ObjectKey,
+        spec: &Arc<ListenerSpec>,
+        gateway: &CheckedGateway,
+        served: &ListenerCertificates<'_>,
+        clients: &mut BTreeMap<u16, Arc<Clients>>,
+    ) -> CheckedListener {
+        let Self {
+            store, snapshot, ..
+        } = self;
+        let placement = gateway.placement.as_ref().ok();
+        let mut listener = CheckedListener::new(store, &snapshot.settings, parent, spec, placement);
+        let of_gateway = gateway
+            .spec
+            .not_understood
+            .as_ref()
+            .map(|fields| format!("In the Gateway, {fields}"));
+        let fields = spec.not_understood.as_deref().or(of_gateway.as_deref());
+        listener.closed_by =
+            fields.map(|it| GatewayProblem::not_understood(it, "the listener is closed"));
+        listener.for_routes = gateway.for_routes.clone();
+        listener.check_certificates(served);
+        if !spec.filters.is_empty() {
+            let tls = &mut *self.tls.borrow_mut();
+            let client_certificate = gateway.client_certificate.first();
+            let mut services = AuthServices {
+                store,
+                snapshot,
+                tls,
+                client_certificate,
+            };
+            listener.filters = Some(services.of_listener(parent, &spec.filters));
+        }
+        if let (Some(Protocol::Https), Some(validation)) =
+            (listener.protocol, gateway.spec.frontend.of_port(spec.port))
+        {
+            let owner = (Kind::Gateway, gateway.spec.metadata.name.clone());
+            let new = || Clients::new(store, &snapshot.tls, &owner, validation).into();
+            listener.clients = Some(clients.entry(spec.port).or_insert_with(new).clone());
+        }
+        listener
+    }
+}
+
+fn owner(kind: Kind, metadata: &Metadata) -> Owner {
+    Owner {
+        kind,
+        name: metadata.name.clone(),
+        created: metadata.created,
+    }
+}
+
+#[cfg(test)]
+thread_local! {
+    /// Number of parents that this thread has checked.
+    pub(crate) static CHECKED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}

@@ -1,0 +1,437 @@
+//! Compiles one match of a rule into a route: settings first, then annotations, then filters.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::{HostPattern, shared_name};
+use portcullis_certs::keys::KeyPair;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
+use portcullis_snapshot::routing::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::routing::mirror::{Mirrors, ServiceMirror};
+use portcullis_snapshot::routing::rewrites::Rewrite;
+use portcullis_store::Store;
+use portcullis_store::routes::ServiceBackend;
+use portcullis_store::routes::effects::{Effects, RouteDefaults};
+use portcullis_store::routes::gateway::{
+    BackendRef, Filters, GatewayRoute, GatewayRule, RuleMatch,
+};
+use portcullis_telemetry::route_stats::RouteStats;
+
+use super::auth_filters::AuthServices;
+use super::backend_tls::TlsPolicies;
+use super::for_routes::CheckedForRoutes;
+use super::listeners::CheckedListener;
+use super::{backends, redirects, weights};
+use crate::derived::{Change, Derived, Identity};
+use crate::routing::host_wide::HostWide;
+use crate::routing::hosts::policies::{PolicyDefaults, RoutePolicies, RulePath};
+use crate::routing::hosts::routes::{fit, own_response, shared};
+
+/// The host on a listener for which a route is compiled.
+#[derive(Clone, Copy)]
+pub(super) struct RuleTarget<'a> {
+    pub host: &'a HostPattern,
+    pub listener: &'a CheckedListener,
+    /// Presented to backends with a BackendTLSPolicy.
+    pub client_certificate: Option<&'a KeyPair>,
+    pub options: &'a HostWide,
+}
+
+/// One match of a rule.
+#[derive(Clone, Copy)]
+pub(super) struct Candidate<'a> {
+    pub route: &'a GatewayRoute,
+    pub rule: &'a GatewayRule,
+    pub matched: &'a RuleMatch,
+    /// Indexes of the rule and the match.
+    pub position: (usize, usize),
+}
+
+impl<'a> Candidate<'a> {
+    pub fn all(route: &'a GatewayRoute) -> impl Iterator<Item = Self> {
+        route
+            .rules
+            .iter()
+            .enumerate()
+            .flat_map(move |(index, rule)| {
+                let matches = rule.matches.iter().enumerate();
+                matches.map(move |(at, matched)| Self {
+                    route,
+                    rule,
+                    matched,
+                    position: (index, at),
+                })
+            })
+    }
+}
+
+pub(super) struct RouteBuilder<'a> {
+    store: &'a Store,
+    snapshot: &'a Snapshot,
+    policies: RoutePolicies<'a>,
+    tls: TlsPolicies,
+    /// By the effects of the route, and the annotations of the Gateway.
+    with_defaults: HashMap<[Identity; 2], Arc<Effects>>,
+}
+
+impl<'a> RouteBuilder<'a> {
+    pub fn new(store: &'a Store, snapshot: &'a Snapshot) -> Self {
+        let settings = &snapshot.settings;
+        let defaults =
+            PolicyDefaults::new(store, settings, RouteDefaults::of_gateway_api(settings));
+        let policies = RoutePolicies::new(store, settings, defaults);
+        Self {
+            store,
+            snapshot,
+            policies,
+            tls: TlsPolicies::default(),
+            with_defaults: HashMap::new(),
+        }
+    }
+
+    pub fn with_refusal(&mut self, effects: &Arc<Effects>) -> (Arc<RoutePolicy>, Option<Cause>) {
+        self.policies.with_refusal(effects)
+    }
+
+    pub fn derived(&self) -> &Derived {
+        &self.policies.derived
+    }
+
+    pub fn build(
+        &mut self,
+        target: RuleTarget<'_>,
+        candidate: Candidate<'_>,
+        stats: Arc<RouteStats>,
+    ) -> Route {
+        let Candidate {
+            route,
+            rule,
+            matched,
+            ..
+        } = candidate;
+        let effects = route.effects();
+        let (policy, refusal) = self.policy(target, candidate);
+        let fallback = effects
+            .backend
+            .fallback
+            .as_ref()
+            .map(ClusterKey::default_of);
+        let rewrite = Rewrite {
+            pattern: matched.pattern.clone(),
+            target: effects.rewriting.target.clone(),
+            redirect: effects.rewriting.redirect.clone(),
+            prefix: effects.rewriting.prefix.clone(),
+            ..Rewrite::default()
+        };
+        let mut built = Route {
+            host: target.host.clone(),
+            path: shared_name(&matched.path),
+            owner: route.owner.name.clone(),
+            kind: route.owner.kind,
+            created: route.owner.created,
+            action: RouteAction::Fail,
+            withheld: Box::default(),
+            fallback: fallback.map(|key| shared(key, &self.snapshot.clusters)),
+            rewrite: (!rewrite.is_empty()).then(|| rewrite.into()),
+            policy,
+            canary: None,
+            conditional: None,
+            stats,
+        };
+        self.apply(&rule.filters, &mut built, target, candidate);
+        let lacks_service = self
+            .authenticate(&mut built.policy, target, candidate)
+            .is_none();
+        let filter = redirects::compile(&rule.filters, matched, target.listener);
+        let mut built = match (refusal, own_response(filter, effects)) {
+            (Some(closure), _) => Route {
+                action: closure.into(),
+                ..built
+            },
+            _ if rule.unsupported.is_some()
+                || lacks_service
+                || target.listener.closed_by.is_some() =>
+            {
+                built
+            }
+            (None, Some(action)) => Route { action, ..built },
+            (None, None) => self.forward(built, target, candidate),
+        };
+        if !built.action.forwards() {
+            built.withheld = rule
+                .backends
+                .iter()
+                .map(|backend| backend.name.clone())
+                .collect();
+        }
+        built
+    }
+
+    fn with_defaults(
+        &mut self,
+        route: &GatewayRoute,
+        gateway: &Arc<CheckedForRoutes>,
+    ) -> Arc<Effects> {
+        let known = self
+            .with_defaults
+            .entry([Identity::of(route.effects()), Identity::of(gateway)]);
+        known
+            .or_insert_with(|| {
+                route
+                    .effects()
+                    .under(gateway.effects(), route.own_annotations())
+                    .into()
+            })
+            .clone()
+    }
+
+    /// Also returns what closes the route.
+    fn policy(
+        &mut self,
+        target: RuleTarget<'_>,
+        candidate: Candidate<'_>,
+    ) -> (Arc<RoutePolicy>, Option<Closure>) {
+        let Candidate {
+            route,
+            rule,
+            matched,
+            ..
+        } = candidate;
+        // `migrate` writes some paths of Ingresses as regular expressions.
+        let text = &matched
+            .path
+            .trim_start_matches("(?i:")
+            .replace("\\.", ".")
+            .replace("\\-", "-");
+        let effects = route.effects();
+        let path = RulePath {
+            text,
+            pattern: matched.pattern.as_ref(),
+        };
+        let of_gateway = target.listener.for_routes.as_ref();
+        let effects = &of_gateway.map_or_else(
+            || effects.clone(),
+            |gateway| self.with_defaults(route, gateway),
+        );
+        let (mut policy, mut own_refusal) = self.policies.for_path(effects, path, false);
+        if let Some(gateway) = of_gateway {
+            let change = Change::FromGateway(Identity::of(effects));
+            let describe = |policy: &mut RoutePolicy| {
+                policy.from_gateway = Some(gateway.describe_for(route).into())
+            };
+            self.derived().change(&mut policy, change, describe);
+        }
+        if !route.is_http() {
+            self.policies
+                .remove_global_auth(&mut policy, &mut own_refusal, effects);
+        }
+        let mut refusal = target
+            .options
+            .apply(&route.owner.name, &mut policy, self.derived())
+            .or_else(|| Some(own_refusal?.of(route.owner.object())))
+            .or_else(|| of_gateway?.refusal().cloned());
+        // A handshake verifies the client against one set of authorities.
+        if target.listener.clients.is_some() && route.requires_client_certificates() {
+            refusal = Some(Cause::Annotation("auth-tls-secret").of(route.owner.object()));
+        }
+        if let Some(attempts) = &rule.attempts {
+            self.derived().change(
+                &mut policy,
+                Change::Attempts(Identity::of(attempts)),
+                |policy| {
+                    policy.retries.get_or_insert_default().attempts = Some(attempts.clone());
+                    let timeout = attempts
+                        .request_timeout
+                        .into_iter()
+                        .chain(attempts.backend_timeout)
+                        .min();
+                    policy.read_timeout = timeout.unwrap_or(policy.read_timeout);
+                },
+            );
+        }
+        if let Some(sessions) = &rule.sessions {
+            let change = Change::Affinity(Some(Identity::of(sessions)));
+            self.derived().change(&mut policy, change, |policy| {
+                policy.affinity = Some(sessions.clone())
+            });
+        }
+        (fit(policy, matched.kind, self.derived()), refusal)
+    }
+
+    /// Adds the `ExternalAuth` filters of a rule. `None` if a Service or its BackendTLSPolicy is invalid.
+    fn authenticate(
+        &mut self,
+        policy: &mut Arc<RoutePolicy>,
+        RuleTarget {
+            client_certificate, ..
+        }: RuleTarget<'_>,
+        Candidate { route, rule, .. }: Candidate<'_>,
+    ) -> Option<()> {
+        let Some(first) = rule.filters.auth.first() else {
+            return Some(());
+        };
+        let store = self.store;
+        let snapshot = self.snapshot;
+        let mut services = AuthServices {
+            store,
+            snapshot,
+            tls: &mut self.tls,
+            client_certificate,
+        };
+        let resolved = rule.filters.auth.iter().map(|filter| {
+            let (cluster, port) = backends::resolve(store, route, &filter.backend).ok()?;
+            services.resolve(filter, cluster, port).ok()
+        });
+        let resolved = resolved.collect::<Option<_>>()?;
+        let change = Change::AuthFilters(
+            Identity::of(&first.filter),
+            client_certificate.map(|it| it.digest),
+        );
+        self.derived().change(policy, change, |policy| {
+            policy.auth_filters = Some(resolved)
+        });
+        Some(())
+    }
+
+    /// Applies the filters of a rule or of a backend. The policy stays shared unless one changes it.
+    fn apply(
+        &mut self,
+        filters: &Filters,
+        built: &mut Route,
+        target: RuleTarget<'_>,
+        candidate: Candidate<'_>,
+    ) {
+        if let Some(headers) = &filters.headers {
+            let change = Change::HeaderFilter(Identity::of(headers));
+            self.derived().change(&mut built.policy, change, |policy| {
+                let rules = Arc::make_mut(policy.headers.get_or_insert_default());
+                // Fields are added last, but `set` and `remove` of a backend override the `add` of its rule.
+                let replaced: HashSet<_> = headers.request.iter().map(|(name, _)| name).collect();
+                rules.added.retain(|(name, _)| !replaced.contains(name));
+                rules.extend(headers);
+                if !filters.auth.is_empty() || policy.auth_filters.is_some() {
+                    policy.late_edits.extend(filters.late_edits.iter().cloned());
+                }
+            });
+        }
+        if let Some(cors) = &filters.cors {
+            let change = Change::Cors(Identity::of(cors));
+            self.derived().change(&mut built.policy, change, |policy| {
+                policy.cors = Some(cors.clone())
+            });
+        }
+        if let Some(host) = &filters.host {
+            built.rewrite.get_or_insert_default().host = Some(host.clone());
+        }
+        if let Some(path) = &filters.path {
+            let rewrite = built.rewrite.get_or_insert_default();
+            rewrite.path = Some(path.for_match(candidate.matched));
+            (rewrite.target, rewrite.redirect) = (None, None);
+        }
+        for mirror in &filters.mirrors {
+            let mut policy = self.policies.plain().clone();
+            let Some(cluster) =
+                self.connect(&mirror.backend, &mut policy, false, target, candidate.route)
+            else {
+                continue;
+            };
+            let mirrors = Arc::make_mut(&mut built.policy)
+                .mirror
+                .get_or_insert_with(|| Mirrors::new(None));
+            Arc::make_mut(mirrors).services.push(ServiceMirror {
+                cluster,
+                policy,
+                fraction: mirror.fraction,
+            });
+        }
+    }
+
+    /// Backends share the requests by weight. The share of an invalid one gets 500.
+    fn forward(&mut self, built: Route, target: RuleTarget<'_>, candidate: Candidate<'_>) -> Route {
+        let mut leg = |backend: &BackendRef| {
+            let mut leg = built.clone();
+            if backend.unsupported.is_some() {
+                return leg;
+            }
+            self.apply(&backend.filters, &mut leg, target, candidate);
+            if let Some(redirect) =
+                redirects::compile(&backend.filters, candidate.matched, target.listener)
+            {
+                return Route {
+                    action: RouteAction::Redirect(redirect),
+                    ..leg
+                };
+            }
+            let is_stated = candidate.route.effects().backend.protocol.is_some();
+            let Some(cluster) =
+                self.connect(backend, &mut leg.policy, is_stated, target, candidate.route)
+            else {
+                return leg;
+            };
+            if let Some(host) = &candidate.route.effects().rewriting.host {
+                let host = host.fill(&ServiceBackend {
+                    service: cluster.service.clone(),
+                    port: cluster.port.clone(),
+                });
+                let rewrite = leg.rewrite.get_or_insert_default();
+                rewrite.host = rewrite.host.take().or(host);
+            }
+            Route {
+                action: RouteAction::Forward(cluster),
+                ..leg
+            }
+        };
+        match &*candidate.rule.backends {
+            [only] if only.weight > 0 => leg(only),
+            backends => {
+                let legs = backends
+                    .iter()
+                    .map(|backend| (backend, leg(backend)))
+                    .collect();
+                Route {
+                    action: weights::split(legs, self.derived()),
+                    ..built
+                }
+            }
+        }
+    }
+
+    /// Sets the protocol and TLS for a backend. `None` if the backend or its BackendTLSPolicy is invalid.
+    fn connect(
+        &mut self,
+        backend: &BackendRef,
+        policy: &mut Arc<RoutePolicy>,
+        has_stated_protocol: bool,
+        target: RuleTarget<'_>,
+        route: &GatewayRoute,
+    ) -> Option<Arc<ClusterKey>> {
+        use BackendProtocol::{Grpcs, H2c, Https};
+        let (cluster, port) = backends::resolve(self.store, route, backend).ok()?;
+        let name = port.and_then(|port| port.name.as_deref());
+        let mut is_tls = matches!(policy.protocol, Https | Grpcs)
+            || !has_stated_protocol && backends::expects_tls(route, port);
+        if (route.is_http() || target.listener.terminates_tls())
+            && let Some(tls) =
+                self.tls
+                    .of(self.store, &backend.name, name, target.client_certificate)
+        {
+            Arc::make_mut(policy).backend_tls = Some(tls.ok()?);
+            is_tls = true;
+        }
+        let is_http2 = route.owner.kind == Kind::GrpcRoute
+            || matches!(policy.protocol, H2c | Grpcs)
+            || backends::expects_h2c(port);
+        let protocol = if is_http2 || is_tls {
+            backends::protocol(is_http2, is_tls)
+        } else {
+            policy.protocol
+        };
+        if protocol != policy.protocol {
+            Arc::make_mut(policy).protocol = protocol;
+        }
+        Some(shared(cluster, &self.snapshot.clusters))
+    }
+}

@@ -1,0 +1,118 @@
+//! Hosts with both Ingresses and routes of the Gateway API, on the ports that they share.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_base::names::HostPattern;
+use portcullis_snapshot::routing::hosts::{Host, HostMap, Route};
+use portcullis_snapshot::routing::paths::PathMatch;
+use portcullis_store::Store;
+use portcullis_store::routes::gateway::GatewayRoute;
+use portcullis_store::routes::{RouteSet, is_challenge, only_challenges};
+
+use super::listeners::CheckedListener;
+use super::parents::Parent;
+use super::rules::Candidate;
+use super::state::{Attachment, Dirty, GatewayState};
+use crate::routing::host_ingresses::HostIngresses;
+
+pub(super) type PathEntry = (PathMatch, Arc<str>, Arc<Route>);
+
+pub(super) fn is_solver_route(route: &GatewayRoute) -> bool {
+    only_challenges(Candidate::all(route).map(|candidate| &*candidate.matched.path))
+}
+
+/// The attachment whose namespace owns the host on a listener. `attachments` are sorted, the oldest first.
+pub(super) fn oldest<'a>(
+    mut attachments: impl Iterator<Item = &'a Arc<Attachment>> + Clone,
+) -> Option<&'a Attachment> {
+    let serving = attachments.clone().find(|it| !is_solver_route(&it.route));
+    serving.or_else(|| attachments.next()).map(Arc::as_ref)
+}
+
+/// The Ingresses that claim the host themselves, the oldest first.
+pub(super) fn claims<'a>(ingresses: &HostIngresses<'a, '_>) -> Vec<&'a Arc<RouteSet>> {
+    let host = ingresses.host;
+    let is_alias = |set: &RouteSet| {
+        !ingresses.is_guest(set) && set.host_effects.aliases.binary_search(host).is_ok()
+    };
+    let sets = ingresses
+        .sets
+        .iter()
+        .filter(|set| set.has_host(host) || is_alias(set));
+    let mut claims: Vec<_> = sets.chain(&ingresses.redirecting).copied().collect();
+    claims.retain(|set| !set.index.is_solver);
+    claims.sort_by_key(|set| set.owner.age_order());
+    claims
+}
+
+/// The one of the `claims` that keeps the host from the `attachments` of a listener. It wins a tie, because files
+/// usually have no creation time.
+pub(super) fn keeper<'a>(
+    claims: &[&'a Arc<RouteSet>],
+    parent: &Parent,
+    oldest: &Attachment,
+    attachments: &[Arc<Attachment>],
+) -> Option<&'a Arc<RouteSet>> {
+    let first = claims.first()?;
+    let route = &oldest.route.owner;
+    // `prefer-gateway-api` moves a host to the other API, not to another namespace.
+    let is_migration = attachments
+        .iter()
+        .any(|it| it.route.owner.is_beside(&first.owner))
+        && claims.iter().any(|set| set.owner.is_beside(route));
+    claims.iter().copied().find(|set| {
+        let since = if set.owner.is_beside(route) {
+            route.age_order().0
+        } else {
+            oldest.since(parent)
+        };
+        set.owner.age_order().0 <= since && !(is_migration && set.host_effects.prefers_gateway_api)
+    })
+}
+
+/// Challenges of Ingresses from the namespaces that the listener allows.
+pub(super) fn challenges(
+    store: &Store,
+    ingresses: &HostMap,
+    host: &HostPattern,
+    listener: &CheckedListener,
+) -> Vec<PathEntry> {
+    let is_open = listener.is_shared() && listener.closed_by.is_none();
+    let Some(host) = ingresses.get(host).filter(|_| is_open) else {
+        return Vec::new();
+    };
+    let entries = host.routes.entries().filter(|(_, path, route)| {
+        is_challenge(path) && listener.allows_namespace(store, &route.owner.namespace)
+    });
+    entries
+        .map(|(_, path, route)| (PathMatch::Exact, path.into(), route.clone()))
+        .collect()
+}
+
+/// Whether the Ingresses of a host have nothing but challenges.
+pub(super) fn is_solver(host: &Host) -> bool {
+    only_challenges(host.routes.iter().map(|route| &*route.path))
+}
+
+impl GatewayState {
+    /// Updates `challenged` for the `changed` hosts of Ingresses.
+    pub(super) fn track_challenges(
+        &mut self,
+        ingresses: &HostMap,
+        changed: &BTreeSet<HostPattern>,
+        dirty: &mut Dirty,
+    ) {
+        for host in changed {
+            if ingresses
+                .get(host)
+                .is_some_and(|it| it.routes.iter().any(|route| is_challenge(&route.path)))
+            {
+                self.challenged.insert(host.clone());
+            } else if self.challenged.remove(host).is_none() {
+                continue;
+            }
+            dirty.hosts.insert(host.clone());
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! Results that the next compile continues from. Copies share structure.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::map::Binding;
+use portcullis_snapshot::routing::host_tree::HostTree;
+use portcullis_snapshot::routing::hosts::{Host, Passthrough};
+use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey};
+use portcullis_telemetry::route_stats::RouteStats;
+
+use super::assessments::Assessments;
+use super::fan_out::FanOut;
+use super::listener_certificates::Inherited;
+use super::listeners::{CheckedListener, ListenerId};
+use super::occupancy::Occupancy;
+use super::parents::{Parent, Parents};
+use super::unattached::Unattached;
+use crate::access::outranked::guarded::GuardedHost;
+
+#[derive(Clone, Default)]
+pub(crate) struct GatewayState {
+    pub(super) parents: Parents,
+    pub(super) by_hostname: Arc<ListenerIndex>,
+    pub(super) occupancy: Arc<Occupancy>,
+    /// Routes with at least one attachment.
+    pub(super) routes: OrdMap<ObjectKey, Arc<[Arc<Attachment>]>>,
+    pub(super) fan_out: FanOut,
+    pub(super) unattached: Unattached,
+    pub(super) hosts: OrdMap<HostPattern, Arc<HostState>>,
+    pub(super) listeners: OrdMap<Arc<ListenerId>, Arc<ListenerRoutes>>,
+    /// By Gateway.
+    pub(super) accepted_sets: OrdMap<ObjectName, OrdSet<ObjectName>>,
+    /// Hosts for which Ingresses have HTTP-01 challenges.
+    pub(super) challenged: OrdSet<HostPattern>,
+    /// Parents to whose listeners the host of a solver was added.
+    pub(super) with_solvers: OrdSet<ObjectKey>,
+    pub(super) last_good: OrdMap<ObjectKey, Vec<(String, Binding)>>,
+    /// `last_good` of the previous generation, until the first compile.
+    pub(super) inherited: Inherited,
+    pub assessments: Arc<Assessments>,
+}
+
+/// The listeners that are served, by hostname.
+pub(super) type ListenerIndex = HostTree<Vec<Arc<ListenerId>>>;
+
+/// One hostname of a route on one listener.
+pub(super) struct Attachment {
+    pub route: Arc<GatewayRoute>,
+    pub listener: Arc<ListenerId>,
+    /// As in the route. More specific ones take precedence.
+    pub hostname: HostPattern,
+    /// Intersection of `hostname` with that of the listener.
+    pub host: HostPattern,
+    /// The route would have too many copies, so `route` is its closed form.
+    pub is_oversized: bool,
+}
+
+impl Attachment {
+    /// The time from which the route can have served the host on a listener of `parent`.
+    pub fn since(&self, parent: &Parent) -> i64 {
+        self.route.owner.age_order().0.max(parent.since())
+    }
+}
+
+/// A route with the indexes of a rule and of one of its matches.
+pub(super) type MatchKey = (ObjectKey, usize, usize);
+
+#[derive(Default)]
+pub(super) struct HostState {
+    pub attachments: Box<[Arc<Attachment>]>,
+    /// Shared by all listeners, and continued in the next snapshot.
+    pub stats: Box<[(MatchKey, Arc<RouteStats>)]>,
+    pub guarded: Box<[GuardedHost]>,
+    /// An Ingress keeps the host on one of the listeners.
+    pub is_kept: bool,
+    /// Listeners that leave the host to a wider one.
+    pub ceding: Vec<Arc<ListenerId>>,
+    /// Attachments without effect, because another namespace owns the host.
+    pub unserved: Vec<Arc<Attachment>>,
+    /// The diagnostics about ownership, sorted by severity.
+    pub conflicts: Vec<Diagnostic>,
+}
+
+impl HostState {
+    /// Whether the conditions of its routes depend on other objects of the host.
+    pub fn is_contested(&self) -> bool {
+        self.is_kept || !self.conflicts.is_empty()
+    }
+}
+
+#[derive(Clone, Default)]
+pub(super) struct ListenerRoutes {
+    /// Number of routes.
+    pub attached: usize,
+    pub hosts: HostTree<Arc<Host>>,
+    pub backends: HostTree<Arc<Passthrough>>,
+    /// Hosts that an older Ingress keeps, with its name.
+    pub kept: OrdMap<HostPattern, ObjectName>,
+    /// Hosts that a wider listener keeps, each with the message for the status.
+    pub ceded: OrdMap<HostPattern, String>,
+}
+
+/// The remaining work of a compile.
+#[derive(Default, PartialEq)]
+pub(super) struct Dirty {
+    pub parents: BTreeSet<ObjectKey>,
+    pub routes: BTreeSet<ObjectKey>,
+    pub hosts: BTreeSet<HostPattern>,
+    pub tls_policies: BTreeSet<ObjectName>,
+}
+
+impl GatewayState {
+    /// Whether a Gateway or ListenerSet is served.
+    pub(crate) fn has_parent(&self, key: &ObjectKey) -> bool {
+        self.parents.contains_key(key)
+    }
+
+    pub(crate) fn is_attached(&self, route: &ObjectKey) -> bool {
+        self.routes.contains_key(route)
+    }
+
+    /// Whether a route is attached to a listener for this host.
+    pub fn has_host(&self, host: &HostPattern) -> bool {
+        self.hosts.contains_key(host)
+    }
+
+    pub(super) fn routes_of(&mut self, listener: &Arc<ListenerId>) -> &mut ListenerRoutes {
+        Arc::make_mut(self.listeners.entry(listener.clone()).or_default())
+    }
+}
+
+pub(super) fn find<'a>(
+    parents: &'a Parents,
+    id: &ListenerId,
+) -> Option<(&'a Parent, &'a CheckedListener)> {
+    let parent = parents.get(&id.parent)?;
+    Some((parent, parent.listeners.get(parent.position_of(&id.name)?)?))
+}
+
+/// Replaces or removes an entry.
+pub(super) fn set<K: Ord + Clone, V>(map: &mut OrdMap<K, Arc<V>>, key: &K, value: Option<V>) {
+    match value {
+        Some(value) => map.insert(key.clone(), value.into()),
+        None => map.remove(key),
+    };
+}

@@ -1,0 +1,213 @@
+//! The Ingresses of a host. An Ingress claims a host by a rule, by `server-alias` or by `from-to-www-redirect`, and the
+//! oldest claim determines the owner.
+
+mod aliases;
+
+use std::sync::Arc;
+
+use ahash::HashSet;
+use aliases::Aliases;
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_store::routes::{RouteSet, Rule};
+use portcullis_store::{Store, annotations};
+
+use super::classes::Classes;
+use super::ownership::Ownership;
+
+type Sets<'a> = Vec<&'a Arc<RouteSet>>;
+
+/// All lists are sorted, the oldest first.
+pub(crate) struct HostIngresses<'a, 'h> {
+    pub host: &'h HostPattern,
+    /// Its namespace owns the host. `None` if no Ingress claims the host.
+    pub oldest: Option<&'a Arc<RouteSet>>,
+    /// The host whose rules this one has too, as its alias.
+    pub origin: Option<&'a HostPattern>,
+    /// Sets of the owner and of guests, with rules for `host` or `origin`.
+    pub sets: Sets<'a>,
+    pub canaries: Sets<'a>,
+    /// Sets of the owner that redirect the host.
+    pub redirecting: Sets<'a>,
+    /// Guests that the setting `allow-shared-hosts` excludes.
+    excluded: Sets<'a>,
+    /// Guests that request a redirect of the host.
+    unredirected: Sets<'a>,
+    /// The set that requests the host as an alias, if there is an `origin`.
+    requester: Option<&'a Arc<RouteSet>>,
+    /// Namespaces whose rules for `origin` are left out, because the aliases would have too many routes.
+    without_room: HashSet<&'a str>,
+}
+
+impl<'a, 'h> HostIngresses<'a, 'h> {
+    pub fn of(
+        store: &'a Store,
+        classes: &Classes<'_>,
+        settings: &Settings,
+        host: &'h HostPattern,
+    ) -> Self {
+        let served = |host| {
+            store
+                .routes_for(host)
+                .into_iter()
+                .filter(|set| classes.serves(set))
+        };
+        let (mut canaries, mut sets): (Sets<'a>, Sets<'a>) =
+            served(host).partition(|set| set.is_canary());
+        let mut redirecting = store.routes_redirecting(host);
+        redirecting.retain(|set| classes.serves_as_main(set));
+        let alias = Aliases { store, classes }.request(host);
+
+        let with_rules = || sets.iter().copied().filter(|set| !set.index.is_solver);
+        let claims = [
+            with_rules().next(),
+            alias.map(|(_, set)| set),
+            redirecting.first().copied(),
+        ];
+        let oldest = claims
+            .into_iter()
+            .flatten()
+            .min_by_key(|set| set.owner.age_order());
+        let oldest = oldest.or(sets.first().copied());
+        let is_own =
+            |set: &&Arc<RouteSet>| oldest.is_some_and(|oldest| oldest.owner.is_beside(&set.owner));
+
+        let alias = alias.filter(|(_, set)| is_own(set) && !with_rules().any(|set| is_own(&set)));
+        let origin = alias.map(|(origin, _)| origin);
+        if let Some(origin) = origin {
+            for set in served(origin).filter(|set| !set.has_host(host)) {
+                if set.is_canary() {
+                    &mut canaries
+                } else {
+                    &mut sets
+                }
+                .push(set);
+            }
+            for list in [&mut sets, &mut canaries] {
+                list.sort_by_key(|set| set.owner.age_order());
+            }
+        }
+        let (sets, excluded): (Sets<'a>, _) = sets
+            .into_iter()
+            .partition(|set| settings.allow_shared_hosts || is_own(set));
+        let (redirecting, unredirected) = redirecting.into_iter().partition(is_own);
+        let all = sets.iter().chain(&canaries).copied();
+        let without_room = alias
+            .map(|(origin, set)| aliases::without_room(set, origin, all))
+            .unwrap_or_default();
+        let requester = alias.map(|(_, set)| set);
+        Self {
+            host,
+            oldest,
+            origin,
+            sets,
+            canaries,
+            redirecting,
+            excluded,
+            unredirected,
+            requester,
+            without_room,
+        }
+    }
+
+    pub fn ownership(&self) -> Option<Ownership<'_>> {
+        self.oldest.map(|oldest| Ownership {
+            host: self.host,
+            oldest: &oldest.owner,
+        })
+    }
+
+    pub fn is_guest(&self, set: &RouteSet) -> bool {
+        self.ownership()
+            .is_some_and(|ownership| ownership.is_guest(&set.owner))
+    }
+
+    /// The sets of the owner.
+    pub fn own(&self) -> impl Iterator<Item = &'a Arc<RouteSet>> + Clone {
+        self.sets.iter().copied().filter(|set| !self.is_guest(set))
+    }
+
+    pub fn guests(&self) -> impl Iterator<Item = &'a Arc<RouteSet>> + Clone {
+        self.sets.iter().copied().filter(|set| self.is_guest(set))
+    }
+
+    /// The name under which `set` has its rules for the host.
+    pub fn name_in(&self, set: &RouteSet) -> &HostPattern {
+        self.origin
+            .filter(|_| !set.has_host(self.host))
+            .unwrap_or(self.host)
+    }
+
+    pub fn rules_of<'s>(&self, set: &'s RouteSet) -> &'s [Rule] {
+        set.rules_of(if self.lacks_room(set) {
+            self.host
+        } else {
+            self.name_in(set)
+        })
+    }
+
+    fn lacks_room(&self, set: &RouteSet) -> bool {
+        self.without_room.contains(&*set.name().namespace)
+    }
+
+    /// The set and annotation that close the host, because it is an alias without room for the routes of its owner.
+    pub fn closed_by(&self) -> Option<(&'a Arc<RouteSet>, &'static str)> {
+        self.requester
+            .filter(|set| self.lacks_room(set))
+            .map(|set| (set, aliases::ANNOTATION))
+    }
+
+    /// Reports a conflict between the owner and `guest`: see [`Ownership::report`].
+    pub fn report(
+        &self,
+        guest: &RouteSet,
+        field: String,
+        severity: Severity,
+        what: &str,
+    ) -> Vec<Diagnostic> {
+        let report =
+            |ownership: Ownership<'_>| ownership.report(guest.object(), field, severity, what);
+        self.ownership().map(report).into_iter().flatten().collect()
+    }
+
+    /// Reports the claims that have no effect.
+    pub fn diagnose(
+        &self,
+        store: &Store,
+        classes: &Classes<'_>,
+        settings: &Settings,
+    ) -> Vec<Diagnostic> {
+        let mut aliases = Aliases { store, classes }.diagnose(self, settings);
+        if let Some((origin, requester)) = self
+            .origin
+            .zip(self.requester.filter(|set| !set.is_refused()))
+        {
+            let guests = self.guests().filter(|_| self.closed_by().is_none());
+            let affected = guests.chain([requester]).filter(|set| self.lacks_room(set));
+            aliases.extend(
+                affected.map(|set| aliases::too_many_routes(set, requester, origin, settings)),
+            );
+        }
+        let Some(ownership) = self.ownership() else {
+            return aliases;
+        };
+        let excluded = self.excluded.iter().filter(|set| set.has_host(self.host));
+        let excluded = excluded.flat_map(|set| ownership.report_excluded(&set.owner, "spec.rules"));
+        // A redirect of the owner has the same result.
+        let unredirected = self
+            .unredirected
+            .iter()
+            .filter(|_| self.redirecting.is_empty())
+            .flat_map(|set| {
+                let field = annotations::field_in(set, "from-to-www-redirect", settings);
+                ownership.report(
+                    set.object(),
+                    field,
+                    Severity::Warning,
+                    "has no effect there: remove it",
+                )
+            });
+        excluded.chain(unredirected).chain(aliases).collect()
+    }
+}

@@ -1,0 +1,204 @@
+//! Aliases of hosts (`server-alias`): additional names with the same routes.
+//!
+//! Only the owner of a host defines its aliases, and of its route sets only the oldest one with aliases. If several
+//! hosts request the same alias, the host of the oldest route set gets it, as in ingress-nginx. Whether the alias is
+//! used also depends on the other claims to its name: see [`HostIngresses`].
+
+use std::sync::Arc;
+
+use ahash::{HashMap, HashSet};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_store::budget::MAX_ROUTES;
+use portcullis_store::routes::{RouteSet, Rule};
+use portcullis_store::{Store, annotations};
+
+use super::HostIngresses;
+use crate::routing::classes::Classes;
+use crate::routing::ownership::Ownership;
+
+/// Limit for the hosts of a set that are tried as the origin of each of its aliases.
+const MAX_ORIGINS: usize = 16;
+
+/// The limit for a refused set, which no namespace is charged for.
+const MAX_REFUSED_ROUTES: usize = 50;
+
+pub const ANNOTATION: &str = "server-alias";
+
+#[derive(Clone, Copy)]
+pub(super) struct Aliases<'a, 'c> {
+    pub store: &'a Store,
+    pub classes: &'c Classes<'c>,
+}
+
+impl<'a> Aliases<'a, '_> {
+    /// The host whose routes `alias` would use, with the set that requests it.
+    pub fn request(self, alias: &HostPattern) -> Option<(&'a HostPattern, &'a Arc<RouteSet>)> {
+        self.requesting(alias).into_iter().find_map(|set| {
+            let host = set
+                .named_hosts()
+                .take(MAX_ORIGINS)
+                .find(|host| self.decides(set, host))?;
+            Some((host, set))
+        })
+    }
+
+    /// Reports requests for the host of `ingresses` as an alias that have no effect.
+    pub fn diagnose(
+        self,
+        ingresses: &HostIngresses<'_, '_>,
+        settings: &Settings,
+    ) -> Vec<Diagnostic> {
+        let alias = ingresses.host;
+        let conflict = |set: &Arc<RouteSet>| {
+            let field = annotations::field_in(set, ANNOTATION, settings);
+            let first = set.named_hosts().next();
+            // Two objects with the same alias for the same host.
+            if ingresses.origin.is_some_and(|origin| set.has_host(origin)) {
+                return Vec::new();
+            }
+            let foreign = |host: &&'_ HostPattern| {
+                self.oldest(host)
+                    .filter(|it| !it.owner.is_beside(&set.owner))
+            };
+            if let Some((host, oldest)) = first.and_then(|host| Some((host, foreign(&host)?))) {
+                let consequence = format!("has no effect: add rules for {alias} instead");
+                let ownership = Ownership {
+                    host,
+                    oldest: &oldest.owner,
+                };
+                return ownership
+                    .report(set.object(), field, Severity::Warning, &consequence)
+                    .into();
+            }
+            if ingresses.is_guest(set) {
+                return ingresses.report(
+                    set,
+                    field,
+                    Severity::Warning,
+                    "has no effect there: remove the name",
+                );
+            }
+            let with_rules = ingresses
+                .own()
+                .find(|set| set.has_host(alias) && !set.index.is_solver);
+            let why = match (with_rules, self.request(alias), first) {
+                (Some(other), ..) => format!("Ingress {} has rules for this host", other.name()),
+                (_, Some((host, other)), _) => {
+                    format!("Ingress {} uses it for host {host}", other.name())
+                }
+                (.., Some(host)) => format!("an older Ingress defines the aliases of host {host}"),
+                (.., None) => "the Ingress has no rule with a host".to_owned(),
+            };
+            let message = format!("The alias {alias} has no effect: {why}.");
+            vec![set.warning(field, Reason::AliasConflict, message)]
+        };
+        self.requesting(alias)
+            .into_iter()
+            .flat_map(conflict)
+            .collect()
+    }
+
+    /// Main route sets with this alias, the oldest first.
+    fn requesting(self, alias: &HostPattern) -> Vec<&'a Arc<RouteSet>> {
+        let mut requesting = self.store.routes_with_alias(alias);
+        requesting.retain(|set| self.classes.serves_as_main(set));
+        requesting
+    }
+
+    /// Whether the aliases of `set` apply to `host`.
+    fn decides(self, set: &RouteSet, host: &HostPattern) -> bool {
+        let Some(oldest) = self.oldest(host) else {
+            return false;
+        };
+        let mut aliasing = self.store.routes_aliasing(host).into_iter();
+        let first = aliasing
+            .find(|it| self.classes.serves_as_main(it) && it.owner.is_beside(&oldest.owner));
+        first.is_some_and(|first| first.name() == set.name())
+    }
+
+    /// The oldest set with rules for `host`. Other claims are left out, so that aliases do not depend on aliases.
+    fn oldest(self, host: &HostPattern) -> Option<&'a Arc<RouteSet>> {
+        let sets = self
+            .store
+            .routes_for(host)
+            .into_iter()
+            .filter(|set| self.classes.serves_as_main(set));
+        sets.min_by_key(|set| set.index.is_solver)
+    }
+}
+
+/// The namespaces whose rules for `origin` do not fit into the aliases of `requester`. `sets` are sorted, the oldest
+/// first. The owner comes before its guests, and if it does not fit, none does.
+pub(super) fn without_room<'a>(
+    requester: &'a RouteSet,
+    origin: &HostPattern,
+    sets: impl Iterator<Item = &'a Arc<RouteSet>>,
+) -> HashSet<&'a str> {
+    let limit = if requester.is_refused() {
+        MAX_REFUSED_ROUTES
+    } else {
+        MAX_ROUTES
+    };
+    let mut room = limit / requester.host_effects.aliases.len().max(1);
+    let mut needs = vec![(&*requester.name().namespace, 0)];
+    let mut positions: HashMap<_, _> = needs.iter().copied().collect();
+    for set in sets {
+        let namespace = &*set.name().namespace;
+        let position = *positions.entry(namespace).or_insert(needs.len());
+        if position == needs.len() {
+            needs.push((namespace, 0));
+        }
+        if let Some((_, needed)) = needs.get_mut(position) {
+            let rules = set
+                .rules_of(origin)
+                .iter()
+                .take((room + 1).saturating_sub(*needed));
+            *needed += rules.map(Rule::weight).sum::<usize>();
+        }
+    }
+    if needs.first().is_some_and(|(_, needed)| *needed > room) {
+        return positions.into_keys().collect();
+    }
+    let exceeds =
+        |(_, needed): &(_, usize)| room.checked_sub(*needed).map(|left| room = left).is_none();
+    needs
+        .into_iter()
+        .filter(exceeds)
+        .map(|(namespace, _)| namespace)
+        .collect()
+}
+
+/// `set` is `requester`, or a guest. The text is the same for all aliases, so it is reported once.
+pub(super) fn too_many_routes(
+    set: &RouteSet,
+    requester: &RouteSet,
+    origin: &HostPattern,
+    settings: &Settings,
+) -> Diagnostic {
+    let (field, consequence) = if set.owner.is_beside(&requester.owner) {
+        let consequence =
+            "Requests for the aliases get 503: use a wildcard, or fewer aliases or paths";
+        (
+            annotations::field_in(set, ANNOTATION, settings),
+            consequence,
+        )
+    } else {
+        (
+            "spec.rules".into(),
+            "The paths of this namespace are not served for the aliases: use fewer paths",
+        )
+    };
+    let message = format!(
+        "The paths of host {origin} times its {} aliases exceed the limit of {MAX_ROUTES} routes. {consequence}.",
+        requester.host_effects.aliases.len()
+    );
+    Diagnostic::new(
+        Severity::Error,
+        set.object(),
+        field,
+        Reason::TooManyAliasRoutes,
+        message,
+    )
+}

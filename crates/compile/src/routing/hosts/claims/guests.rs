@@ -1,0 +1,152 @@
+//! Limits for the paths of guests: they get only requests for which their path is the more specific one.
+
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_base::diagnostics::{Diagnostic, Severity, quoted};
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch, Reservations};
+use portcullis_store::routes::RouteSet;
+
+use super::{Claimed, PathClaim, PathClaims, path_conflict};
+use crate::routing::host_ingresses::HostIngresses;
+use crate::routing::hosts::Hosts;
+use crate::routing::hosts::paths::Key;
+use crate::routing::ownership::reservations::{HeldPath, reserve};
+
+impl<'a> Hosts<'a> {
+    pub(in crate::routing::hosts) fn reservations(
+        &self,
+        ingresses: &HostIngresses<'_, '_>,
+        claims: &PathClaims<'a>,
+        found: &mut Vec<Diagnostic>,
+    ) -> Reservations {
+        let held = claims.iter().map(|(key, claim)| HeldPath {
+            kind: key.0,
+            path: &key.1,
+            pattern: self.pattern_of(key, claim),
+            holder: &claim.set.owner,
+        });
+        ingresses
+            .ownership()
+            .map(|ownership| reserve(ownership, held, found))
+            .unwrap_or_default()
+    }
+
+    /// Path map for lookups like those of requests.
+    pub(in crate::routing::hosts) fn serving<'c>(
+        &self,
+        ingresses: &HostIngresses<'_, '_>,
+        claims: &'c PathClaims<'a>,
+    ) -> PathMap<&'c PathClaim<'a>> {
+        let entries = claims
+            .iter()
+            .map(|((kind, path), claim)| (*kind, path.clone(), claim));
+        let reservations = self.reservations(ingresses, claims, &mut Vec::new());
+        let pattern = |text: &str| {
+            let (key, claim) = claims.get_key_value(&(PathMatch::Pattern, text.into()))?;
+            self.pattern_of(key, claim).cloned()
+        };
+        PathMap::with_patterns(entries, pattern).reserving(&reservations)
+    }
+}
+
+/// Whether `one` is older than `other`, and of another namespace.
+pub(super) fn outranks(one: &RouteSet, other: &RouteSet) -> bool {
+    !one.owner.is_beside(&other.owner) && one.owner.age_order() < other.owner.age_order()
+}
+
+/// Gives `/` to a default backend or a redirect, unless a rule of its namespace or an older rule has that path.
+pub(in crate::routing::hosts) fn claim_rest<'a>(
+    ingresses: &HostIngresses<'_, '_>,
+    claims: &mut PathClaims<'a>,
+    claim: PathClaim<'a>,
+    found: &mut Vec<Diagnostic>,
+) {
+    let (key, set): (Key, _) = ((PathMatch::Prefix, "/".into()), claim.set);
+    if claims
+        .get(&key)
+        .is_none_or(|rival| outranks(set, rival.set))
+        && let Some(rival) = claims.insert(key, claim)
+    {
+        report_lost(ingresses, &rival, set, found);
+    }
+}
+
+/// Removes the paths that differ from an older one of another namespace only in their type or in a final slash.
+pub(super) fn remove_respellings(
+    ingresses: &HostIngresses<'_, '_>,
+    claims: &mut PathClaims<'_>,
+    found: &mut Vec<Diagnostic>,
+) {
+    if ingresses.guests().next().is_none() {
+        return;
+    }
+    let stem = |(kind, path): &Key| {
+        (*kind != PathMatch::Exact).then(|| path.trim_end_matches('/').to_owned())
+    };
+    let mut oldest = HashMap::<_, (&Arc<RouteSet>, Arc<str>)>::default();
+    for (key, claim) in claims.iter() {
+        let known = oldest
+            .entry(stem(key))
+            .or_insert_with(|| (claim.set, key.1.clone()));
+        if (claim.set.owner.age_order(), &key.1) < (known.0.owner.age_order(), &known.1) {
+            *known = (claim.set, key.1.clone());
+        }
+    }
+    oldest.remove(&None);
+    claims.retain(|key, claim| {
+        let Some((winner, path)) = oldest
+            .get(&stem(key))
+            .filter(|(set, _)| outranks(set, claim.set))
+        else {
+            return true;
+        };
+        if key.1 == *path {
+            report_taken(ingresses, claim, winner, found);
+        } else {
+            report_lost(ingresses, claim, winner, found);
+        }
+        false
+    });
+}
+
+/// Reports a path that `winner` has in the same spelling, which the webhook denies.
+pub(super) fn report_taken(
+    ingresses: &HostIngresses<'_, '_>,
+    lost: &PathClaim<'_>,
+    winner: &RouteSet,
+    found: &mut Vec<Diagnostic>,
+) {
+    let Claimed::Rule(rule) = lost.claimed else {
+        return;
+    };
+    found.push(path_conflict(lost.set, rule, ingresses.host, winner));
+    if ingresses.is_guest(lost.set) && outranks(winner, lost.set) {
+        report_lost(ingresses, lost, winner, found);
+    }
+}
+
+fn report_lost(
+    ingresses: &HostIngresses<'_, '_>,
+    lost: &PathClaim<'_>,
+    winner: &RouteSet,
+    found: &mut Vec<Diagnostic>,
+) {
+    let Claimed::Rule(rule) = lost.claimed else {
+        return;
+    };
+    if !ingresses.is_guest(lost.set) {
+        return found.push(path_conflict(lost.set, rule, ingresses.host, winner));
+    }
+    let consequence = format!(
+        "is not served: the older {} already gets the requests for {}. Use a more specific path",
+        winner.object(),
+        quoted(&rule.path)
+    );
+    found.extend(ingresses.report(
+        lost.set,
+        rule.field.to_string(),
+        Severity::Error,
+        &consequence,
+    ));
+}

@@ -1,0 +1,253 @@
+//! Route policies: the options of a route set, completed with the defaults. Shared by rules with the same options.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_settings::Settings;
+use portcullis_snapshot::access::authentication::AuthRule;
+use portcullis_snapshot::access::external_auth::ExternalAuth;
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::hosts::{HttpsRedirect, RoutePolicy};
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use portcullis_snippets::header_rules::HeaderRules;
+use portcullis_snippets::request_text::RequestText;
+use portcullis_store::Store;
+use portcullis_store::routes::effects::{Effects, RouteDefaults};
+
+use crate::backends::backend_tls;
+use crate::derived::{Change, Derived, Identity};
+use crate::routing::{contents, header_fields};
+
+/// The setting that closes routes if it is invalid.
+const GLOBAL_AUTH: Cause = Cause::Setting("global-auth-url");
+const CHALLENGES: &str = "/.well-known/acme-challenge";
+
+#[derive(Clone)]
+pub(crate) struct Resolved {
+    pub policy: Arc<RoutePolicy>,
+    /// Set if all requests are rejected.
+    pub refusal: Option<Cause>,
+    /// Access is restricted, so requests that an invalid path could have matched are rejected.
+    pub restricts_access: bool,
+}
+
+/// Depends only on the settings and their ConfigMaps, so it is kept between compiles.
+pub(crate) struct PolicyDefaults {
+    options: RouteDefaults,
+    /// Without any options, as for most routes.
+    plain: Resolved,
+}
+
+impl PolicyDefaults {
+    pub fn new(store: &Store, settings: &Settings, options: RouteDefaults) -> Arc<Self> {
+        let options = RouteDefaults {
+            headers: header_fields::defaults(store, settings),
+            ..options
+        };
+        let policy = Effects::default().over(&options).into();
+        Arc::new(Self {
+            plain: Resolved {
+                policy,
+                refusal: None,
+                restricts_access: false,
+            },
+            options,
+        })
+    }
+
+    /// The rules of `add-headers` and `proxy-set-headers`.
+    pub fn headers(&self) -> Option<Arc<HeaderRules>> {
+        (!self.options.headers.is_empty()).then(|| Arc::new(self.options.headers.clone()))
+    }
+}
+
+pub(crate) struct RoutePolicies<'a> {
+    store: &'a Store,
+    settings: &'a Settings,
+    defaults: Arc<PolicyDefaults>,
+    /// The external authentication of all routes that do not refuse it; an error closes them.
+    global_auth: Option<Result<Arc<ExternalAuth>, ()>>,
+    /// By their effects.
+    resolved: HashMap<Identity, Resolved>,
+    /// By the effects without TLS.
+    with_tls: HashMap<Identity, Arc<Effects>>,
+    pub derived: Rc<Derived>,
+}
+
+impl<'a> RoutePolicies<'a> {
+    pub fn new(store: &'a Store, settings: &'a Settings, defaults: Arc<PolicyDefaults>) -> Self {
+        let global_auth = contents::global_auth(store, settings).map(|auth| auth.map_err(drop));
+        Self {
+            store,
+            settings,
+            defaults,
+            global_auth,
+            resolved: HashMap::default(),
+            with_tls: HashMap::default(),
+            derived: Rc::default(),
+        }
+    }
+
+    /// The policy of a rule for `path`, and what closes it. `is_nginx` for an Ingress with the controller
+    /// class of ingress-nginx, where `no-auth-locations` also lifts the annotations for passwords and `auth-url`.
+    pub fn for_path(
+        &mut self,
+        effects: &Arc<Effects>,
+        path: RulePath<'_>,
+        is_nginx: bool,
+    ) -> (Arc<RoutePolicy>, Option<Cause>) {
+        let (mut policy, mut refusal) = self.with_refusal(effects);
+        let is_listed =
+            |locations: &[String]| locations.iter().any(|location| path.is_below(location));
+        if is_listed(&self.settings.no_tls_redirect_locations) {
+            let is_challenge = path.is_below(CHALLENGES);
+            self.derived.change(
+                &mut policy,
+                Change::Unredirected { is_challenge },
+                |policy| {
+                    (policy.redirect, policy.is_challenge) = (HttpsRedirect::Exempt, is_challenge);
+                    policy.snippet.take_if(|_| is_challenge);
+                },
+            );
+        }
+        if is_listed(&self.settings.no_auth_locations) {
+            if is_nginx {
+                self.remove_login(&mut policy);
+            }
+            self.remove_global_auth(&mut policy, &mut refusal, effects);
+        }
+        (policy, refusal)
+    }
+
+    pub fn remove_global_auth(
+        &self,
+        policy: &mut Arc<RoutePolicy>,
+        refusal: &mut Option<Cause>,
+        effects: &Effects,
+    ) {
+        refusal.take_if(|setting| *setting == GLOBAL_AUTH);
+        if self.global_auth.is_some() && effects.login.is_none() {
+            self.derived.change(policy, Change::NoGlobalAuth, |policy| {
+                policy.authentication.remove_service()
+            });
+        }
+    }
+
+    fn remove_login(&self, policy: &mut Arc<RoutePolicy>) {
+        if policy.authentication.is_empty() {
+            return;
+        }
+        self.derived.change(policy, Change::NoLogin, |policy| {
+            // The backend trusts these fields, so a client must not send them on this path either.
+            for name in policy
+                .authentication
+                .service()
+                .iter()
+                .flat_map(|auth| &auth.response_fields)
+            {
+                let rules = Arc::make_mut(policy.headers.get_or_insert_default());
+                rules
+                    .request
+                    .insert(0, (name.clone(), RequestText::literal("")));
+            }
+            policy.authentication.remove_password();
+            policy.authentication.remove_service();
+        });
+    }
+
+    /// The policy of routes without options.
+    pub fn plain(&self) -> &Arc<RoutePolicy> {
+        &self.defaults.plain.policy
+    }
+
+    pub fn of(&mut self, effects: &Arc<Effects>) -> &Resolved {
+        if !self.resolved.contains_key(&Identity::of(effects)) {
+            let resolved = self.resolve(effects);
+            self.resolved.insert(Identity::of(effects), resolved);
+        }
+        self.resolved
+            .get(&Identity::of(effects))
+            .unwrap_or(&self.defaults.plain)
+    }
+
+    /// The policy for `effects`, and the annotation that closes their routes.
+    pub fn with_refusal(&mut self, effects: &Arc<Effects>) -> (Arc<RoutePolicy>, Option<Cause>) {
+        let resolved = self.of(effects);
+        (resolved.policy.clone(), resolved.refusal)
+    }
+
+    /// `effects` for a backend that terminates TLS.
+    pub fn with_tls(&mut self, effects: &Arc<Effects>) -> Arc<Effects> {
+        let known = self.with_tls.entry(Identity::of(effects));
+        known
+            .or_insert_with(|| backend_tls::with_tls(effects).into())
+            .clone()
+    }
+
+    fn resolve(&self, effects: &Effects) -> Resolved {
+        if self.global_auth.is_none() && *effects == Effects::default() {
+            return self.defaults.plain.clone();
+        }
+        // A forbidden snippet must not answer requests before the route refuses them.
+        let mut policy = match &effects.snippet {
+            Some(_) if !self.settings.allow_snippet_annotations => Effects {
+                snippet: None,
+                ..effects.clone()
+            }
+            .over(&self.defaults.options),
+            _ => effects.over(&self.defaults.options),
+        };
+        let missing = contents::resolve(effects, self.store, self.settings, &mut policy).err();
+        let mut refusal = effects.refusal.or(missing.map(Cause::Annotation));
+        policy.states_identity =
+            effects.sources.allowed.is_some() || !policy.authentication.is_empty();
+        let is_global = effects.login.is_none() && effects.global_login.unwrap_or(true);
+        match self.global_auth.as_ref().filter(|_| is_global) {
+            None => {}
+            Some(Ok(auth)) => policy.authentication.set(AuthRule::Service(auth.clone())),
+            Some(Err(())) => refusal = refusal.or(Some(GLOBAL_AUTH)),
+        }
+        let plain = &self.defaults.plain.policy;
+        // The guards of the settings are also those of a shorter path.
+        let restricts_access = refusal.is_some()
+            || effects.redirect.is_some()
+            || effects.response.is_some()
+            || policy
+                .guards()
+                .any(|guard| plain.guards().all(|default| default != guard));
+        let policy = if policy == **plain {
+            plain.clone()
+        } else {
+            policy.into()
+        };
+        Resolved {
+            policy,
+            refusal,
+            restricts_access,
+        }
+    }
+}
+
+/// The path of a rule, as the settings with exempt locations compare it.
+#[derive(Clone, Copy)]
+pub(crate) struct RulePath<'a> {
+    pub text: &'a str,
+    pub pattern: Option<&'a Arc<PathPattern>>,
+}
+
+impl RulePath<'_> {
+    /// All matches of a regular expression must start with `location` too: `/healthz|/` would exempt the whole host.
+    fn is_below(self, location: &str) -> bool {
+        let stays_below = |pattern: &Arc<PathPattern>| {
+            pattern
+                .stem()
+                .get(..location.len())
+                .is_some_and(|start| start.eq_ignore_ascii_case(location))
+        };
+        let wider = self
+            .pattern
+            .filter(|it| it.regex().is_some() || it.is_covering());
+        !location.is_empty() && self.text.starts_with(location) && wider.is_none_or(stays_below)
+    }
+}

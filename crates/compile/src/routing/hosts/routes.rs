@@ -1,0 +1,399 @@
+//! Builds routes from claims and their canaries. Unchanged routes keep their `Arc` and their counters.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::ObjectName;
+use portcullis_snapshot::backends::clusters::{ClusterKey, ClusterMap};
+use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::hosts::{
+    BackendProtocol, Canary, Host, Route, RouteAction, RoutePolicy,
+};
+use portcullis_snapshot::routing::paths::patterns::PathPattern;
+use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
+use portcullis_snapshot::routing::redirects::Redirect;
+use portcullis_snapshot::routing::rewrites::Rewrite;
+use portcullis_store::objects::PathType;
+use portcullis_store::routes::effects::Effects;
+use portcullis_store::routes::{RouteSet, Rule, RuleAction, RuleField, ServiceBackend};
+
+use super::Hosts;
+use super::canaries::{Canaries, CanaryRule};
+use super::claims::{Claimed, PathClaim, PathClaims};
+use super::paths::Key;
+use super::policies::RulePath;
+use crate::derived::{Change, Derived, Identity};
+use crate::routing::host_wide::HostWide;
+use crate::same;
+
+/// What all routes of a host depend on.
+pub(super) struct SharedByRoutes<'h> {
+    pub host: &'h HostPattern,
+    pub options: &'h HostWide,
+    pub tls_backends: BTreeSet<&'h ServiceBackend>,
+    pub clusters: &'h ClusterMap,
+}
+
+impl<'a> Hosts<'a> {
+    pub(super) fn routes(
+        &mut self,
+        claims: PathClaims<'a>,
+        canaries: &Canaries<'a>,
+        common: &SharedByRoutes<'_>,
+        previous: Option<&Arc<Host>>,
+    ) -> PathMap<Arc<Route>> {
+        let entries = previous.into_iter().flat_map(|host| host.routes.entries());
+        let before: HashMap<_, _> = entries
+            .map(|(kind, path, route)| ((kind, path, &route.owner), route))
+            .collect();
+        let mut routes = Vec::with_capacity(claims.len());
+        let mut patterns = HashMap::default();
+        for (key, claim) in claims {
+            let (kind, path) = &key;
+            let pattern = self.pattern_of(&key, &claim).cloned();
+            let previous = before.get(&(*kind, &**path, claim.set.name())).copied();
+            let mut route = self.route(&key, &claim, pattern.as_ref(), common);
+            if let (RouteAction::Forward(_), Some(canary)) = (&route.action, canaries.get(&key)) {
+                route.canary = self.canary(&route, *kind, canary, common.clusters, previous);
+            }
+            let route = reuse_route(route, previous, &self.policies.derived);
+            patterns.extend(pattern.map(|pattern| (key.1.clone(), pattern)));
+            routes.push((key.0, key.1, route));
+        }
+        PathMap::with_patterns(routes, |text| patterns.get(text).cloned())
+    }
+
+    /// The route for paths without a rule: the annotations of `set`, in front of the default backend or a 404.
+    pub(super) fn unmatched(
+        &mut self,
+        set: &Arc<RouteSet>,
+        common: &SharedByRoutes<'_>,
+        previous: Option<&Arc<Host>>,
+    ) -> Arc<Route> {
+        let rule = Rule {
+            field: RuleField::DefaultBackend,
+            path: "/".into(),
+            path_type: PathType::Prefix,
+            answer: RuleAction::NotFound,
+            effects: set.effects.clone(),
+        };
+        let claim = PathClaim {
+            set,
+            claimed: Claimed::Rule(&rule),
+        };
+        let mut route = self.route(&(PathMatch::Prefix, "/".into()), &claim, None, common);
+        // A fixed response covers only the paths of its rules.
+        if let RouteAction::Respond(_) = route.action {
+            route.action = RouteAction::NotFound;
+        }
+        let derived = &self.policies.derived;
+        if let (RouteAction::NotFound, Some(service)) =
+            (&route.action, &self.settings.default_backend_service)
+        {
+            route.action =
+                RouteAction::Forward(shared(ClusterKey::default_of(service), common.clusters));
+            // These options describe the Services of the Ingress.
+            derived.change(&mut route.policy, Change::DefaultBackend, |policy| {
+                (policy.protocol, policy.backend_mtls) = (BackendProtocol::Http1, false);
+                (policy.backend_tls, policy.affinity) = (None, None);
+            });
+        }
+        let previous = previous.and_then(|host| host.unmatched.as_ref());
+        reuse_route(
+            route,
+            previous.filter(|it| it.owner == *set.name() && it.host == *common.host),
+            derived,
+        )
+    }
+
+    fn route(
+        &mut self,
+        (kind, path): &Key,
+        claim: &PathClaim<'_>,
+        pattern: Option<&Arc<PathPattern>>,
+        common: &SharedByRoutes<'_>,
+    ) -> Route {
+        let (rule, effects) = match &claim.claimed {
+            Claimed::Rule(rule) => (Some(*rule), &rule.effects),
+            Claimed::Refusal(rule) => (None, &rule.effects),
+            Claimed::Redirect(_) | Claimed::Closed(_) => (None, &claim.set.effects),
+        };
+        let effects = &match rule.map(|rule| &rule.answer) {
+            Some(RuleAction::Forward(backend)) if common.tls_backends.contains(backend) => {
+                self.policies.with_tls(effects)
+            }
+            _ => effects.clone(),
+        };
+        let exempted = RulePath {
+            text: path,
+            pattern,
+        };
+        let is_nginx = self.is_nginx();
+        let (mut policy, own_refusal) = self.policies.for_path(effects, exempted, is_nginx);
+        let owner = claim.set.name();
+        let derived = &self.policies.derived;
+        let own_refusal = own_refusal.or(common.options.inherit_backend_tls(
+            effects,
+            self.store,
+            &mut policy,
+            derived,
+        ));
+        let refusal = common.options.apply(owner, &mut policy, derived);
+        let refusal = refusal.or_else(|| Some(own_refusal?.of(claim.set.object())));
+        let action = refusal.map_or_else(|| self.action(claim, common.clusters), RouteAction::from);
+        let withheld = match &claim.claimed {
+            Claimed::Rule(Rule {
+                answer: RuleAction::Forward(backend),
+                ..
+            })
+            | Claimed::Refusal(Rule {
+                answer: RuleAction::Forward(backend),
+                ..
+            }) if !action.forwards() => [backend.service.clone()].into(),
+            _ => Box::default(),
+        };
+        Route {
+            host: common.host.clone(),
+            path: path.clone(),
+            owner: owner.clone(),
+            kind: Kind::Ingress,
+            created: claim.set.owner.created,
+            rewrite: rule.and_then(|rule| self.rewrite(rule, pattern, &policy)),
+            policy: fit(policy, *kind, derived),
+            action,
+            withheld,
+            fallback: rule.and_then(|rule| fallback(rule, common.clusters)),
+            canary: None,
+            conditional: None,
+            stats: Arc::default(),
+        }
+    }
+
+    /// The canary of the route `main`.
+    fn canary(
+        &mut self,
+        main: &Route,
+        kind: PathMatch,
+        canary: &CanaryRule<'a>,
+        clusters: &ClusterMap,
+        previous: Option<&Arc<Route>>,
+    ) -> Option<Box<Canary>> {
+        let RuleAction::Forward(backend) = &canary.rule.answer else {
+            return None;
+        };
+        let effects = &canary.rule.effects;
+        let by_service = effects
+            .backend
+            .by_service
+            .unwrap_or(self.settings.service_upstream);
+        let mut policy = main.policy.clone();
+        let derived = &self.policies.derived;
+        if !canary.rules.sticky {
+            let change = Change::Affinity(effects.affinity.as_ref().map(Identity::of));
+            derived.change(&mut policy, change, |policy| {
+                policy.affinity.clone_from(&effects.affinity)
+            });
+            policy = fit(policy, kind, derived);
+        }
+        // A client that the main route denies is denied here too.
+        let route = Route {
+            action: forward(backend, by_service, clusters),
+            policy,
+            canary: None,
+            stats: Arc::default(),
+            ..main.clone()
+        };
+        let previous = previous.and_then(|route| route.canary.as_ref());
+        let route = reuse_route(route, previous.map(|canary| &canary.route), derived);
+        Some(Box::new(Canary {
+            rules: canary.rules.clone(),
+            route,
+        }))
+    }
+
+    fn action(&self, claim: &PathClaim<'_>, clusters: &ClusterMap) -> RouteAction {
+        let (rule, answer) = match &claim.claimed {
+            Claimed::Redirect(redirect) => return RouteAction::Redirect(redirect.clone()),
+            Claimed::Closed(annotation) => {
+                return Cause::Annotation(annotation).of(claim.set.object()).into();
+            }
+            Claimed::Refusal(rule) => (rule, &RuleAction::Refuse),
+            Claimed::Rule(rule) => (rule, &rule.answer),
+        };
+        match (own_response(None, &rule.effects), answer) {
+            (None | Some(RouteAction::Respond(_)), RuleAction::Refuse) => {
+                Cause::Path.of(claim.set.object()).into()
+            }
+            (Some(response), _) => response,
+            (None, RuleAction::Forward(backend)) => {
+                let by_service = rule
+                    .effects
+                    .backend
+                    .by_service
+                    .unwrap_or(self.settings.service_upstream);
+                forward(backend, by_service, clusters)
+            }
+            (None, RuleAction::NotFound) => RouteAction::NotFound,
+        }
+    }
+
+    /// The changes that a rule makes to forwarded requests.
+    fn rewrite(
+        &self,
+        rule: &Rule,
+        pattern: Option<&Arc<PathPattern>>,
+        policy: &RoutePolicy,
+    ) -> Option<Box<Rewrite>> {
+        let rewriting = &rule.effects.rewriting;
+        let host = rewriting
+            .host
+            .as_ref()
+            .and_then(|host| host.of(&rule.answer));
+        let target = rewriting
+            .target
+            .as_ref()
+            .filter(|target| target.as_str() != &*rule.path)
+            .cloned();
+        let prefix = rewriting.prefix.clone();
+        let groups = target.as_ref().map_or(0, |target| target.groups());
+        let groups = groups.max(prefix.as_ref().map_or(0, |prefix| prefix.groups()));
+        let redirect = rewriting.redirect.clone();
+        let mut rewrite = Rewrite {
+            pattern: None,
+            target,
+            redirect,
+            path: None,
+            host,
+            prefix,
+        };
+        let reads_groups = policy.snippet.as_ref().is_some_and(|it| it.reads_groups)
+            || policy
+                .hash_by
+                .as_ref()
+                .is_some_and(|it| it.key.has_groups());
+        let has_readers = reads_groups && pattern.is_some_and(|it| it.groups() > 0);
+        if groups > 0 || rewrite.redirect.is_some() || has_readers {
+            rewrite.pattern = pattern.cloned();
+        }
+        (!rewrite.is_empty() || has_readers).then(|| Box::new(rewrite))
+    }
+}
+
+/// What a route that is not closed sends in place of its backend. `filter` is a redirect of the Gateway API.
+pub(crate) fn own_response(
+    filter: Option<Arc<Redirect>>,
+    effects: &Effects,
+) -> Option<RouteAction> {
+    let redirect = filter.or_else(|| effects.redirect.clone());
+    redirect
+        .map(RouteAction::Redirect)
+        .or_else(|| effects.response.clone().map(RouteAction::Respond))
+}
+
+/// Adapts a policy to the kind of path: a cookie cannot have a regular expression as its path, so it gets `/`.
+pub(crate) fn fit(
+    mut policy: Arc<RoutePolicy>,
+    kind: PathMatch,
+    derived: &Derived,
+) -> Arc<RoutePolicy> {
+    if kind == PathMatch::Pattern
+        && policy
+            .affinity
+            .as_ref()
+            .is_some_and(|it| it.cookie.path.is_none())
+    {
+        derived.change(&mut policy, Change::CookieOfRoot, |policy| {
+            if let Some(affinity) = &mut policy.affinity {
+                Arc::make_mut(affinity).cookie.path = Some("/".into());
+            }
+        });
+    }
+    policy
+}
+
+fn forward(backend: &ServiceBackend, by_service: bool, clusters: &ClusterMap) -> RouteAction {
+    RouteAction::Forward(shared(backend.cluster(by_service), clusters))
+}
+
+/// The backend that is used while the rule's Service has no endpoints.
+fn fallback(rule: &Rule, clusters: &ClusterMap) -> Option<Arc<ClusterKey>> {
+    let RuleAction::Forward(_) = rule.answer else {
+        return None;
+    };
+    let service = rule.effects.backend.fallback.as_ref()?;
+    Some(shared(ClusterKey::default_of(service), clusters))
+}
+
+/// The route of requests that no rule matches.
+pub(super) fn of_default_backend(
+    service: &ObjectName,
+    policy: Arc<RoutePolicy>,
+    clusters: &ClusterMap,
+) -> Route {
+    let action = RouteAction::Forward(shared(ClusterKey::default_of(service), clusters));
+    Route::catch_all(Kind::Ingress, ObjectName::new("", ""), action, policy)
+}
+
+/// Reuses the key of an existing cluster, so that routes share one allocation.
+pub(crate) fn shared(key: ClusterKey, clusters: &ClusterMap) -> Arc<ClusterKey> {
+    let known = clusters.get(&key).map(|cluster| cluster.key.clone());
+    known.unwrap_or_else(|| Arc::new(key))
+}
+
+fn reuse_route(new: Route, previous: Option<&Arc<Route>>, derived: &Derived) -> Arc<Route> {
+    let Some(previous) = previous else {
+        return Arc::new(new);
+    };
+    let acts_alike = previous.action == new.action
+        && derived.equal(&previous.policy, &new.policy)
+        && previous.withheld == new.withheld
+        && previous.fallback == new.fallback;
+    if acts_alike
+        && previous.created == new.created
+        && previous.rewrite == new.rewrite
+        && previous.canary == new.canary
+    {
+        return previous.clone();
+    }
+    Arc::new(Route {
+        stats: previous.stats.clone(),
+        ..new
+    })
+}
+
+pub(super) fn reuse_host(new: Host, previous: Option<&Arc<Host>>, derived: &Derived) -> Arc<Host> {
+    let is_unchanged = |previous: &&Arc<Host>| {
+        let of_locations = |host: &Host| {
+            host.location_route.as_ref().map(|it| {
+                (
+                    it.action.clone(),
+                    it.policy.clone(),
+                    Arc::as_ptr(&it.stats),
+                    it.created,
+                )
+            })
+        };
+        previous.has_tls == new.has_tls
+            && of_locations(previous) == of_locations(&new)
+            && derived.equal_if_set(previous.snippet.as_ref(), new.snippet.as_ref())
+            && same(&previous.tls, &new.tls)
+            && previous.owner == new.owner
+            && previous.passthrough == new.passthrough
+            && same(&previous.unmatched, &new.unmatched)
+            && same(&previous.client_auth, &new.client_auth)
+            && previous.routes.reserves_like(&new.routes)
+            && previous.routes.iter().count() == new.routes.iter().count()
+            && previous.routes.entries().zip(new.routes.entries()).all(
+                |((old_kind, old_path, old), (kind, path, route))| {
+                    old_kind == kind && old_path == path && Arc::ptr_eq(old, route)
+                },
+            )
+    };
+    match previous.filter(is_unchanged) {
+        Some(previous) => previous.clone(),
+        None => Arc::new(new),
+    }
+}

@@ -1,0 +1,101 @@
+//! Which paths of a host are regular expressions.
+//!
+//! As in ingress-nginx, `use-regex` or `rewrite-target` in one set affects the paths of others: all of them if the set
+//! belongs to the owner of the host, and otherwise those of its own namespace.
+
+use std::sync::Arc;
+
+use ahash::HashMap;
+use portcullis_base::diagnostics::{Diagnostic, Severity};
+use portcullis_store::routes::RouteSet;
+use portcullis_store::routes::effects::PathSyntax;
+
+use super::paths;
+use crate::routing::host_ingresses::HostIngresses;
+
+/// The sets that turn paths into regular expressions.
+pub(super) struct Syntax<'a> {
+    of_owner: Option<&'a RouteSet>,
+    /// By namespace.
+    of_guests: HashMap<&'a str, &'a RouteSet>,
+}
+
+impl<'a> Syntax<'a> {
+    /// Sets that did not request regular expressions get a diagnostic.
+    pub fn of(ingresses: &HostIngresses<'a, '_>, found: &mut Vec<Diagnostic>) -> Self {
+        let requests = |set: &&Arc<RouteSet>| makes_patterns(ingresses, set);
+        let of_owner = ingresses.own().find(requests).map(Arc::as_ref);
+        let mut syntax = Self {
+            of_owner,
+            of_guests: HashMap::default(),
+        };
+        for guest in ingresses
+            .guests()
+            .filter(|set| of_owner.is_none() && requests(set))
+        {
+            syntax
+                .of_guests
+                .entry(&guest.name().namespace)
+                .or_insert(guest);
+        }
+        for set in ingresses.sets.iter().filter(|set| !requests(set)) {
+            let report = |cause: &RouteSet| {
+                paths::turned_into_patterns(set, ingresses.name_in(set), cause.name())
+            };
+            found.extend(syntax.cause(set).and_then(report));
+        }
+        for guest in syntax.of_guests.values() {
+            syntax.report_limit(ingresses, guest, found);
+        }
+        syntax
+    }
+
+    pub fn has_patterns(&self, set: &RouteSet) -> bool {
+        self.cause(set).is_some()
+    }
+
+    fn cause(&self, set: &RouteSet) -> Option<&'a RouteSet> {
+        self.of_owner
+            .or_else(|| self.of_guests.get(&*set.name().namespace).copied())
+    }
+
+    /// Reports a guest whose annotation would change the paths of other namespaces.
+    fn report_limit(
+        &self,
+        ingresses: &HostIngresses<'_, '_>,
+        guest: &RouteSet,
+        found: &mut Vec<Diagnostic>,
+    ) {
+        let literal = ingresses.sets.iter().filter(|set| !self.has_patterns(set));
+        let rules = literal.flat_map(|set| ingresses.rules_of(set));
+        // A path with operators relies on the guest, and a shorter path now serves its requests.
+        let has_operators = |path: &str| path.contains(|char| r"\+*?()|[]{}^$".contains(char));
+        let severities = rules.filter(|rule| paths::depends_on_syntax(rule));
+        let severities = severities.map(|rule| {
+            if has_operators(&rule.path) {
+                Severity::Error
+            } else {
+                Severity::Warning
+            }
+        });
+        if let Some(severity) = severities.max() {
+            let consequence = "has regular expressions (use-regex, rewrite-target) only for the paths of its own \
+                               namespace. If other paths are regular expressions too, set use-regex on their Ingresses";
+            found.extend(ingresses.report(guest, "spec.rules".into(), severity, consequence));
+        }
+    }
+}
+
+/// Whether a set turns paths into regular expressions, by `use-regex` or a rewrite.
+fn makes_patterns(ingresses: &HostIngresses<'_, '_>, set: &RouteSet) -> bool {
+    set.host_effects.paths == PathSyntax::Patterns
+        || set.effects.rewriting.redirect.is_some()
+        || ingresses
+            .rules_of(set)
+            .iter()
+            .chain(set.default.as_deref())
+            .any(|rule| {
+                let target = rule.effects.rewriting.target.as_ref();
+                target.is_some_and(|target| target.as_str() != &*rule.path)
+            })
+}

@@ -1,0 +1,128 @@
+//! Selection of the hosts that get a certificate from ACME or the local CA.
+
+use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::names::HostPattern;
+use portcullis_base::names::object::ObjectName;
+use portcullis_certs::map::Binding;
+use portcullis_store::Store;
+
+use super::host_certificates::Providers;
+use crate::Compiled;
+use crate::routing::classes::Classes;
+use crate::routing::host_ingresses::HostIngresses;
+
+/// An object that names a host, but no certificate for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Requester {
+    pub object: ObjectRef,
+    pub field: String,
+}
+
+/// Name of the Secret that represents an issued certificate. It has no namespace, so no object can refer to it.
+pub fn issued_secret(host: &HostPattern) -> ObjectName {
+    ObjectName::new("", format!("issued:{host}"))
+}
+
+impl Compiled {
+    /// The objects that have no certificate for `host`, except an issued one. Ingresses come first, and among them
+    /// those of the owner.
+    pub fn certificate_requesters(
+        &self,
+        store: &Store,
+        host: &HostPattern,
+        now: i64,
+    ) -> Vec<Requester> {
+        let mut requesters = self.requesting_ingresses(store, host, now);
+        let of_gateways = self.gateways.certificate_requesters(host);
+        if !of_gateways.is_empty() && !self.has_certificate(store, host, None, now) {
+            requesters.extend(
+                of_gateways
+                    .into_iter()
+                    .map(|(object, field)| Requester { object, field }),
+            );
+        }
+        requesters
+    }
+
+    /// All hosts that can have requesters; some more than once.
+    pub fn requestable_hosts(&self) -> impl Iterator<Item = HostPattern> {
+        self.snapshot
+            .hosts
+            .patterns()
+            .chain(self.gateways.requestable_hosts().cloned())
+    }
+
+    /// Those that list `host` in a `tls` entry without `secretName`, unless its owner has a certificate for it.
+    fn requesting_ingresses(&self, store: &Store, host: &HostPattern, now: i64) -> Vec<Requester> {
+        let snapshot = &self.snapshot;
+        let settings = &self.snapshot.settings;
+        if snapshot
+            .hosts
+            .get(host)
+            .is_none_or(|rules| rules.passthrough.is_some())
+        {
+            return Vec::new();
+        }
+        let ingresses = HostIngresses::of(store, &Classes::new(store, settings), settings, host);
+        if self.has_certificate(
+            store,
+            host,
+            ingresses.oldest.map(|set| &*set.name().namespace),
+            now,
+        ) {
+            return Vec::new();
+        }
+        let sets = Providers::of(&ingresses)
+            .all()
+            .into_iter()
+            .filter(|set| set.requests_certificate(host));
+        sets.map(|set| Requester {
+            object: set.object(),
+            field: "spec.tls".into(),
+        })
+        .collect()
+    }
+
+    /// Whether a valid certificate covers `host`, other than the one that was issued for it. The Secret of an Ingress counts
+    /// only in the namespace `owner`, or any tenant could displace an issued certificate with a wildcard.
+    pub fn has_certificate(
+        &self,
+        store: &Store,
+        host: &HostPattern,
+        owner: Option<&str>,
+        now: i64,
+    ) -> bool {
+        let certificates = &self.snapshot.certificates;
+        let own = issued_secret(host);
+        let wildcard = host
+            .wildcard()
+            .and_then(|wildcard| certificates.get(&wildcard));
+        let served = [
+            certificates.get(host),
+            wildcard,
+            Some(&certificates.default),
+        ]
+        .into_iter()
+        .flatten();
+        let covers = |binding: &Binding| {
+            binding
+                .ingress
+                .as_ref()
+                .is_none_or(|ingress| Some(&*ingress.namespace) == owner)
+                && binding.missing_since.is_none()
+                && !binding.is_leftover()
+                && binding
+                    .certificate
+                    .secret
+                    .as_ref()
+                    .is_some_and(|secret| *secret != own)
+                && binding.certificate.pair.covers(host)
+                && binding.certificate.pair.is_accepted_at(now)
+        };
+        let mut files = store
+            .pem_pairs_of(host)
+            .filter(|secret| secret.metadata.name != own);
+        served.flat_map(|served| served.iter()).any(covers)
+            || files.any(|file| file.key_pair().is_some_and(|pair| pair.is_accepted_at(now)))
+    }
+}
