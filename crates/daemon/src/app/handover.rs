@@ -1,5 +1,10 @@
 //! State shared with the supervisor and the previous generation.
 
+pub(crate) mod drain;
+pub(crate) mod lingering;
+pub(crate) mod successor_state;
+pub(crate) mod traffic_state;
+
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -7,7 +12,7 @@ use portcullis_settings::choices::RestartMode;
 use portcullis_settings::{ChangeCounts, SettingChange, Settings};
 use portcullis_tls::tickets::Tickets;
 
-use super::successor_state::SuccessorState;
+use crate::app::handover::successor_state::SuccessorState;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::{FromGeneration, Start, Status};
 

@@ -12,8 +12,10 @@ use portcullis_settings::Settings;
 use portcullis_sources::Batch;
 use portcullis_store::{Changes, Event};
 
-use super::replaced::NewCertificates;
-use super::{Cluster, Control, api_addresses, lost_guards};
+use super::{Cluster, Control};
+use crate::app::certificates::replaced::NewCertificates;
+use crate::app::inputs::api_addresses;
+use crate::app::reporting::lost_guards;
 use crate::supervisor::messages::FromGeneration;
 use crate::supervisor::progress::Progress;
 

@@ -27,7 +27,7 @@ use portcullis_telemetry::worker_stats::WorkerStats;
 use portcullis_tls::client::{ClientTls, MeshTls};
 use tokio::sync::{mpsc, oneshot};
 
-use super::sockets;
+use crate::app::ports::sockets;
 
 pub(super) struct Workers {
     /// Sockets by worker; empty after the start.

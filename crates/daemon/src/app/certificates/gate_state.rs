@@ -26,7 +26,7 @@ use zeroize::Zeroizing;
 const FILE: &str = "held-certificates.json";
 
 #[derive(Default)]
-pub(super) struct GateState {
+pub(crate) struct GateState {
     by_host: BTreeMap<HostPattern, Vec<Binding>>,
     /// With their listeners.
     of_gateways: Vec<(String, Binding)>,
@@ -38,7 +38,7 @@ pub(super) struct GateState {
 
 /// The meaning of a field must never change, because other versions read it.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct SavedBinding {
+pub(crate) struct SavedBinding {
     /// Empty for the default certificate, and for Gateways.
     pub host: String,
     pub secret: (String, String),
@@ -54,7 +54,7 @@ pub(super) struct SavedBinding {
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum SavedHold {
+pub(crate) enum SavedHold {
     Unreadable,
     NameLost,
     Moving,
@@ -65,7 +65,7 @@ pub(super) enum SavedHold {
 /// Has no keys.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct SavedMemory {
+pub(crate) struct SavedMemory {
     /// Each is read on its own, because a later version may know other flaws.
     doubts: Vec<serde_json::Value>,
     /// Namespaces and certificates in PEM.
@@ -82,7 +82,7 @@ struct File {
 
 /// The certificates that were restored, so that their hosts share one copy.
 #[derive(Default)]
-pub(super) struct Restored {
+pub(crate) struct Restored {
     all: BTreeMap<(ObjectName, [u8; 32]), Arc<Certificate>>,
     last: Option<Arc<KeyPair>>,
 }

@@ -7,11 +7,12 @@ use portcullis_admin::monitor::configuration::Configuration;
 use portcullis_admin::view::View;
 use portcullis_sources::kubernetes;
 
-use super::{Cluster, Control, config_map};
+use crate::app::inputs::config_map;
+use crate::app::{Cluster, Control};
 use crate::supervisor::messages::Status;
 
 impl Control {
-    pub(super) fn publish_generations(&mut self, status: Status) {
+    pub(crate) fn publish_generations(&mut self, status: Status) {
         if status.generations.len() == 1
             && let Some(state_dir) = &self.settings.state_dir
         {
@@ -20,7 +21,9 @@ impl Control {
                 kubernetes::delete_cache(&config_map::object_cache_folder(state_dir));
             }
             if self.manifest_cache().is_none() {
-                kubernetes::delete_cache(&state_dir.join(super::start::MANIFEST_CACHE));
+                kubernetes::delete_cache(
+                    &state_dir.join(crate::app::inputs::start::MANIFEST_CACHE),
+                );
             }
         }
         self.admin.view.send_modify(|view| {
@@ -34,7 +37,7 @@ impl Control {
         self.handover.status = status;
     }
 
-    pub(super) fn publish_view(&mut self) {
+    pub(crate) fn publish_view(&mut self) {
         let config_map = config_map::name(&self.settings);
         let mut others = self.edits.diagnostics(config_map, &self.handover.wanted);
         let peers = self.workers.untrusted_peers.subscribe();

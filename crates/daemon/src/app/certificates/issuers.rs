@@ -26,7 +26,7 @@ use portcullis_store::{Changes, Event, Store};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use super::Control;
+use crate::app::Control;
 
 /// Time to release the leases of interrupted orders.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,7 +36,7 @@ const ISSUED_PER_PASS: usize = 128;
 const REPORTED_CUSTOMERS: usize = 20;
 
 #[derive(Default)]
-pub(super) struct Issuers {
+pub(crate) struct Issuers {
     local_ca: Option<CurrentCa>,
     acme: Option<Acme>,
     /// Why an enabled issuer is not running.
@@ -138,7 +138,7 @@ impl Control {
     ///
     /// # Errors
     /// The stored certificates are unreadable, and the generation that serves now may still have them.
-    pub(super) async fn open_issuers(&mut self) -> anyhow::Result<Option<watch::Receiver<Issued>>> {
+    pub(crate) async fn open_issuers(&mut self) -> anyhow::Result<Option<watch::Receiver<Issued>>> {
         let settings = &self.settings;
         let issuers = &mut self.issuers;
         let report = |error| issuers.problems.push(with_causes(&error));
@@ -189,7 +189,7 @@ impl Control {
         Ok(Some(issued))
     }
 
-    pub(super) fn apply_issued(&mut self) {
+    pub(crate) fn apply_issued(&mut self) {
         self.issuers.follow_customers(&self.compiled, &self.store);
         self.issuers
             .dirty
@@ -197,7 +197,7 @@ impl Control {
         self.compile();
     }
 
-    pub(super) fn renew_local_certificates(&mut self) {
+    pub(crate) fn renew_local_certificates(&mut self) {
         if self.issuers.renew_local(now()) {
             self.compile();
         }

@@ -8,10 +8,10 @@ use portcullis_proxy::worker::ListenerKind;
 use portcullis_snapshot::Snapshot;
 use portcullis_tls::accept::TlsPort;
 
-use super::sockets::Sockets;
+use crate::app::ports::sockets::Sockets;
 
 /// Addresses of the sockets, because a setting can leave the port to the system.
-pub(super) struct Announcement {
+pub(crate) struct Announcement {
     http: String,
     https: String,
     admin: SocketAddr,

@@ -6,7 +6,8 @@ use portcullis_net::drain::Closing;
 use tokio::time::Instant;
 
 use super::lingering::{LONG, Lingering, Step};
-use super::{Control, webhook};
+use crate::app::Control;
+use crate::app::ports::webhook;
 use crate::supervisor::messages::FromGeneration;
 
 /// Interval of reporting the open connections to the supervisor.
@@ -14,7 +15,7 @@ const DRAIN_REPORT: Duration = Duration::from_millis(500);
 
 impl Control {
     /// Returns `false` if the ports must close now.
-    pub(super) fn start_lingering(&mut self) -> bool {
+    pub(crate) fn start_lingering(&mut self) -> bool {
         let lingers = self.settings.accept_while_draining
             && !self.settings.share_ports
             && self.handover.serving;
@@ -27,7 +28,7 @@ impl Control {
     }
 
     /// Returns `false` if the ports must close now.
-    pub(super) async fn linger(&mut self) -> bool {
+    pub(crate) async fn linger(&mut self) -> bool {
         let Some(lingering) = &mut self.lingering else {
             return false;
         };
@@ -44,7 +45,7 @@ impl Control {
     }
 
     /// Drains the connections. The supervisor enforces the timeout.
-    pub(super) async fn drain(&mut self, closing: Closing) {
+    pub(crate) async fn drain(&mut self, closing: Closing) {
         tracing::info!(
             generation = self.handover.generation,
             "draining connections"

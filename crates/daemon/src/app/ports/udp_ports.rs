@@ -11,11 +11,11 @@ use portcullis_snapshot::Snapshot;
 use portcullis_store::Event;
 use portcullis_store::objects::PortProtocol;
 
-use super::ports::port_unavailable;
-use super::workers::Workers;
+use crate::app::ports::tcp_ports::port_unavailable;
+use crate::app::workers::Workers;
 
 #[derive(Default)]
-pub(super) struct UdpPorts {
+pub(crate) struct UdpPorts {
     /// Local addresses of open ports, by the requested address.
     open: BTreeMap<SocketAddr, SocketAddr>,
     /// Errors by address.

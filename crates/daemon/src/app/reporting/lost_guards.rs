@@ -10,7 +10,7 @@ use portcullis_snapshot::routing::hosts::Route;
 use portcullis_store::Changes;
 
 /// `snapshot` is the result of `changes` to `before`.
-pub(super) fn report(changes: &Changes, before: &Snapshot, snapshot: &Snapshot) {
+pub(crate) fn report(changes: &Changes, before: &Snapshot, snapshot: &Snapshot) {
     for field in removed_restrictions(&before.settings, &snapshot.settings) {
         tracing::warn!(
             field,

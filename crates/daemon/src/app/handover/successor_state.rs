@@ -21,8 +21,8 @@ use portcullis_tls::path::RevocationList;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::gate_state::{GateState, SavedBinding, SavedMemory};
-use super::kept_lists::{KeptLists, SavedList};
+use crate::app::certificates::gate_state::{GateState, SavedBinding, SavedMemory};
+use crate::app::certificates::kept_lists::{KeptLists, SavedList};
 use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::FromGeneration;
@@ -31,7 +31,7 @@ use crate::supervisor::messages::FromGeneration;
 const MAX_WITHDRAWALS: usize = 10_000;
 
 #[derive(Default)]
-pub(super) struct SuccessorState {
+pub(crate) struct SuccessorState {
     gate: GateState,
     lists: KeptLists,
     /// By the SHA-256 digest of the certificate.

@@ -19,7 +19,7 @@ use time::format_description::well_known::Rfc3339;
 
 /// By Secret and digest.
 #[derive(Default)]
-pub(super) struct NewCertificates<'a>(BTreeMap<(&'a Option<ObjectName>, [u8; 32]), New<'a>>);
+pub(crate) struct NewCertificates<'a>(BTreeMap<(&'a Option<ObjectName>, [u8; 32]), New<'a>>);
 
 #[derive(Debug)]
 struct New<'a> {

@@ -19,9 +19,9 @@ use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_telemetry::logging::Logging;
 use tokio::sync::watch;
 
-use super::Control;
+use crate::app::Control;
 
-pub(super) struct Edits {
+pub(crate) struct Edits {
     pub file: Option<Arc<PathBuf>>,
     /// Time of the last successful reload, in seconds since the Unix epoch.
     loaded: i64,
@@ -150,7 +150,7 @@ impl Edits {
 }
 
 /// Publishes the settings to parts that follow changes.
-pub(super) struct Followers {
+pub(crate) struct Followers {
     pub settings: watch::Sender<Arc<Settings>>,
     /// Paths of the certificate files for the mesh.
     pub mesh_paths: watch::Sender<MeshPaths>,
@@ -175,7 +175,7 @@ impl Followers {
 }
 
 impl Control {
-    pub(super) fn reload(&mut self, reload: Reload) {
+    pub(crate) fn reload(&mut self, reload: Reload) {
         match reload {
             Reload::Applied(Applied {
                 settings,

@@ -29,7 +29,7 @@ enum Reporter {
 
 /// The cost of a change depends on its size, not on the number of diagnostics.
 #[derive(Default)]
-pub(super) struct MergedDiagnostics {
+pub(crate) struct MergedDiagnostics {
     all: DiagnosticSet,
     by_reporter: HashMap<Reporter, Box<[Arc<Diagnostic>]>>,
     origins: Origins,

@@ -23,13 +23,13 @@ use portcullis_tls::own_identity;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::Control;
-use super::workload_ca::WorkloadCa;
+use crate::app::Control;
+use crate::app::certificates::workload_ca::WorkloadCa;
 use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::messages::{FromGeneration, Status};
 
 /// Maximum age of the state after a crash.
-pub(super) const INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Serialized state. The meaning of a field must never change; missing and unknown fields are ignored.
 #[derive(Default, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ struct TrafficState {
 
 impl Control {
     /// Sends the state to the supervisor if another generation is starting.
-    pub(super) fn prepare_successor(&mut self, status: &Status) {
+    pub(crate) fn prepare_successor(&mut self, status: &Status) {
         if status
             .generations
             .iter()
@@ -66,7 +66,7 @@ impl Control {
     }
 
     /// Sends the current state to the supervisor.
-    pub(super) fn send_traffic_state(&mut self) {
+    pub(crate) fn send_traffic_state(&mut self) {
         if !self.handover.serving {
             return;
         }
@@ -102,7 +102,7 @@ impl Control {
     }
 
     /// Restores the state of the previous generation. Must be called before the workers start.
-    pub(super) fn restore_traffic_state(&mut self, attachment: &HandoverState) {
+    pub(crate) fn restore_traffic_state(&mut self, attachment: &HandoverState) {
         let text = attachment.read();
         let Ok(traffic_state) =
             text.and_then(|text| Ok(serde_json::from_slice::<TrafficState>(&text)?))

@@ -24,8 +24,8 @@ use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use super::sockets;
-use super::source_state::SourceState;
+use crate::app::ports::sockets;
+use crate::app::reporting::source_state::SourceState;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::ToGeneration;
 
@@ -33,7 +33,7 @@ use crate::supervisor::messages::ToGeneration;
 ///
 /// # Errors
 /// The admin port cannot be opened, or the supervisor has exited.
-pub(super) async fn wait_for(
+pub(crate) async fn wait_for(
     api: &Api,
     name: &ObjectName,
     mut error: ApiError,

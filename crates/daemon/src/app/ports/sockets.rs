@@ -14,7 +14,7 @@ use portcullis_tls::accept::TlsPort;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::{Port, SocketRequest};
 
-pub(super) struct Sockets {
+pub(crate) struct Sockets {
     /// As requested from the supervisor.
     pub listeners: Vec<SocketRequest>,
     /// By worker.
@@ -79,7 +79,7 @@ impl Sockets {
 }
 
 /// Starts listening. The supervisor has already bound the ports.
-pub(super) fn start(listeners: &[WorkerListener]) -> anyhow::Result<()> {
+pub(crate) fn start(listeners: &[WorkerListener]) -> anyhow::Result<()> {
     listeners
         .iter()
         .try_for_each(|WorkerListener { socket, .. }| {
@@ -129,7 +129,7 @@ fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
     listeners
 }
 
-pub(super) fn admin_port(settings: &Settings) -> Vec<SocketRequest> {
+pub(crate) fn admin_port(settings: &Settings) -> Vec<SocketRequest> {
     let addresses = settings.admin_addresses(PodIdentity::from_environment().pod().is_some());
     addresses
         .map(|address| request(settings, Port::AdminPort, address, 1))
@@ -147,7 +147,7 @@ fn request(settings: &Settings, port: Port, address: SocketAddr, sockets: usize)
 
 /// Distributes sockets to workers. Each socket has a worker, because its queue must be accepted, and each worker has
 /// at least one, possibly shared.
-pub(super) fn distribute(
+pub(crate) fn distribute(
     sockets: Vec<TcpListener>,
     workers: usize,
 ) -> anyhow::Result<Vec<Vec<TcpListener>>> {

@@ -22,7 +22,7 @@ const FOLDER: &str = "revocation-lists";
 const MAX_HANDED_ON: usize = 24 << 20;
 
 #[derive(Default)]
-pub(super) struct KeptLists(BTreeMap<ListKey, Kept>);
+pub(crate) struct KeptLists(BTreeMap<ListKey, Kept>);
 
 struct Kept {
     list: Arc<RevocationList>,
@@ -31,7 +31,7 @@ struct Kept {
 
 /// The meaning of a field must never change, because other versions read it.
 #[derive(Serialize, Deserialize)]
-pub(super) struct SavedList {
+pub(crate) struct SavedList {
     kind: String,
     namespace: String,
     name: String,

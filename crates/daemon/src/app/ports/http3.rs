@@ -14,7 +14,7 @@ use crate::supervisor::link::{Link, LinkError};
 use crate::supervisor::messages::Start;
 
 #[derive(Default)]
-pub(super) struct Http3 {
+pub(crate) struct Http3 {
     /// For each address, one socket per worker. Empty after the start of the workers.
     pub sockets: Vec<Vec<EndpointSocket>>,
     pub diagnostics: Vec<Diagnostic>,

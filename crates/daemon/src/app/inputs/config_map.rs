@@ -22,7 +22,7 @@ use crate::supervisor::messages::Start;
 /// Time limit for reading the ConfigMap at the first start, after which the on-disk cache is used.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) fn name(settings: &Settings) -> Option<&ObjectName> {
+pub(crate) fn name(settings: &Settings) -> Option<&ObjectName> {
     settings
         .configmap
         .as_ref()
@@ -33,7 +33,7 @@ pub(super) fn name(settings: &Settings) -> Option<&ObjectName> {
 ///
 /// # Errors
 /// The settings are invalid, or the ConfigMap cannot be read and another generation is serving.
-pub(super) async fn load(
+pub(crate) async fn load(
     inputs: &mut Inputs,
     loaded: Loaded,
     start: &Start,
@@ -98,7 +98,7 @@ async fn read_first(
 }
 
 /// Passes the ConfigMap from the store to the settings reloader.
-pub(super) struct Relay {
+pub(crate) struct Relay {
     sender: watch::Sender<Option<ConfigMapSettings>>,
     /// The ConfigMap, or its absence, was passed on.
     is_known: bool,
@@ -131,7 +131,7 @@ impl Relay {
 }
 
 /// Directory of the on-disk cache.
-pub(super) fn object_cache_folder(state_dir: &Path) -> std::path::PathBuf {
+pub(crate) fn object_cache_folder(state_dir: &Path) -> std::path::PathBuf {
     state_dir.join("objects")
 }
 

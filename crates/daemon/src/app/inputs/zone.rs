@@ -12,12 +12,12 @@ use portcullis_sources::kubernetes::read_zone;
 use portcullis_store::objects::ObjectName;
 use tokio::sync::watch;
 
-use super::Control;
+use crate::app::Control;
 
 const PAUSE: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 #[derive(Clone, Default)]
-pub(super) enum Lookup {
+pub(crate) enum Lookup {
     #[default]
     Pending,
     Found(Arc<str>),
@@ -51,7 +51,7 @@ async fn look_up(
 
 impl Control {
     /// Must be called after the source has started.
-    pub(super) fn start_zone_lookup(&self) {
+    pub(crate) fn start_zone_lookup(&self) {
         let why = match (&self.cluster, self.pod.pod()) {
             (Some(cluster), Some(pod)) => {
                 let settings = self.followers.settings.subscribe();
@@ -69,7 +69,7 @@ impl Control {
         self.zone.send_replace(Lookup::Failed(why.into()));
     }
 
-    pub(super) fn apply_zone(&mut self) {
+    pub(crate) fn apply_zone(&mut self) {
         let lookup = self.zone.borrow().clone();
         let Lookup::Found(zone) = lookup else {
             return self.publish_view();
@@ -79,7 +79,7 @@ impl Control {
         self.compile();
     }
 
-    pub(super) fn zone_diagnostic(&self) -> Option<Diagnostic> {
+    pub(crate) fn zone_diagnostic(&self) -> Option<Diagnostic> {
         let lookup = self.zone.borrow();
         let Lookup::Failed(why) = &*lookup else {
             return None;

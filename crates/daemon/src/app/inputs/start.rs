@@ -15,11 +15,12 @@ use portcullis_sources::mesh_files::MeshFiles;
 use rustix::fs::{Access, access};
 use tokio::sync::mpsc;
 
-use super::workload_ca::WorkloadCa;
-use super::{Cluster, Control, api_addresses, config_map};
+use super::{api_addresses, config_map};
+use crate::app::certificates::workload_ca::WorkloadCa;
+use crate::app::{Cluster, Control};
 
 /// In the state directory.
-pub(super) const MANIFEST_CACHE: &str = "last-good-manifests";
+pub(crate) const MANIFEST_CACHE: &str = "last-good-manifests";
 
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
@@ -29,7 +30,7 @@ pub(super) const MANIFEST_CACHE: &str = "last-good-manifests";
 pub struct NoManifests;
 
 /// Creates the state directory. The gateway also works without one.
-pub(super) fn create_state_dir(settings: &Settings) {
+pub(crate) fn create_state_dir(settings: &Settings) {
     let Some(folder) = &settings.state_dir else {
         return;
     };
@@ -41,13 +42,13 @@ pub(super) fn create_state_dir(settings: &Settings) {
 }
 
 /// Without these objects more would be allowed, which is worse than another crash.
-pub(super) fn exempt_from_refusal(settings: &Settings) {
+pub(crate) fn exempt_from_refusal(settings: &Settings) {
     portcullis_base::crash_marks::exempt(portcullis_sources::kubernetes::restricting(settings));
 }
 
 impl Control {
     /// Reads the files once before returning, so that the first handshake can be verified.
-    pub(super) fn start_mesh_files(&mut self, batches: mpsc::Sender<Batch>) {
+    pub(crate) fn start_mesh_files(&mut self, batches: mpsc::Sender<Batch>) {
         let mut files = MeshFiles::default();
         let paths = self.followers.mesh_paths.subscribe();
         let first = files.scan(&paths.borrow());
@@ -55,7 +56,7 @@ impl Control {
         tokio::task::spawn_local(files.run(paths, batches));
     }
 
-    pub(super) async fn start_source(
+    pub(crate) async fn start_source(
         &mut self,
         batches: mpsc::Sender<Batch>,
     ) -> anyhow::Result<()> {
@@ -109,7 +110,7 @@ impl Control {
     }
 
     /// Directory of the last good manifests, if they are stored.
-    pub(super) fn manifest_cache(&self) -> Option<PathBuf> {
+    pub(crate) fn manifest_cache(&self) -> Option<PathBuf> {
         let kept = self.settings.keep_objects && self.settings.source == Source::Directory;
         self.settings
             .state_dir
@@ -119,7 +120,7 @@ impl Control {
     }
 
     /// Returns whether their diagnostics have changed. A pod keeps no copies, because its state directory is in memory.
-    pub(super) fn read_databases(&mut self) -> bool {
+    pub(crate) fn read_databases(&mut self) -> bool {
         let state_dir = self
             .manifest_cache()
             .and(self.settings.state_dir.as_deref());
@@ -127,7 +128,7 @@ impl Control {
     }
 
     /// Directory of the on-disk cache, if enabled.
-    pub(super) fn object_cache(&self) -> Option<PathBuf> {
+    pub(crate) fn object_cache(&self) -> Option<PathBuf> {
         let kept = self.settings.keep_objects && self.settings.source.capabilities().api_server;
         self.settings
             .state_dir
@@ -139,7 +140,7 @@ impl Control {
 
 /// Returns the temporary memory of the start to the kernel: now that of the first compile, and later that of the first
 /// survey and of the second scan of the folders.
-pub(super) fn release_memory() {
+pub(crate) fn release_memory() {
     tokio::task::spawn_local(async {
         for seconds in [0, 1, 10] {
             tokio::time::sleep(std::time::Duration::from_secs(seconds)).await;

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 
 use super::stapler::ocsp_settings;
 
-pub(super) struct RevocationChecks {
+pub(crate) struct RevocationChecks {
     options: Options,
     pub metrics: RevocationMetrics,
     pub updates: mpsc::UnboundedSender<Update>,

@@ -10,7 +10,7 @@ use portcullis_sources::{Batch, Health, WatchState};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-pub(super) struct SourceState {
+pub(crate) struct SourceState {
     /// Watches by name.
     watches: BTreeMap<Arc<str>, WatchState>,
     /// All objects have been listed once.
@@ -84,7 +84,7 @@ impl SourceState {
 }
 
 /// Reasons of diagnostics about failing watches.
-pub(super) const REASONS_OF_WATCHES: [Reason; 2] = [Reason::StaleObjects, Reason::NotWatched];
+pub(crate) const REASONS_OF_WATCHES: [Reason; 2] = [Reason::StaleObjects, Reason::NotWatched];
 
 /// Returns a diagnostic if the objects of a watch may be outdated.
 fn not_watched(watch: &WatchState) -> Option<Diagnostic> {

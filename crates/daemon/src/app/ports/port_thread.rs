@@ -7,10 +7,10 @@ use tokio::sync::oneshot;
 use crate::runtime;
 
 /// Resolves when the port has drained.
-pub(super) type Drained = oneshot::Receiver<()>;
+pub(crate) type Drained = oneshot::Receiver<()>;
 
 /// Calls `open` in a runtime of its own, and runs the result there.
-pub(super) fn spawn<F: Future<Output = ()>>(
+pub(crate) fn spawn<F: Future<Output = ()>>(
     name: &str,
     open: impl FnOnce() -> io::Result<F> + Send + 'static,
 ) -> io::Result<Drained> {

@@ -20,13 +20,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Cluster, Control, port_thread};
+use super::port_thread;
+use crate::app::{Cluster, Control};
 
 /// The longest time for which the webhook delays readiness.
 const FIRST_ATTEMPT: Duration = Duration::from_secs(5);
 
 /// Disabled without a socket.
-pub(super) struct Webhook {
+pub(crate) struct Webhook {
     /// `None` after the start.
     listener: Option<TcpListener>,
     task: Option<JoinHandle<()>>,
@@ -83,7 +84,7 @@ impl Webhook {
 
 impl Control {
     /// Starts the webhook if there are a socket and an API server.
-    pub(super) fn start_webhook(&mut self) {
+    pub(crate) fn start_webhook(&mut self) {
         let (Some(listener), Some(cluster)) = (self.webhook.listener.take(), &self.cluster) else {
             return;
         };
@@ -115,7 +116,7 @@ impl Control {
 }
 
 /// Reviews an Ingress without changing the configuration.
-pub(super) fn answer(
+pub(crate) fn answer(
     review: ReviewRequest,
     store: &mut Store,
     compiled: &Compiled,

@@ -15,11 +15,11 @@ use portcullis_telemetry::histogram::{APPLY_BOUNDS, Histogram};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
-use super::Control;
 use super::port_thread::{self, Drained};
-use super::workers::Workers;
+use crate::app::Control;
+use crate::app::workers::Workers;
 
-pub(super) struct AdminPort {
+pub(crate) struct AdminPort {
     listeners: Option<Vec<TcpListener>>,
     task: Option<Drained>,
     stop: watch::Sender<bool>,
@@ -68,13 +68,13 @@ impl AdminPort {
 }
 
 impl Control {
-    pub(super) fn record_generation(&self) {
+    pub(crate) fn record_generation(&self) {
         let change =
             Change::of_generation(self.handover.generation, !self.handover.takes_over, now());
         self.admin.monitor.record([change]);
     }
 
-    pub(super) fn record_settings(&self, changes: &[portcullis_settings::SettingChange]) {
+    pub(crate) fn record_settings(&self, changes: &[portcullis_settings::SettingChange]) {
         self.admin.monitor.record(
             changes
                 .iter()
@@ -82,7 +82,7 @@ impl Control {
         );
     }
 
-    pub(super) fn start_admin(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn start_admin(&mut self) -> anyhow::Result<()> {
         let Some(listeners) = self.admin.listeners.take() else {
             return Ok(());
         };

@@ -13,7 +13,7 @@ use portcullis_store::objects::ObjectName;
 const HTTPS: u16 = 443;
 
 /// The server of `api`, and the one that the kubelet names, which differs if there is a kubeconfig.
-pub(super) fn configured(api: &Api) -> ApiServerAddresses {
+pub(crate) fn configured(api: &Api) -> ApiServerAddresses {
     let own = api
         .server()
         .split('/')
@@ -38,7 +38,7 @@ pub(super) fn configured(api: &Api) -> ApiServerAddresses {
 }
 
 /// Follows the Service of the API server, if its namespace is watched.
-pub(super) fn update(addresses: &ApiServerAddresses, store: &Store) {
+pub(crate) fn update(addresses: &ApiServerAddresses, store: &Store) {
     let name = ObjectName::new("default", "kubernetes");
     let mut listed = Vec::new();
     if let Some(service) = store.service(&name) {

@@ -164,7 +164,7 @@ impl Stapler {
     }
 }
 
-pub(super) fn ocsp_settings(settings: &Settings) -> OcspSettings {
+pub(crate) fn ocsp_settings(settings: &Settings) -> OcspSettings {
     OcspSettings {
         enabled: settings.enable_ocsp,
         timeout: settings.ocsp_timeout,

@@ -1,0 +1,406 @@
+//! Ports of TCP services and Gateways, which open and close while this generation runs.
+//!
+//! The supervisor accepts or rejects a list of listeners as a whole. Each request therefore adds only one address,
+//! so that an unavailable port affects neither the other ports nor the start.
+
+use std::collections::BTreeMap;
+use std::net::{SocketAddr, TcpListener};
+use std::os::fd::OwnedFd;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::names::object::ObjectName;
+use portcullis_proxy::worker::ListenerKind;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_store::Event;
+use portcullis_store::objects::{Kind, PortProtocol};
+use portcullis_store::routes::streams::field_of;
+
+use crate::app::Control;
+use crate::supervisor::messages::{FromGeneration, Port, SocketRequest};
+
+pub(crate) struct DynamicPorts {
+    /// The listeners from the settings.
+    fixed: Vec<SocketRequest>,
+    workers: usize,
+    open: BTreeMap<SocketAddr, OpenPort>,
+    refused: BTreeMap<SocketAddr, Refused>,
+    requested: Option<Requested>,
+}
+
+struct OpenPort {
+    /// Differs from the requested address if that had port 0.
+    local: SocketAddr,
+    kind: ListenerKind,
+}
+
+struct Refused {
+    kind: ListenerKind,
+    reason: String,
+    /// The port may be requested again.
+    is_due: bool,
+}
+
+/// A request to the supervisor.
+enum Requested {
+    Open {
+        address: SocketAddr,
+        kind: ListenerKind,
+        sockets: Vec<TcpListener>,
+    },
+    Close(Vec<(SocketAddr, OpenPort)>),
+}
+
+type Wanted = BTreeMap<SocketAddr, ListenerKind>;
+
+impl DynamicPorts {
+    /// `fixed` are the listeners from the settings, with sockets for `workers`.
+    pub fn new(fixed: Vec<SocketRequest>, workers: usize) -> Self {
+        Self {
+            fixed,
+            workers,
+            open: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            requested: None,
+        }
+    }
+
+    /// The next list to request, if the open ports differ from `wanted` and no request is pending.
+    fn next(&mut self, wanted: &Wanted) -> Option<Vec<SocketRequest>> {
+        if self.requested.is_some() {
+            return None;
+        }
+        self.refused
+            .retain(|address, refused| wanted.get(address) == Some(&refused.kind));
+        let (open, closing): (BTreeMap<_, _>, BTreeMap<_, _>) = std::mem::take(&mut self.open)
+            .into_iter()
+            .partition(|(address, open)| wanted.get(address) == Some(&open.kind));
+        self.open = open;
+        if !closing.is_empty() {
+            self.requested = Some(Requested::Close(closing.into_iter().collect()));
+            return Some(self.listeners(None));
+        }
+        let is_due = |address: &SocketAddr| {
+            self.refused
+                .get(address)
+                .is_none_or(|refused| refused.is_due)
+        };
+        let mut missing = wanted
+            .iter()
+            .filter(|(address, _)| !self.open.contains_key(address) && is_due(address));
+        let (address, kind) = missing.next().map(|(address, kind)| (*address, *kind))?;
+        self.requested = Some(Requested::Open {
+            address,
+            kind,
+            sockets: Vec::new(),
+        });
+        Some(self.listeners(Some(address)))
+    }
+
+    fn listeners(&self, new: Option<SocketAddr>) -> Vec<SocketRequest> {
+        // Supervisors of older versions reject new variants of `Port`, so an existing traffic port is used.
+        let port = Port::HttpPort;
+        let is_shared = self.fixed.iter().any(|it| it.is_shared);
+        let listener = |address: SocketAddr| SocketRequest {
+            port,
+            address,
+            sockets: self.workers,
+            is_shared,
+        };
+        self.fixed
+            .iter()
+            .cloned()
+            .chain(self.open.keys().copied().chain(new).map(listener))
+            .collect()
+    }
+
+    /// Stores the sockets of one listener. Returns the granted request, unless `more` follow.
+    fn take(
+        &mut self,
+        listener: &SocketRequest,
+        more: bool,
+        descriptors: Vec<OwnedFd>,
+    ) -> Option<Requested> {
+        if let Some(Requested::Open {
+            address, sockets, ..
+        }) = &mut self.requested
+            && *address == listener.address
+        {
+            sockets.extend(descriptors.into_iter().map(TcpListener::from));
+        }
+        if more {
+            return None;
+        }
+        let granted = self.requested.take()?;
+        if let Requested::Open {
+            address,
+            kind,
+            sockets,
+        } = &granted
+        {
+            let local = sockets
+                .first()
+                .and_then(|socket| socket.local_addr().ok())?;
+            self.refused.remove(address);
+            self.open.insert(*address, OpenPort { local, kind: *kind });
+        }
+        Some(granted)
+    }
+
+    /// Records a refusal and returns the port that cannot be opened. `None` if no request is pending.
+    fn refuse(&mut self, reason: &str) -> Option<Option<(SocketAddr, ListenerKind)>> {
+        match self.requested.take()? {
+            Requested::Open { address, kind, .. } => {
+                // The request used this setting only as a placeholder.
+                let reason = reason.replace(&format!(" ({})", Port::HttpPort.as_str()), "");
+                let reason = reason.replace(&format!(" with --{}", Port::HttpPort.as_str()), "");
+                self.refused.insert(
+                    address,
+                    Refused {
+                        kind,
+                        reason,
+                        is_due: false,
+                    },
+                );
+                Some(Some((address, kind)))
+            }
+            Requested::Close(_) => Some(None),
+        }
+    }
+
+    pub fn is_waiting(&self) -> bool {
+        self.requested.is_some()
+    }
+
+    /// Reports unavailable ports of TCP services. Ports of a Gateway are reported in its status.
+    pub fn diagnostics(&self, settings: &Settings) -> Vec<Diagnostic> {
+        let Some(config_map) = &settings.tcp_services_configmap else {
+            return Vec::new();
+        };
+        let diagnostic = |(address, refused): (&SocketAddr, &Refused)| {
+            port_unavailable(
+                config_map,
+                address,
+                format!("The service has no port: {}.", refused.reason),
+            )
+        };
+        let services = self
+            .refused
+            .iter()
+            .filter(|(_, refused)| matches!(refused.kind, ListenerKind::Tcp(_)));
+        services.map(diagnostic).collect()
+    }
+}
+
+/// About the entry for the port of `address` in the ConfigMap of TCP or UDP services.
+pub(crate) fn port_unavailable(
+    config_map: &ObjectName,
+    address: &SocketAddr,
+    message: String,
+) -> Diagnostic {
+    let object = ObjectRef::new(Kind::ConfigMap, config_map);
+    let field = field_of(&address.port().to_string());
+    Diagnostic::new(
+        Severity::Error,
+        object,
+        field,
+        Reason::PortUnavailable,
+        message,
+    )
+}
+
+/// The ports of TCP services, on all addresses of the gateway, and of Gateways with addresses of their own.
+fn wanted(snapshot: &Snapshot) -> Wanted {
+    let addresses = &snapshot.settings.bind_address;
+    let services = snapshot.streams.tcp.keys().flat_map(|port| {
+        addresses
+            .iter()
+            .map(|address| (SocketAddr::new(*address, *port), ListenerKind::Tcp(*port)))
+    });
+    let gateways = snapshot.gateways.0.keys().filter_map(|site| match site {
+        SiteKey::Own(address) => Some((*address, ListenerKind::Gateway(*address))),
+        SiteKey::Http | SiteKey::Https => None,
+    });
+    services.chain(gateways).collect()
+}
+
+impl Control {
+    /// Requests the next missing port, or closes unused ones.
+    pub(crate) fn change_ports(&mut self) {
+        // Between `Ready` and `Serve`, a refusal would apply to all sockets.
+        if self.handover.draining || self.handover.ready_sent != self.handover.serving {
+            return;
+        }
+        if let Some(listeners) = self.ports.next(&wanted(&self.compiled.snapshot)) {
+            self.handover
+                .link
+                .send(&FromGeneration::Listen { listeners });
+        }
+        if self.handover.serving {
+            self.udp_ports
+                .follow(&self.compiled.snapshot, &self.settings, &self.workers);
+            let events = self.udp_ports.take_events(&self.compiled.snapshot);
+            if !events.is_empty() {
+                events.into_iter().for_each(|event| self.store.apply(event));
+                self.compile();
+            }
+        }
+    }
+
+    /// Ports that were refused may be free by now.
+    pub(crate) fn retry_ports(&mut self) {
+        self.ports
+            .refused
+            .values_mut()
+            .for_each(|refused| refused.is_due = true);
+        self.change_ports();
+    }
+
+    /// Passes new sockets to the workers.
+    pub(crate) fn take_sockets(
+        &mut self,
+        listener: &SocketRequest,
+        more: bool,
+        descriptors: Vec<OwnedFd>,
+    ) -> anyhow::Result<()> {
+        match self.ports.take(listener, more, descriptors) {
+            Some(Requested::Open {
+                address,
+                kind,
+                sockets,
+            }) => {
+                tracing::info!(%address, "port opened");
+                self.workers.add(sockets, kind)?;
+                self.report_port(address, kind, Some(Ok(())));
+            }
+            Some(Requested::Close(ports)) => {
+                for (address, OpenPort { local, kind }) in ports {
+                    tracing::info!(%address, "port closed");
+                    self.workers.close(local);
+                    self.report_port(address, kind, None);
+                }
+            }
+            None => {}
+        }
+        self.ports_changed();
+        Ok(())
+    }
+
+    /// Handles a refusal of the supervisor. `false` if it does not concern a dynamic port.
+    pub(crate) fn refuse_port(&mut self, reason: &str) -> bool {
+        let Some(refused) = self.ports.refuse(reason) else {
+            return false;
+        };
+        if let Some((address, kind)) = refused {
+            self.report_port(address, kind, Some(Err(reason)));
+        }
+        self.ports_changed();
+        true
+    }
+
+    /// The status of a Gateway depends on its ports.
+    fn report_port(
+        &mut self,
+        address: SocketAddr,
+        kind: ListenerKind,
+        outcome: Option<Result<(), &str>>,
+    ) {
+        if matches!(kind, ListenerKind::Gateway(_)) {
+            let outcome = outcome.map(|outcome| outcome.map_err(Into::into));
+            self.store
+                .apply(Event::Listening((PortProtocol::Tcp, address), outcome));
+        }
+    }
+
+    /// Requests the next port, or resumes the start if it waited for the ports.
+    fn ports_changed(&mut self) {
+        self.change_ports();
+        if !self.ports.is_waiting() {
+            self.compile();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use portcullis_base::names::object::ObjectName;
+
+    use super::*;
+
+    fn services(ports: &[u16]) -> Wanted {
+        let address = |port| SocketAddr::new([127, 0, 0, 1].into(), port);
+        ports
+            .iter()
+            .map(|port| (address(*port), ListenerKind::Tcp(*port)))
+            .collect()
+    }
+
+    fn ports(listeners: Option<Vec<SocketRequest>>) -> Vec<u16> {
+        listeners
+            .unwrap_or_default()
+            .iter()
+            .map(|listener| listener.address.port())
+            .collect()
+    }
+
+    /// Replies like the supervisor, with one socket per listener.
+    fn answer(state: &mut DynamicPorts, listeners: &[SocketRequest]) -> Option<Requested> {
+        let (last, others) = listeners.split_last().unwrap();
+        let socket = || vec![TcpListener::bind("127.0.0.1:0").unwrap().into()];
+        for listener in others {
+            assert!(state.take(listener, true, socket()).is_none());
+        }
+        state.take(last, false, socket())
+    }
+
+    #[test]
+    fn ports_open_one_by_one_and_a_refusal_affects_only_its_port() {
+        let fixed = SocketRequest {
+            port: Port::HttpPort,
+            address: "127.0.0.1:80".parse().unwrap(),
+            sockets: 1,
+            is_shared: false,
+        };
+        let mut state = DynamicPorts::new(vec![fixed], 1);
+        assert!(
+            state.next(&services(&[])).is_none() && state.refuse("about something else").is_none()
+        );
+
+        let wanted = services(&[22, 5432]);
+        let first = state.next(&wanted).unwrap();
+        assert_eq!(ports(Some(first.clone())), [80, 22]);
+        assert!(state.next(&wanted).is_none(), "one request at a time");
+        assert!(
+            matches!(answer(&mut state, &first), Some(Requested::Open { kind: ListenerKind::Tcp(22), sockets, .. }) if sockets.len() == 1)
+        );
+        assert_eq!(ports(state.next(&wanted)), [80, 22, 5432]);
+        let refused =
+            state.refuse("cannot listen on 127.0.0.1:5432 (http-port): Address already in use");
+        assert_eq!(
+            refused,
+            Some(Some((
+                "127.0.0.1:5432".parse().unwrap(),
+                ListenerKind::Tcp(5432)
+            )))
+        );
+        assert!(state.next(&wanted).is_none(), "no immediate retry");
+        let tcp_services_configmap = Some(ObjectName::new("a", "tcp"));
+        let found = state.diagnostics(&Settings {
+            tcp_services_configmap,
+            ..Settings::default()
+        });
+        assert_eq!(
+            found[0].to_string(),
+            "ConfigMap a/tcp: data[\"5432\"]: The service has no port: cannot listen on 127.0.0.1:5432: Address \
+             already in use. (PortUnavailable)"
+        );
+
+        let less = state.next(&services(&[5432])).unwrap();
+        assert_eq!(ports(Some(less.clone())), [80]);
+        assert!(
+            matches!(answer(&mut state, &less), Some(Requested::Close(ports)) if ports.len() == 1)
+        );
+        assert!(state.next(&services(&[])).is_none() && state.refused.is_empty());
+    }
+}
