@@ -56,6 +56,8 @@ use self::survey::{Onsets, Survey};
 const REST: u32 = 50;
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 
+/// The monitor's shared state. The control loop feeds it configurations, its thread surveys them,
+/// and the admin port reads the results.
 pub struct Monitor {
     workers: Vec<Arc<WorkerStats>>,
     /// Locked only briefly, like `saved`, because the control loop uses it.
@@ -75,6 +77,7 @@ struct Input {
     affected: Affected,
 }
 
+/// The latest survey, with the traffic history that it was based on.
 pub struct Observed {
     pub survey: Survey,
     pub history: History,
@@ -129,6 +132,7 @@ impl Monitor {
         let previous = mem::replace(&mut input.configuration, Arc::new(configuration));
         input.affected.add(affected);
         drop((input, previous));
+
         if let Some(thread) = self.thread.get() {
             thread.unpark();
         }
@@ -147,40 +151,51 @@ impl Monitor {
     fn survey(&self, mut wanted: Affected, now: i64) -> MutexGuard<'_, Observed> {
         let mut observed = lock(&self.observed);
         let Observed { survey, history } = &mut *observed;
+
         // Another thread may have been faster with a later time, and an expired certificate must stay expired.
         let now = if survey.at.abs_diff(now) < STEP.into() {
             now.max(survey.at)
         } else {
             now
         };
+
         history.collect(&self.workers, now);
         let configuration = {
             let mut input = lock(&self.input);
             wanted.add(mem::take(&mut input.affected));
             input.configuration.clone()
         };
+
         let was_complete = survey.is_complete_for(&configuration);
         if survey.at == now && was_complete {
             return observed;
         }
         if was_complete {
+            // The configuration is the same, so most verdicts cannot have changed.
             wanted = survey.unsteady(history, now);
         }
+
         let onsets = lock(&self.saved).onsets.clone();
         let mut rotations = lock(&self.saved).rotations.clone();
         let before = survey.take(&wanted);
         let after = before.next(configuration, &wanted, history, &onsets, &rotations, now);
-        // Until then there are no hosts, which must not erase the onsets of the previous generation.
+
+        // A generation has no hosts until it serves. That must not erase the onsets that it has
+        // inherited from the previous one.
         let is_served = after.configuration.is_served;
         if is_served {
             self.record(differences::between(&before, &after));
             after.update_rotations(&before, history, &mut rotations);
             lock(&self.saved).rotations = rotations;
         }
+
         let keeps_onsets =
             wanted != Affected::All && !before.has_problems() && !after.has_problems();
         survey.merge(after, &wanted);
-        survey.is_partial &= !was_complete;
+        if was_complete {
+            // The hosts that were skipped are steady, so their verdicts are current too.
+            survey.is_partial = false;
+        }
         if is_served && !keeps_onsets {
             let onsets = Arc::new(survey.onsets());
             lock(&self.saved).onsets = onsets;
@@ -205,9 +220,9 @@ impl Monitor {
 
     pub fn record(&self, changes: impl IntoIterator<Item = Change>) {
         let mut saved = lock(&self.saved);
-        changes
-            .into_iter()
-            .for_each(|change| saved.changes.push(change));
+        for change in changes {
+            saved.changes.push(change);
+        }
     }
 
     pub fn changes(&self) -> ChangeLog {
@@ -223,6 +238,7 @@ impl Monitor {
     }
 }
 
+/// The monitor's thread. It takes a sample in each step, and a new configuration wakes it earlier.
 fn run(monitor: &Weak<Monitor>) {
     let step = Duration::from_secs(STEP.into());
     let mut due = Instant::now() + step;
@@ -231,6 +247,7 @@ fn run(monitor: &Weak<Monitor>) {
         let Some(monitor) = monitor.upgrade() else {
             return;
         };
+
         let started = Instant::now();
         if started >= due {
             monitor.sample(now());
@@ -238,6 +255,7 @@ fn run(monitor: &Weak<Monitor>) {
         } else {
             drop(monitor.survey(Affected::default(), now()));
         }
+
         let rest = (started.elapsed() * REST).max(MIN_PAUSE);
         thread::sleep(rest.min(due.saturating_duration_since(Instant::now())));
     }

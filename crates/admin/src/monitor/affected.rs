@@ -15,6 +15,7 @@ use portcullis_store::{Changes, Store};
 /// With more, checking all hosts is simpler and costs little more.
 const MAX_HOSTS: usize = 100;
 
+/// A set of hosts to check. It becomes `All` when it grows too large or gets a wildcard.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Affected {
     Hosts(BTreeSet<HostPattern>),
@@ -31,35 +32,22 @@ impl Affected {
     /// `compiled` is the result of `before` and `changes`.
     pub fn by(store: &Store, changes: &Changes, before: &Snapshot, compiled: &Compiled) -> Self {
         let after = &compiled.snapshot;
-        let is_replaced = |key: &&ClusterKey| {
-            [false, true]
-                .map(|by_service| key.reached(by_service))
-                .iter()
-                .any(|key| {
-                    before.clusters.get(key).map(Arc::as_ptr)
-                        != after.clusters.get(key).map(Arc::as_ptr)
-                })
-        };
-        let mut clusters = changes.clusters.iter().filter(is_replaced);
-        // Without a change of objects, the settings changed or a time has come.
-        let is_general = changes.is_empty()
-            || changes.all_hosts
-            || changes.policies
-            || !changes.staples.is_empty()
-            || !(changes.pods.is_empty() && changes.services.is_empty()
-                || after.workloads.is_empty())
-            || !Arc::ptr_eq(&before.settings, &after.settings)
-            || !before.gateways.0.keys().eq(after.gateways.0.keys())
-            || !Arc::ptr_eq(&before.udp_listeners, &after.udp_listeners)
-            || !Arc::ptr_eq(&before.certificates.default, &after.certificates.default);
-        if is_general || clusters.any(|key| store.gateways().uses(key)) {
+        if affects_all_hosts(changes, before, after) {
             return Self::All;
         }
-        let sets = changes
+
+        let replaced_clusters = changes
             .clusters
             .iter()
-            .filter(is_replaced)
-            .flat_map(|key| store.routes_to(key));
+            .filter(|key| is_replaced(key, before, after));
+        if replaced_clusters
+            .clone()
+            .any(|key| store.gateways().uses(key))
+        {
+            return Self::All;
+        }
+
+        let sets = replaced_clusters.flat_map(|key| store.routes_to(key));
         let of_clusters = sets.flat_map(|set| &set.hosts).map(|rules| &rules.host);
         let mut affected = Self::default();
         affected.extend(
@@ -70,9 +58,10 @@ impl Affected {
                 .chain(of_clusters)
                 .cloned(),
         );
+
         for (site, hostname) in &*compiled.replaced_listeners {
-            let versions =
-                [before, after].map(|it| it.gateways.site(*site)?.listeners.get(hostname));
+            let versions = [before, after]
+                .map(|snapshot| snapshot.gateways.site(*site)?.listeners.get(hostname));
             let routed = versions
                 .into_iter()
                 .flatten()
@@ -109,6 +98,30 @@ impl Affected {
     }
 }
 
+fn affects_all_hosts(changes: &Changes, before: &Snapshot, after: &Snapshot) -> bool {
+    let changes_workloads = !changes.pods.is_empty() || !changes.services.is_empty();
+
+    // If no object has changed, then the settings have, or a timer has fired.
+    changes.is_empty()
+        || changes.all_hosts
+        || changes.policies
+        || !changes.staples.is_empty()
+        || (changes_workloads && !after.workloads.is_empty())
+        || !Arc::ptr_eq(&before.settings, &after.settings)
+        || !before.gateways.0.keys().eq(after.gateways.0.keys())
+        || !Arc::ptr_eq(&before.udp_listeners, &after.udp_listeners)
+        || !Arc::ptr_eq(&before.certificates.default, &after.certificates.default)
+}
+
+/// Whether the cluster was rebuilt, as it is reached by its endpoints or by its Service's address.
+fn is_replaced(key: &ClusterKey, before: &Snapshot, after: &Snapshot) -> bool {
+    let variants = [false, true].map(|by_service| key.reached(by_service));
+    variants.iter().any(|key| {
+        before.clusters.get(key).map(Arc::as_ptr) != after.clusters.get(key).map(Arc::as_ptr)
+    })
+}
+
+/// The hosts for which a listener routes requests or relays connections.
 pub fn hosts_of(listener: &Listener) -> impl Iterator<Item = &HostPattern> {
     let relayed = listener
         .backends

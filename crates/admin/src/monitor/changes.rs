@@ -14,6 +14,7 @@ use super::problem::State;
 /// Each kind has its own limit, so that endpoints, which change all day, do not displace a replaced certificate.
 const MAX_PER_KIND: usize = 200;
 
+/// What has changed. Causes sort before their effect, `State`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ChangeKind {
@@ -30,6 +31,7 @@ pub enum ChangeKind {
     Other,
 }
 
+/// One entry in the list of recent changes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Change {
@@ -68,6 +70,7 @@ impl Change {
         } else {
             String::new()
         };
+
         let text = match change.class {
             Class::Dynamic => "Setting changed",
             Class::Restart(_) => "Setting changed, requires a restart",
@@ -82,7 +85,7 @@ impl Change {
         }
     }
 
-    /// `crashed`: the previous generation did.
+    /// The start of a generation. `crashed` says whether the previous one crashed.
     pub fn of_generation(generation: u64, crashed: bool, at: i64) -> Self {
         let text = match (generation, crashed) {
             (..=1, _) => "Gateway started",
@@ -100,6 +103,7 @@ impl Change {
     }
 }
 
+/// Recent changes, newest first, with a limit for each kind.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct ChangeLog(VecDeque<Arc<Change>>);
 
@@ -108,6 +112,7 @@ impl ChangeLog {
     pub fn push(&mut self, change: Change) {
         let kind = change.kind;
         self.0.push_front(Arc::new(change));
+
         let mut namespaces = HashMap::<&str, (usize, usize)>::default();
         for (place, known) in self
             .0
@@ -116,8 +121,10 @@ impl ChangeLog {
             .filter(|(_, known)| known.kind == kind)
         {
             let (count, oldest) = namespaces.entry(known.namespace()).or_default();
-            (*count, *oldest) = (*count + 1, place);
+            *count += 1;
+            *oldest = place;
         }
+
         if namespaces.values().map(|(count, _)| count).sum::<usize>() > MAX_PER_KIND
             && let Some((_, oldest)) = namespaces.into_values().max()
         {

@@ -26,11 +26,12 @@ use super::repairs::Repairs;
 
 const CLOSED_CONNECTION: &str = "Closed connection";
 
+/// Checks hosts against one configuration at one time. Each submodule adds the checks of a subject.
 pub struct Checks<'a> {
     configuration: &'a Configuration,
     repairs: Repairs<'a>,
     now: i64,
-    /// Many hosts can share a backend with many endpoints.
+    /// Cached results, because many hosts can share a backend with many endpoints.
     backends: HashMap<Arc<ClusterKey>, Option<Problem>>,
 }
 
@@ -47,11 +48,16 @@ impl<'a> Checks<'a> {
     /// Problems that clients meet after the handshake.
     pub fn requests(&mut self, host: &ServedHost) -> Vec<Problem> {
         let mut problems: Vec<_> = self.settings().into_iter().chain(self.host(host)).collect();
+
+        // Each chunk is one rule with its backends.
         let mut previous = None;
         for shares in host.routes.chunk_by(|a, b| Arc::ptr_eq(&a.rule, &b.rule)) {
-            problems.extend(shares.first().and_then(|served| self.provider(served)));
-            problems.extend(shares.first().and_then(|served| self.limit_server(served)));
+            if let Some(first) = shares.first() {
+                problems.extend(self.provider(first));
+                problems.extend(self.limit_server(first));
+            }
             problems.extend(shares.iter().find_map(|served| self.dns_outage(served)));
+
             // The paths of an object often have the same backend, and so the same problem.
             if let [
                 ServedRoute {
@@ -72,29 +78,34 @@ impl<'a> Checks<'a> {
                     continue;
                 }
             }
-            let found: Vec<_> = shares
-                .iter()
-                .filter_map(|it| Some((it.share, self.route(it)?)))
-                .collect();
-            let is_relayed = shares.iter().any(|served| host.relays(served));
-            let failing = found
-                .iter()
-                .filter(|(_, problem)| problem.state == State::Fails)
-                .count();
-            problems.extend(found.into_iter().map(|(share, problem)| match share {
-                Share::Canary | Share::Weighted(_) if failing < shares.len() => Problem {
-                    state: State::Degraded,
-                    symptom: "Backend lost",
-                    ..problem
-                },
-                _ if problem.state == State::Fails && is_relayed => Problem {
-                    symptom: CLOSED_CONNECTION,
-                    ..problem
-                },
-                _ => problem,
-            }));
+
+            problems.extend(self.rule(host, shares));
         }
         problems
+    }
+
+    /// Problems of the backends that share the requests of one rule.
+    fn rule(&mut self, host: &ServedHost, shares: &[ServedRoute]) -> impl Iterator<Item = Problem> {
+        let mut found: Vec<_> = shares
+            .iter()
+            .filter_map(|served| Some((served.share, self.route(served)?)))
+            .collect();
+        let is_relayed = shares.iter().any(|served| host.relays(served));
+        let failing = found
+            .iter()
+            .filter(|(_, problem)| problem.state == State::Fails)
+            .count();
+
+        for (share, problem) in &mut found {
+            if *share != Share::Main && failing < shares.len() {
+                // Another backend of the rule still serves its share.
+                problem.state = State::Degraded;
+                problem.symptom = "Backend lost";
+            } else if problem.state == State::Fails && is_relayed {
+                problem.symptom = CLOSED_CONNECTION;
+            }
+        }
+        found.into_iter().map(|(_, problem)| problem)
     }
 
     pub fn route(&mut self, served: &ServedRoute) -> Option<Problem> {
@@ -131,23 +142,41 @@ impl<'a> Checks<'a> {
 
     /// Problems of all routes of a host.
     pub fn host(&self, host: &ServedHost) -> Option<Problem> {
-        let configuration = self.configuration;
         let route = host.routes.first()?;
-        if let Some(closure) = host
-            .passthrough
-            .as_ref()
-            .and_then(|it| it.closed_by.as_ref())
+        if let Some(passthrough) = &host.passthrough
+            && let Some(closure) = &passthrough.closed_by
         {
             return Some(Problem {
                 symptom: CLOSED_CONNECTION,
                 ..self.closed(closure)
             });
         }
+
         let auth = host.client_auth.as_ref()?;
+        let error = self.client_ca_error(host, route);
+        let state = match (auth.check(), error) {
+            (None, _) => State::Fails,
+            // Client certificates can still be verified in spite of the error.
+            (Some(_), Some(_)) => State::Degraded,
+            (Some(_), None) => return None,
+        };
+
+        let fallback = (
+            Reason::ClientCaMissing,
+            "Client certificates cannot be verified.".into(),
+        );
+        let action = "Provide a valid CA for client certificates, or correct the reference to it";
+        let problem = self.of_object(&route.owner(), "Rejected clients", error, fallback, action);
+        Some(Problem { state, ..problem })
+    }
+
+    /// The first error about the CA for client certificates, on the host, route or a listener.
+    fn client_ca_error(&self, host: &ServedHost, route: &ServedRoute) -> Option<&'a Diagnostic> {
+        let configuration = self.configuration;
         let listeners = host
             .tls_listeners
             .iter()
-            .filter_map(|it| configuration.inventory.listener(&it.id));
+            .filter_map(|listener| configuration.inventory.listener(&listener.id));
         let of_listeners = listeners.flat_map(|listener| configuration.about(&listener.owner));
         let of_host = configuration
             .report
@@ -156,39 +185,15 @@ impl<'a> Checks<'a> {
             .iter()
             .chain(configuration.about(&route.owner()))
             .chain(of_listeners);
-        let error = all.find(|it| {
-            is_error(it)
-                && (it
-                    .annotation()
-                    .is_some_and(|name| name.starts_with("auth-tls-"))
-                    || [
-                        Reason::InvalidCACertificateRef,
-                        Reason::InvalidCACertificateKind,
-                        Reason::NoValidCACertificate,
-                    ]
-                    .contains(&it.reason))
-        });
-        let fallback = (
-            Reason::ClientCaMissing,
-            "Client certificates cannot be verified.".into(),
-        );
-        let action = "Provide a valid CA for client certificates, or correct the reference to it";
-        let problem =
-            || self.of_object(&route.owner(), "Rejected clients", error, fallback, action);
-        match auth.check() {
-            None => Some(problem()),
-            Some(_) => error.map(|_| Problem {
-                state: State::Degraded,
-                ..problem()
-            }),
-        }
+        all.find(|diagnostic| is_error(diagnostic) && is_about_client_ca(diagnostic))
     }
 
+    /// The problem of a route that was closed because of an error in its configuration.
     fn closed(&self, Closure { cause, object }: &Closure) -> Problem {
         let error = self
             .configuration
             .about(object)
-            .find(|it| cause.is_explained_by(it));
+            .find(|diagnostic| cause.is_explained_by(diagnostic));
         let action = match cause {
             Cause::Object => "Correct the refused object".into(),
             Cause::RequiresHttp(name) => format!("Remove {name}"),
@@ -199,6 +204,7 @@ impl<'a> Checks<'a> {
                 format!("Correct or remove {}", cause.name())
             }
         };
+
         let fallback = (
             Reason::RouteClosed,
             format!("The route is closed, because {cause}."),
@@ -215,7 +221,10 @@ impl<'a> Checks<'a> {
     }
 
     fn without_backend(&self, owner: &ObjectRef, symptom: &'static str) -> Problem {
-        let error = self.configuration.about(owner).find(|it| is_error(it));
+        let error = self
+            .configuration
+            .about(owner)
+            .find(|diagnostic| is_error(diagnostic));
         let fallback = (
             Reason::InvalidBackend,
             "A rule has no valid backend.".into(),
@@ -233,10 +242,10 @@ impl<'a> Checks<'a> {
         action: &str,
     ) -> Problem {
         let object = diagnostic
-            .and_then(|it| it.object.clone())
+            .and_then(|found| found.object.clone())
             .unwrap_or_else(|| owner.clone());
         let (reason, message) =
-            diagnostic.map_or(fallback, |it| (it.reason, sentence(&it.message)));
+            diagnostic.map_or(fallback, |found| (found.reason, sentence(&found.message)));
         Problem {
             state: State::Fails,
             reason,
@@ -249,6 +258,17 @@ impl<'a> Checks<'a> {
     }
 }
 
+fn is_about_client_ca(diagnostic: &Diagnostic) -> bool {
+    diagnostic
+        .annotation()
+        .is_some_and(|name| name.starts_with("auth-tls-"))
+        || matches!(
+            diagnostic.reason,
+            Reason::InvalidCACertificateRef
+                | Reason::InvalidCACertificateKind
+                | Reason::NoValidCACertificate
+        )
+}
 fn is_error(diagnostic: &Diagnostic) -> bool {
     diagnostic.severity == Severity::Error
 }

@@ -13,6 +13,7 @@ use super::inventory::Inventory;
 
 const MAX_SEARCHED: usize = 200;
 
+/// A snapshot, together with the diagnostics and facts that explain its problems.
 pub struct Configuration {
     pub snapshot: Arc<Snapshot>,
     pub report: Report,
@@ -21,7 +22,7 @@ pub struct Configuration {
     pub diagnostics: DiagnosticSet,
     /// `false` until the generation serves traffic.
     pub is_served: bool,
-    /// Unlike the rest, the state of these changes.
+    /// This field and the next two are live state: unlike the rest, their content changes.
     pub last_addresses: Option<Arc<LastAddresses>>,
     pub providers: Option<Arc<Providers>>,
     pub limit_sharing: Option<Arc<SharingStatus>>,
@@ -58,7 +59,8 @@ impl Configuration {
         }
     }
 
-    /// The most severe first. Checks search them for each route, so their number is limited.
+    /// The diagnostics of `object`, most severe first. Checks search them for each route, so their
+    /// number is limited.
     pub fn about<'a>(
         &'a self,
         object: &ObjectRef,
@@ -68,7 +70,8 @@ impl Configuration {
 
     pub fn listener_error(&self, id: &str) -> Option<&Diagnostic> {
         let source = self.inventory.listener(id)?;
-        self.about(&source.owner)
-            .find(|it| it.field == source.field && it.severity == Severity::Error)
+        self.about(&source.owner).find(|diagnostic| {
+            diagnostic.field == source.field && diagnostic.severity == Severity::Error
+        })
     }
 }

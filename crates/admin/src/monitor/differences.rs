@@ -19,15 +19,16 @@ use super::survey::{HostVerdict, Survey};
 const MAX_AT_ONCE: usize = 50;
 const NAMED_HOSTS: usize = 5;
 
+/// Hosts with the same kind of change, text and object share one entry.
 type Key = (ChangeKind, &'static str, Option<ObjectRef>);
 
-/// By their addresses, because many routes share a policy that is expensive to compare.
+/// Results of comparisons by address, because many routes share a policy that is costly to compare.
 type EqualPolicies = BTreeMap<[*const RoutePolicy; 2], bool>;
 
 struct Differences<'a> {
     before: &'a Survey,
     after: &'a Survey,
-    /// With the details of the first host.
+    /// Each change with the hosts that it affects. Its detail is that of the first host.
     found: BTreeMap<Key, (Change, BTreeSet<&'a HostPattern>)>,
     endpoints: BTreeMap<&'a ClusterKey, Option<(&'static str, String)>>,
     equal_policies: EqualPolicies,
@@ -38,6 +39,7 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
     if !before.configuration.is_served {
         return Vec::new();
     }
+
     let mut differences = Differences {
         before,
         after,
@@ -50,6 +52,7 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
             &before.configuration.snapshot,
             &after.configuration.snapshot,
         );
+
     let mut earlier = before.in_order();
     let mut later = after.in_order();
     for new in &after.verdicts {
@@ -68,13 +71,14 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
             }
         }
     }
-    for old in before
-        .verdicts
-        .iter()
-        .filter(|old| later(&old.host.pattern).is_none())
-    {
-        differences.routes(&old.host.pattern, &old.host.routes, &[]);
+
+    for old in &before.verdicts {
+        let is_removed = later(&old.host.pattern).is_none();
+        if is_removed {
+            differences.routes(&old.host.pattern, &old.host.routes, &[]);
+        }
     }
+
     let mut changes = differences.into_changes();
     changes.extend(
         after
@@ -86,6 +90,7 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
     changes
 }
 
+/// The change in the state of a port, if there is one.
 fn of_relay(before: &Survey, new: &Relay, at: i64) -> Option<Change> {
     let position = before
         .relays
@@ -98,6 +103,7 @@ fn of_relay(before: &Survey, new: &Relay, at: i64) -> Option<Change> {
         State::Degraded => "Port degraded",
         State::Works => "Port works again",
     };
+
     Some(Change {
         at,
         kind: ChangeKind::State,
@@ -138,10 +144,8 @@ impl<'a> Differences<'a> {
     }
 
     fn state(&mut self, old: Option<&HostVerdict>, new: &'a HostVerdict) {
-        let (text, problem, detail) = match (
-            old.and_then(|old| old.problems.first()),
-            new.problems.first(),
-        ) {
+        let old_problem = old.and_then(|old| old.problems.first());
+        let (text, problem, detail) = match (old_problem, new.problems.first()) {
             (None, None) => return,
             (Some(a), Some(b))
                 if (a.state, a.reason, &a.object) == (b.state, b.reason, &b.object) =>
@@ -156,6 +160,7 @@ impl<'a> Differences<'a> {
         self.add(key, &new.host.pattern, detail.into()).effect = Some(new.state());
     }
 
+    /// Records a change of the host's certificate. The generated default certificate counts as none.
     fn certificate(&mut self, old: &HostVerdict, new: &'a HostVerdict) {
         let pair = |verdict: &HostVerdict| {
             let own = verdict
@@ -164,6 +169,7 @@ impl<'a> Differences<'a> {
                 .filter(|certificate| certificate.secret.is_some());
             own.map(|certificate| (certificate.pair.digest, certificate.pair.accepted_until))
         };
+
         let (text, detail) = match (pair(old), pair(new)) {
             (Some(old), Some(new)) if old != new => (
                 "Certificate replaced",
@@ -182,16 +188,19 @@ impl<'a> Differences<'a> {
         );
     }
 
+    /// Records the routes of `host` that were added, changed or removed.
     fn routes(&mut self, host: &'a HostPattern, old: &[ServedRoute], new: &[ServedRoute]) {
-        let identity = |it: &ServedRoute| (Arc::as_ptr(&it.route), it.weight);
+        let identity = |served: &ServedRoute| (Arc::as_ptr(&served.route), served.weight);
         if old.iter().map(identity).eq(new.iter().map(identity)) {
             return;
         }
+
         // A changed default alters the options of all routes, and is listed as a setting.
         let [before, after] =
             [self.before, self.after].map(|survey| &survey.configuration.snapshot.settings);
         let has_same_defaults = Arc::ptr_eq(before, after);
         let mut equal = std::mem::take(&mut self.equal_policies);
+
         let mut add = |text, route: &ServedRoute, rest: &str| {
             let detail = format!(
                 "{} to {}{rest}",
@@ -211,8 +220,11 @@ impl<'a> Differences<'a> {
                     );
                 }
                 Some(old) if old.weight != route.weight => {
-                    let share =
-                        |it: &ServedRoute| it.weight.map_or("100%".into(), |it| it.to_string());
+                    let share = |served: &ServedRoute| {
+                        served
+                            .weight
+                            .map_or("100%".into(), |weight| weight.to_string())
+                    };
                     add(
                         "Route changed",
                         route,
@@ -225,12 +237,11 @@ impl<'a> Differences<'a> {
                 Some(_) => {}
             }
         }
-        for (route, _) in old
-            .iter()
-            .zip(positions(old, new))
-            .filter(|(_, position)| position.is_none())
-        {
-            add("Route removed", route, "");
+
+        for (route, position) in old.iter().zip(positions(old, new)) {
+            if position.is_none() {
+                add("Route removed", route, "");
+            }
         }
         self.equal_policies = equal;
     }
@@ -239,17 +250,19 @@ impl<'a> Differences<'a> {
         let [before, after] =
             [self.before, self.after].map(|survey| &survey.configuration.snapshot.clusters);
         for key in verdict.host.backends() {
-            let both = before
-                .get(key)
-                .zip(after.get(key))
-                .filter(|(old, new)| !Arc::ptr_eq(old, new));
-            let Some((old, new)) = both else { continue };
-            if let Some((text, detail)) = self
+            let (Some(old), Some(new)) = (before.get(key), after.get(key)) else {
+                continue;
+            };
+            if Arc::ptr_eq(old, new) {
+                continue;
+            }
+
+            // A backend is compared once, however many hosts share it.
+            let difference = self
                 .endpoints
                 .entry(key)
-                .or_insert_with(|| compare(old, new))
-                .clone()
-            {
+                .or_insert_with(|| compare_endpoints(old, new));
+            if let Some((text, detail)) = difference.clone() {
                 let service = ObjectRef::new(Kind::Service, &key.service);
                 self.add(
                     (ChangeKind::Endpoint, text, Some(service)),
@@ -273,6 +286,7 @@ impl<'a> Differences<'a> {
                     ..Change::default()
                 });
             }
+
             changes.extend(same_kind.iter().take(MAX_AT_ONCE).map(|(change, hosts)| {
                 Change {
                     hosts: hosts
@@ -308,14 +322,17 @@ fn has_same_options(old: &ServedRoute, new: &ServedRoute, equal: &mut EqualPolic
     };
     let a = &old.route;
     let b = &new.route;
-    *equal
-        .entry([&a.policy, &b.policy].map(Arc::as_ptr))
-        .or_insert_with(|| a.policy == b.policy)
+    let addresses = [&a.policy, &b.policy].map(Arc::as_ptr);
+    let has_same_policy = *equal
+        .entry(addresses)
+        .or_insert_with(|| a.policy == b.policy);
+    has_same_policy
         && (&a.action, &a.rewrite) == (&b.action, &b.rewrite)
         && canary(old) == canary(new)
 }
 
-fn compare(old: &Cluster, new: &Cluster) -> Option<(&'static str, String)> {
+/// The text and detail of a change, or `None` if the endpoints are the same.
+fn compare_endpoints(old: &Cluster, new: &Cluster) -> Option<(&'static str, String)> {
     let first_missing = |from: &Cluster, other: &Cluster| {
         let others: HashSet<_> = other.endpoints.iter().collect();
         from.endpoints

@@ -10,11 +10,13 @@ const HOSTS: usize = 1000;
 const ERRORS_PER_HOST: usize = 12;
 const NETWORKS_PER_ERROR: usize = 4;
 
+/// A bounded list of the latest errors of each host.
 #[derive(Default)]
 pub struct RecentErrors(HashMap<HostPattern, Vec<ErrorCount>>);
 
+/// How often one error has occurred on a host, and for which client networks.
 pub struct ErrorCount {
-    /// Without a network.
+    /// Its `network` is always `None`; see `networks`.
     pub error: HostError,
     pub count: u64,
     /// When the monitor first and last read it, in Unix seconds.
@@ -22,6 +24,19 @@ pub struct ErrorCount {
     pub last: i64,
     /// The latest first.
     pub networks: Vec<(IpNet, u64)>,
+}
+
+impl ErrorCount {
+    /// Adds to the count of `network`, and moves it to the front.
+    fn add_network(&mut self, network: IpNet, count: u64) {
+        let known = self
+            .networks
+            .extract_if(.., |(known, _)| *known == network)
+            .next();
+        let earlier_count = known.map_or(0, |(_, count)| count);
+        self.networks.truncate(NETWORKS_PER_ERROR - 1);
+        self.networks.insert(0, (network, count + earlier_count));
+    }
 }
 
 impl RecentErrors {
@@ -52,21 +67,16 @@ impl RecentErrors {
                 last: now,
                 networks: Vec::new(),
             });
+
             entry.count += count;
             entry.last = now;
             if let Some(network) = network {
-                let known = entry
-                    .networks
-                    .extract_if(.., |(known, _)| *known == network)
-                    .next();
-                entry.networks.truncate(NETWORKS_PER_ERROR - 1);
-                entry
-                    .networks
-                    .insert(0, (network, count + known.map_or(0, |(_, count)| count)));
+                entry.add_network(network, count);
             }
             list.truncate(ERRORS_PER_HOST - 1);
             list.insert(0, entry);
         }
+
         if self.0.len() > HOSTS {
             let mut all: Vec<_> = self.0.drain().collect();
             all.sort_by_key(|(_, list)| list.first().map(|latest| latest.last));

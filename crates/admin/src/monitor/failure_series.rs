@@ -16,6 +16,7 @@ use super::hosts::served_hosts_among;
 /// Seconds without a failure after which a series gives way to new ones.
 const IDLE: i64 = 3600;
 
+/// Failed handshakes of all workers, by host and cause.
 #[derive(Default)]
 pub struct FailureSeries(HashMap<FailureKey, Failures>);
 
@@ -35,25 +36,25 @@ impl FailureSeries {
         now: i64,
     ) -> BTreeMap<FailureKey, u64> {
         if self.0.len() >= MAX_SERIES {
-            self.0.retain(|(host, _), it| {
-                !matches!(host, FailedHost::Configured(_)) || now - it.last < IDLE
+            self.0.retain(|(host, _), failures| {
+                !matches!(host, FailedHost::Configured(_)) || now - failures.last < IDLE
             });
         }
+
         for (key, count) in workers
             .iter()
             .flat_map(|worker| worker.handshakes_failed.take_unread())
         {
             let failures = bounded_entry(&mut self.0, key);
-            *failures = Failures {
-                count: failures.count + count,
-                last: now,
-            };
+            failures.count += count;
+            failures.last = now;
         }
         self.remove_deleted_hosts(snapshot);
+
         // Each reason has a series from the start, so that queries for it have a result.
         let of_reasons = HandshakeCause::ALL
             .iter()
-            .filter(|it| it.reason() == it.name());
+            .filter(|cause| cause.reason() == cause.name());
         let zeros = of_reasons
             .chain([&HandshakeCause::Other])
             .map(|cause| ((FailedHost::Unknown, *cause), 0));

@@ -14,6 +14,7 @@ use super::hosts::ServedHost;
 use super::rejections::CertificateTraffic;
 use super::series::{PER_MINUTE, SAMPLES, STEP, Sample, Series, Totals};
 
+/// The samples behind the charts, and the errors that the workers have reported.
 #[derive(Default)]
 pub struct History {
     /// Time of the last sample, in Unix seconds.
@@ -30,14 +31,15 @@ pub struct History {
 
 #[derive(Default)]
 struct HostHistory {
-    /// At the last sample.
+    /// The counters at the last sample.
     totals: Totals,
-    /// Since the last sample.
+    /// Handshakes since the last sample.
     handshakes: HandshakeCounts,
     /// Freed after 15 minutes without traffic.
     series: Option<Box<Series>>,
     /// Sorted by certificate.
     certificates: Vec<(CertificateId, CertificateTraffic)>,
+    /// Set for each host that is sampled, so that the entries of deleted hosts can be removed.
     is_configured: bool,
 }
 
@@ -74,7 +76,7 @@ impl History {
                 || host
                     .series
                     .as_ref()
-                    .is_some_and(|it| it.last_minute().errors() > 0)
+                    .is_some_and(|series| series.last_minute().errors() > 0)
         };
         self.hosts
             .iter()
@@ -100,6 +102,7 @@ impl History {
         }
     }
 
+    /// Ends a step: adds a sample to the series of each host with traffic, and of the gateway.
     pub fn sample<'a>(
         &mut self,
         hosts: impl Iterator<Item = &'a ServedHost>,
@@ -111,12 +114,8 @@ impl History {
         for host in hosts {
             let totals = Totals::of(host.counters());
             if totals != Totals::default() || self.hosts.contains_key(&host.pattern) {
-                requests.add(
-                    self.hosts
-                        .entry(host.pattern.clone())
-                        .or_default()
-                        .sample(totals),
-                );
+                let history = self.hosts.entry(host.pattern.clone()).or_default();
+                requests.add(history.sample(totals));
             }
         }
         self.hosts
@@ -129,6 +128,7 @@ impl History {
             &requests,
             HandshakeCounts { completed, failed },
         ));
+
         if self.connections.len() == SAMPLES {
             self.connections.pop_front();
         }

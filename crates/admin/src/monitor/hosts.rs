@@ -13,7 +13,7 @@ use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::routing::conditions::Conditions;
-use portcullis_snapshot::routing::gateways::{Listener, ListenerMode, SiteKey};
+use portcullis_snapshot::routing::gateways::{Listener, ListenerMode, Site, SiteKey};
 use portcullis_snapshot::routing::hosts::{Host, Passthrough, Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_snapshot::tls::client_auth::ClientAuth;
@@ -22,6 +22,7 @@ use serde::Serialize;
 
 use super::affected::Affected;
 
+/// A host with everything that serves it, merged from Ingresses and all listeners.
 #[derive(Clone)]
 pub struct ServedHost {
     pub pattern: HostPattern,
@@ -44,7 +45,7 @@ pub struct ServedHost {
 #[derive(Clone)]
 pub struct ServedRoute {
     pub route: Arc<Route>,
-    /// Has the conditions; differs from `route` for a canary or a weighted backend.
+    /// The rule has the conditions. It differs from `route` for a canary or a weighted backend.
     pub rule: Arc<Route>,
     pub path_match: PathMatch,
     pub share: Share,
@@ -88,6 +89,7 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<
     if *wanted == Affected::default() {
         return Vec::new();
     }
+
     let ingresses = &snapshot.hosts;
     let mut of_ingresses: Vec<_> = match wanted {
         Affected::All => ingresses
@@ -103,6 +105,7 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<
     };
     of_ingresses.retain(|host| !host.is_refused() && !is_replaced(snapshot, &host.pattern));
     of_ingresses.sort_unstable_by_key(|host| &host.pattern);
+
     let of_ingress = |host: &Arc<Host>| {
         let mut served = ServedHost {
             ingress: Some(host.clone()),
@@ -117,50 +120,56 @@ pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<
     };
     for site in snapshot.gateways.0.values() {
         for listener in site.listeners.values() {
-            for host in listener
-                .hosts
-                .values()
-                .filter(|host| wanted.contains(&host.pattern))
-            {
-                let served = all.entry(&host.pattern);
-                let listeners = if site.is_tls {
-                    &mut served.tls_listeners
-                } else {
-                    &mut served.plain_listeners
-                };
-                listeners.push(listener.clone());
-                served.add_host(host);
-            }
-            if matches!(
-                listener.mode,
-                ListenerMode::TlsPassthrough | ListenerMode::TlsTerminate
-            ) {
-                for backend in listener
-                    .backends
-                    .values()
-                    .filter(|it| wanted.contains(&it.route.host))
-                {
-                    let served = all.entry(&backend.route.host);
-                    served.tls_listeners.push(listener.clone());
-                    served.add_passthrough(Some(backend));
-                    served.add(once((PathMatch::Prefix, &backend.route)));
-                }
-            }
+            all.add_listener(site, listener, wanted);
         }
     }
+
     let HostList { mut sorted, added } = all;
     sorted.extend(added.into_values());
     sorted.sort_unstable_by(|a, b| a.pattern.cmp(&b.pattern));
     sorted
 }
 
-/// A map for all hosts would take twice their memory.
+/// The sorted hosts of Ingresses, and those that Gateways add. One map for all hosts would take
+/// twice their memory.
 struct HostList {
     sorted: Vec<ServedHost>,
     added: BTreeMap<HostPattern, ServedHost>,
 }
 
 impl HostList {
+    fn add_listener(&mut self, site: &Site, listener: &Arc<Listener>, wanted: &Affected) {
+        for host in listener.hosts.values() {
+            if !wanted.contains(&host.pattern) {
+                continue;
+            }
+            let served = self.entry(&host.pattern);
+            if site.is_tls {
+                served.tls_listeners.push(listener.clone());
+            } else {
+                served.plain_listeners.push(listener.clone());
+            }
+            served.add_host(host);
+        }
+
+        // Of the listeners that relay connections, only those for TLS know a host name.
+        if !matches!(
+            listener.mode,
+            ListenerMode::TlsPassthrough | ListenerMode::TlsTerminate
+        ) {
+            return;
+        }
+        for backend in listener.backends.values() {
+            if !wanted.contains(&backend.route.host) {
+                continue;
+            }
+            let served = self.entry(&backend.route.host);
+            served.tls_listeners.push(listener.clone());
+            served.add_passthrough(Some(backend));
+            served.add(once((PathMatch::Prefix, &backend.route)));
+        }
+    }
+
     fn entry(&mut self, pattern: &HostPattern) -> &mut ServedHost {
         let position = self
             .sorted
@@ -185,7 +194,7 @@ fn is_replaced(snapshot: &Snapshot, pattern: &HostPattern) -> bool {
     !snapshot.gateways.0.is_empty() && has_listener(SiteKey::Http) && has_listener(SiteKey::Https)
 }
 
-/// Includes those that share a path and differ in their conditions.
+/// All rules of a host, including those that share a path and differ in their conditions.
 pub fn rules_of(host: &Host) -> impl Iterator<Item = (PathMatch, &Arc<Route>)> {
     host.routes.entries().flat_map(|(path_match, _, first)| {
         let chain = successors(Some(first), |rule| {
@@ -208,6 +217,7 @@ pub(super) fn shares_of(path_match: PathMatch, rule: &Arc<Route>) -> Vec<ServedR
         }),
         copies: Vec::new(),
     };
+
     match (&rule.action, &rule.canary) {
         (RouteAction::Split(split), _) => {
             let total = split.weights().sum::<u64>();
@@ -261,7 +271,7 @@ impl ServedHost {
             .passthrough
             .iter()
             .chain(added)
-            .min_by_key(|it| it.closed_by.is_none())
+            .min_by_key(|passthrough| passthrough.closed_by.is_none())
             .cloned();
     }
 
@@ -275,15 +285,17 @@ impl ServedHost {
             || self
                 .passthrough
                 .as_ref()
-                .is_some_and(|it| Arc::ptr_eq(&it.route, &served.rule))
+                .is_some_and(|passthrough| Arc::ptr_eq(&passthrough.route, &served.rule))
     }
 
     /// A rule that another listener has contributed is listed once.
     fn add<'a>(&mut self, rules: impl Iterator<Item = (PathMatch, &'a Arc<Route>)>) {
         let shares = rules.flat_map(|(path_match, rule)| shares_of(path_match, rule));
         if self.routes.is_empty() {
-            return self.routes.extend(shares);
+            self.routes.extend(shares);
+            return;
         }
+
         let added: Vec<_> = shares.collect();
         let known = positions(&added, &self.routes);
         for (new, position) in added.into_iter().zip(known) {
@@ -298,7 +310,7 @@ impl ServedHost {
         !self.tls_listeners.is_empty() || self.ingress.as_ref().is_some_and(|host| host.has_tls)
     }
 
-    /// Without duplicates.
+    /// The distinct backends of all routes.
     pub fn backends(&self) -> Vec<&Arc<ClusterKey>> {
         let mut keys: Vec<_> = self
             .routes
@@ -338,7 +350,7 @@ impl ServedRoute {
         })
     }
 
-    /// That with the guards of its Gateway, and its own.
+    /// The policy with the guards of the route's Gateway, if any, and then the route's own.
     pub fn policies(&self) -> impl Iterator<Item = &RoutePolicy> {
         let own = &*self.route.policy;
         own.of_gateway()
@@ -356,28 +368,18 @@ impl ServedRoute {
 
     /// What selects a canary regardless of its weight. Without values, which some users treat as passwords.
     pub fn canary_selectors(&self) -> Vec<String> {
-        let Some(canary) = self
-            .rule
-            .canary
-            .as_ref()
-            .filter(|_| self.share == Share::Canary)
-        else {
+        let (Share::Canary, Some(canary)) = (self.share, &self.rule.canary) else {
             return Vec::new();
         };
-        let header = canary
-            .rules
-            .header
-            .iter()
-            .map(|rule| format!("header {}", Short(rule.name.as_str())));
-        header
-            .chain(
-                canary
-                    .rules
-                    .cookie
-                    .iter()
-                    .map(|name| format!("cookie {}", Short(name))),
-            )
-            .collect()
+
+        let mut selectors = Vec::new();
+        if let Some(header) = &canary.rules.header {
+            selectors.push(format!("header {}", Short(header.name.as_str())));
+        }
+        if let Some(cookie) = &canary.rules.cookie {
+            selectors.push(format!("cookie {}", Short(cookie)));
+        }
+        selectors
     }
 
     pub fn path_type(&self) -> &'static str {
@@ -409,7 +411,7 @@ impl ServedRoute {
         [&self.rule, &self.route]
             .into_iter()
             .chain(self.copies.iter().flatten())
-            .any(|it| Arc::ptr_eq(it, matched))
+            .any(|route| Arc::ptr_eq(route, matched))
     }
 
     pub fn counters(&self) -> impl Iterator<Item = &Counters> {

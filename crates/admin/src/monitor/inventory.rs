@@ -15,6 +15,7 @@ use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::{Changes, Store};
 
+/// Endpoints that are not ready, the Secrets that hosts name, and where listeners are defined.
 #[derive(Clone, Default)]
 pub struct Inventory {
     not_ready: SharedMap<ClusterKey, Arc<[SocketAddr]>>,
@@ -47,6 +48,7 @@ impl Inventory {
                     .insert(key.clone(), addresses.into_iter().collect());
             }
         }
+
         let all = changes.all_hosts.then(|| store.hosts());
         for host in changes
             .hosts
@@ -57,11 +59,17 @@ impl Inventory {
             let has_problem = !report
                 .about(&Subject::Certificates(host.clone()))
                 .is_empty();
-            match has_problem.then(|| secret_for(store, host)).flatten() {
+            let secret = if has_problem {
+                secret_for(store, host)
+            } else {
+                None
+            };
+            match secret {
                 Some(secret) => self.secrets.insert(host.clone(), secret.clone()),
                 None => self.secrets.remove(host),
             };
         }
+
         if changes.gateways {
             self.update_gateways(store);
         }
@@ -69,7 +77,7 @@ impl Inventory {
             let set = store.gateways().listener_set(name);
             self.set_listeners(
                 ObjectRef::new(Kind::ListenerSet, name),
-                set.map_or(&[], |it| &it.listeners),
+                set.map_or(&[], |set| &set.listeners),
             );
         }
     }
@@ -79,13 +87,15 @@ impl Inventory {
         let sets = objects
             .gateways()
             .into_iter()
-            .flat_map(|it| objects.sets_of(&it.metadata.name));
+            .flat_map(|gateway| objects.sets_of(&gateway.metadata.name));
         let gateways = objects
             .gateways()
             .into_iter()
-            .map(|it| (Kind::Gateway, &it.metadata, &it.listeners));
-        let sets = sets.map(|it| (Kind::ListenerSet, &it.metadata, &it.listeners));
-        (self.listeners, self.ids) = Default::default();
+            .map(|gateway| (Kind::Gateway, &gateway.metadata, &gateway.listeners));
+        let sets = sets.map(|set| (Kind::ListenerSet, &set.metadata, &set.listeners));
+
+        self.listeners = SharedMap::default();
+        self.ids = SharedMap::default();
         for (kind, metadata, listeners) in gateways.chain(sets) {
             self.set_listeners(ObjectRef::new(kind, &metadata.name), listeners);
         }
@@ -95,9 +105,10 @@ impl Inventory {
         for id in self.ids.remove(&owner).unwrap_or_default().iter() {
             self.listeners.remove(id);
         }
+
         let ids: Arc<[Arc<str>]> = listeners
             .iter()
-            .map(|it| format!("{owner}/{}", it.name).into())
+            .map(|listener| format!("{owner}/{}", listener.name).into())
             .collect();
         for (index, (listener, id)) in listeners.iter().zip(ids.iter()).enumerate() {
             let secret = listener

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-/// Ordered from worst to best.
+/// How well a host or port serves its clients, ordered from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum State {
@@ -16,6 +16,7 @@ pub enum State {
     Works,
 }
 
+/// A fault with its effect on clients, its cause and its repair.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Problem {
     pub state: State,
@@ -31,6 +32,7 @@ pub struct Problem {
     pub since: i64,
 }
 
+/// The next step that an operator should take.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct Repair {
     pub text: String,
@@ -55,7 +57,7 @@ pub fn sentence(message: &str) -> String {
         .split(' ')
         .next()
         .is_some_and(|word| word.chars().all(char::is_alphabetic));
-    if let Some(first) = text.get_mut(..1).filter(|_| starts_with_word) {
+    if starts_with_word && let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();
     }
     text

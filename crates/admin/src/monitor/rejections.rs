@@ -13,6 +13,7 @@ const MIN_REJECTIONS: u32 = 10;
 const MIN_UNANIMOUS_REJECTIONS: u32 = 5;
 const MIN_PERCENT: u64 = 10;
 
+/// The full handshakes in which a host presented one certificate.
 #[derive(Default)]
 pub struct CertificateTraffic {
     /// The last one is the current step.
@@ -65,7 +66,9 @@ impl CertificateTraffic {
 
     pub fn last_minute(&self) -> HandshakeCounts {
         let mut sum = HandshakeCounts::default();
-        self.steps.iter().for_each(|step| sum.add(*step));
+        for step in self.steps {
+            sum.add(step);
+        }
         sum
     }
 }
@@ -75,14 +78,16 @@ impl Baseline {
     pub fn is_exceeded_by(self, HandshakeCounts { completed, failed }: HandshakeCounts) -> bool {
         let is_unanimous = completed == 0 && self.accepted > 0;
         let total = u64::from(completed) + u64::from(failed);
-        failed
-            >= if is_unanimous {
-                MIN_UNANIMOUS_REJECTIONS
-            } else {
-                MIN_REJECTIONS
-            }
+        let min_rejections = if is_unanimous {
+            MIN_UNANIMOUS_REJECTIONS
+        } else {
+            MIN_REJECTIONS
+        };
+        let min_percent = MIN_PERCENT.max(2 * self.percent());
+
+        failed >= min_rejections
             && failed > self.peak
-            && u64::from(failed) * 100 >= total * MIN_PERCENT.max(2 * self.percent())
+            && u64::from(failed) * 100 >= total * min_percent
     }
 
     /// The baseline for a second rotation, where `self` is that of the first. A certificate that was rejected or hardly

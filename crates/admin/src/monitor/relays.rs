@@ -18,6 +18,7 @@ use serde::Serialize;
 use super::hosts::{Weight, shares_of};
 use super::problem::{Problem, State};
 
+/// The transport protocol of a port.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Transport {
@@ -25,15 +26,17 @@ pub enum Transport {
     Udp,
 }
 
+/// A port that the gateway listens on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Port {
     #[serde(rename = "port")]
     pub number: u16,
     pub transport: Transport,
-    /// `None` for those of `bind-address`.
+    /// `None` stands for the addresses of `bind-address`.
     pub address: Option<IpAddr>,
 }
 
+/// A port whose traffic is relayed, with its backends and problems.
 pub struct Relay {
     pub port: Port,
     /// The ConfigMap or route. `None` for a listener without a route.
@@ -46,6 +49,7 @@ pub struct Relay {
     pub problems: Box<[Arc<Problem>]>,
 }
 
+/// One of the backends that share the traffic of a [`Relay`].
 pub struct RelayBackend {
     /// `None` if the reference is invalid.
     pub key: Option<Arc<ClusterKey>>,
@@ -76,9 +80,12 @@ impl fmt::Display for Port {
             "UDP"
         };
         write!(f, "{transport} port {}", self.number)?;
-        self.address
-            .filter(|it| !it.is_unspecified())
-            .map_or(Ok(()), |address| write!(f, " of {address}"))
+        if let Some(address) = self.address
+            && !address.is_unspecified()
+        {
+            write!(f, " of {address}")?;
+        }
+        Ok(())
     }
 }
 
@@ -121,7 +128,7 @@ impl Relay {
     ) -> Self {
         let shares = route
             .into_iter()
-            .flat_map(|it| shares_of(PathMatch::Prefix, &it.route));
+            .flat_map(|relayed| shares_of(PathMatch::Prefix, &relayed.route));
         let backends = shares.map(|served| RelayBackend {
             key: served.backend().cloned(),
             cluster: served.backend().and_then(|key| clusters.get(key)).cloned(),
@@ -129,7 +136,7 @@ impl Relay {
         });
         Self {
             port,
-            owner: route.map(|it| ObjectRef::new(it.route.kind, &it.route.owner)),
+            owner: route.map(|relayed| ObjectRef::new(relayed.route.kind, &relayed.route.owner)),
             listener: Some(id.clone()),
             route: route.cloned(),
             backends: backends.collect(),
@@ -138,7 +145,7 @@ impl Relay {
     }
 }
 
-/// Sorted by port, and without their problems.
+/// All relayed ports, sorted. Their problems are left for the survey to fill in.
 pub fn relays(snapshot: &Snapshot) -> Vec<Relay> {
     let Snapshot {
         settings,
@@ -147,6 +154,7 @@ pub fn relays(snapshot: &Snapshot) -> Vec<Relay> {
         ..
     } = snapshot;
     let mut all = Vec::new();
+
     for (number, service) in &streams.tcp {
         let config_map = settings.tcp_services_configmap.as_ref();
         let key = &service.cluster;
@@ -157,6 +165,7 @@ pub fn relays(snapshot: &Snapshot) -> Vec<Relay> {
             clusters.get(key),
         ));
     }
+
     for (number, cluster) in &streams.udp {
         let config_map = settings.udp_services_configmap.as_ref();
         all.push(Relay::of_service(
@@ -166,6 +175,7 @@ pub fn relays(snapshot: &Snapshot) -> Vec<Relay> {
             Some(cluster),
         ));
     }
+
     for (key, site) in &snapshot.gateways.0 {
         if let Some(listener) = site
             .listener(None)
@@ -180,6 +190,7 @@ pub fn relays(snapshot: &Snapshot) -> Vec<Relay> {
             ));
         }
     }
+
     for (address, listener) in &snapshot.udp_listeners.0 {
         let port = Port {
             number: address.port(),
@@ -193,6 +204,7 @@ pub fn relays(snapshot: &Snapshot) -> Vec<Relay> {
             &listener.clusters,
         ));
     }
+
     all.sort_by_key(|relay| relay.port);
     all
 }

@@ -22,9 +22,12 @@ use super::configuration::Configuration;
 use super::problem::Repair;
 use super::relays::Transport;
 
+const DEFAULT_ADMIN_PORT: u16 = 10254;
+
 /// The most severe diagnostics, among which the file of a setting is searched.
 const MAX_SEARCHED: usize = 200;
 
+/// Writes the [`Repair`] for each kind of problem, to suit the given configuration.
 #[derive(Clone, Copy)]
 pub struct Repairs<'a>(pub &'a Configuration);
 
@@ -42,6 +45,7 @@ impl<'a> Repairs<'a> {
                 ),
             };
         }
+
         Repair {
             text: format!(
                 "Give Service {service} a ready endpoint, with the port name of the Service"
@@ -53,7 +57,7 @@ impl<'a> Repairs<'a> {
         }
     }
 
-    /// `relayed` is `None` for HTTP.
+    /// How to check an endpoint that fails. `relayed` is `None` for HTTP.
     pub fn backend(
         self,
         service: &ObjectName,
@@ -95,6 +99,7 @@ impl<'a> Repairs<'a> {
             }
             _ => format!("curl --verbose {}", quote(&format!("http://{endpoint}/"))),
         };
+
         let place = if self.mode() == Mode::Proxy {
             "the target of portcullis proxy"
         } else {
@@ -139,6 +144,7 @@ impl<'a> Repairs<'a> {
                 code: "portcullis proxy HOST TARGET --save site.yaml".into(),
             };
         }
+
         let namespace = quote(&object.namespace);
         let name = quote(&object.name);
         let code = if self.is_cluster() {
@@ -180,24 +186,21 @@ impl<'a> Repairs<'a> {
             .diagnostics
             .iter()
             .take(MAX_SEARCHED)
-            .filter(|it| it.field == key);
-        let file = about_key.filter_map(|it| it.file.as_ref()).next();
-        let code = match (
-            self.settings()
-                .configmap
-                .as_ref()
-                .filter(|_| self.is_cluster()),
-            file,
-        ) {
-            (Some(name), _) => {
+            .filter(|diagnostic| diagnostic.field == key);
+        let file = about_key
+            .filter_map(|diagnostic| diagnostic.file.as_ref())
+            .next();
+
+        let code = match (&self.settings().configmap, file) {
+            (Some(name), _) if self.is_cluster() => {
                 format!(
                     "kubectl -n {} edit configmap {}",
                     quote(&name.namespace),
                     quote(&name.name)
                 )
             }
-            (None, Some(file)) => format!("${{EDITOR:-vi}} {}", quote(&file.to_string_lossy())),
-            (None, None) => {
+            (_, Some(file)) => format!("${{EDITOR:-vi}} {}", quote(&file.to_string_lossy())),
+            (_, None) => {
                 let text = format!(
                     "{action}, in the settings file, the flags or the environment. For details"
                 );
@@ -214,8 +217,8 @@ impl<'a> Repairs<'a> {
     }
 
     pub fn responses(self, host: &HostPattern, service: Option<&ObjectName>) -> Repair {
-        match service.filter(|_| self.is_cluster()) {
-            Some(service) => Repair {
+        match service {
+            Some(service) if self.is_cluster() => Repair {
                 text: "Read the log of the backend".into(),
                 code: format!(
                     "kubectl -n {} logs service/{}",
@@ -223,7 +226,7 @@ impl<'a> Repairs<'a> {
                     quote(&service.name)
                 ),
             },
-            None => Repair {
+            _ => Repair {
                 text: "Read the log of the backend. To see where requests go".into(),
                 code: self.command(&format!("explain {}", quote(&example_name(host)))),
             },
@@ -251,14 +254,14 @@ impl<'a> Repairs<'a> {
         if self.is_cluster() {
             let port = admin.port();
             format!("kubectl -n NAMESPACE port-forward POD 10254:{port} &\nportcullis {words}")
-        } else if admin == SocketAddr::from((Ipv4Addr::LOCALHOST, 10254)) {
+        } else if admin == SocketAddr::from((Ipv4Addr::LOCALHOST, DEFAULT_ADMIN_PORT)) {
             format!("portcullis {words}")
         } else {
             format!("portcullis {words} --admin {}", quote(&admin.to_string()))
         }
     }
 
-    /// Known for objects with a diagnostic.
+    /// The file of an object, which is only known if the object has a diagnostic.
     fn file_of(self, object: &ObjectRef) -> Option<String> {
         self.0
             .about(object)

@@ -17,9 +17,11 @@ use super::rejections::Baseline;
 const WATCHED: i64 = 3600;
 const MAX_HOSTS: usize = 1000;
 
+/// The hosts that are watched for rejections after a rotation.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Rotations(BTreeMap<String, WatchedHost>);
 
+/// The recent rotations of one host.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct WatchedHost {
@@ -29,6 +31,7 @@ pub struct WatchedHost {
     pub rejected_at: i64,
 }
 
+/// The replacement of one certificate, with the traffic that was usual before it.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rotation {
@@ -58,26 +61,33 @@ impl Rotations {
         history: &History,
         now: i64,
     ) {
-        let has = |all: &[Arc<Certificate>], wanted| all.iter().any(|it| id(it) == wanted);
-        for added in new.iter().filter(|it| !has(old, id(it))) {
-            let removed = old.iter().filter(|it| !has(new, id(it)));
-            let likeness = |it: &&Arc<Certificate>| {
+        let has = |all: &[Arc<Certificate>], wanted| {
+            all.iter().any(|certificate| id(certificate) == wanted)
+        };
+        for added in new.iter().filter(|certificate| !has(old, id(certificate))) {
+            let removed = old.iter().filter(|certificate| !has(new, id(certificate)));
+            // A host can have several certificates, so the most similar one counts as replaced.
+            let likeness = |candidate: &&Arc<Certificate>| {
                 (
-                    it.secret == added.secret,
-                    it.pair.algorithm == added.pair.algorithm,
+                    candidate.secret == added.secret,
+                    candidate.pair.algorithm == added.pair.algorithm,
                 )
             };
             let Some(replaced) = removed.max_by_key(likeness) else {
                 return;
             };
+
             let rotations = &mut self.0.entry(host.to_string()).or_default().rotations;
             let usual = history
                 .of_certificate(host, id(replaced))
-                .map(|it| it.baseline)
+                .map(|traffic| traffic.baseline)
                 .unwrap_or_default();
-            let previous = rotations.iter().find(|it| it.certificate == id(replaced));
+            let previous = rotations
+                .iter()
+                .find(|rotation| rotation.certificate == id(replaced));
             let baseline = previous.map_or(usual, |previous| previous.baseline.followed_by(usual));
-            rotations.retain(|it| it.certificate != id(added));
+
+            rotations.retain(|rotation| rotation.certificate != id(added));
             rotations.push(Rotation {
                 at: now,
                 certificate: id(added),
@@ -90,8 +100,11 @@ impl Rotations {
                 baseline,
             });
         }
+
         if let Some(watched) = self.0.get_mut(&host.to_string()) {
-            watched.rotations.retain(|it| has(new, it.certificate));
+            watched
+                .rotations
+                .retain(|rotation| has(new, rotation.certificate));
         }
     }
 
@@ -110,7 +123,10 @@ impl Rotations {
         let mut all: Vec<_> = std::mem::take(&mut self.0).into_iter().collect();
         all.retain(|(_, host)| !host.is_over(now));
         all.sort_by_key(|(_, host)| {
-            let has_traffic = host.rotations.iter().any(|it| it.baseline.total() > 0);
+            let has_traffic = host
+                .rotations
+                .iter()
+                .any(|rotation| rotation.baseline.total() > 0);
             Reverse((host.rejected_at, has_traffic, host.rotated_at()))
         });
         self.0.extend(all.into_iter().take(MAX_HOSTS));

@@ -30,18 +30,17 @@ impl Totals {
             let counts = [upgraded + ok, redirected, rejected, failed]
                 .into_iter()
                 .chain(durations);
-            totals
-                .values()
-                .zip(counts)
-                .for_each(|(sum, count)| *sum = sum.wrapping_add(count as u32));
+            for (sum, count) in totals.values().zip(counts) {
+                *sum = sum.wrapping_add(count as u32);
+            }
         }
         totals
     }
 
     pub fn add(&mut self, mut other: Self) {
-        self.values()
-            .zip(other.values())
-            .for_each(|(sum, count)| *sum = sum.wrapping_add(*count));
+        for (sum, count) in self.values().zip(other.values()) {
+            *sum = sum.wrapping_add(*count);
+        }
     }
 
     /// Moves on to `now` and returns the increase. A sum decreases when a route is removed, which counts as 0.
@@ -68,6 +67,7 @@ impl Totals {
         if all == 0 {
             return Latency::default();
         }
+
         let rank = f64::from(all) * share;
         let mut lower = 0.0;
         let mut below = 0.0;
@@ -79,7 +79,8 @@ impl Totals {
             if count >= rank {
                 return Latency::new(lower + (upper - lower) * (rank - below) / (count - below));
             }
-            (lower, below) = (upper, count);
+            lower = upper;
+            below = count;
         }
         Latency::new(lower)
     }
@@ -146,6 +147,7 @@ impl Sample {
     }
 }
 
+/// The sums of the samples of one minute.
 #[derive(Clone, Copy, Default)]
 pub struct Minute {
     pub requests: u64,
@@ -165,7 +167,7 @@ impl Minute {
     }
 }
 
-/// Oldest first.
+/// The samples of the last 15 minutes, oldest first.
 pub struct Series(pub [Sample; SAMPLES]);
 
 impl Default for Series {

@@ -11,6 +11,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_certs::map::Certificate;
 use portcullis_snapshot::backends::clusters::ClusterKey;
+use portcullis_telemetry::host_events::CertificateId;
 
 use super::affected::Affected;
 use super::checks::Checks;
@@ -29,6 +30,7 @@ pub type Onsets = BTreeMap<String, i64>;
 /// Seconds until the errors from before a repair have left the last minute of the history.
 const SETTLING: i64 = 60 + 2 * STEP as i64;
 
+/// The verdicts on all hosts and relayed ports.
 pub struct Survey {
     /// In Unix seconds.
     pub at: i64,
@@ -41,12 +43,13 @@ pub struct Survey {
     pub(super) is_partial: bool,
 }
 
+/// The state of one host, as its clients experience it.
 #[derive(Clone)]
 pub struct HostVerdict {
     pub host: ServedHost,
     pub tls: TlsState,
     pub certificate: Option<Arc<Certificate>>,
-    /// All that clients can get, of which `certificate` is the worst.
+    /// All certificates that clients can get, of which `certificate` is the worst.
     presented: Few<Arc<Certificate>>,
     /// The worst first, and one for each cause. Hosts share equal ones.
     pub problems: Box<[Arc<Problem>]>,
@@ -87,12 +90,14 @@ impl Survey {
             .filter(is_unsteady)
             .map(|verdict| &verdict.host.pattern);
         let hosts: Vec<_> = hosts.chain(history.hosts_with_errors()).collect();
-        // If the clock was set back, any certificate may not be valid yet. Only a full survey checks relays.
+
         let has_outage = self
             .configuration
             .last_addresses
             .as_ref()
-            .is_some_and(|it| it.has_outage(now));
+            .is_some_and(|addresses| addresses.has_outage(now));
+        // If the clock was set back, any certificate may not be valid yet. Only a full survey checks
+        // relays.
         if now < self.at
             || has_outage
             || !self.relays.is_empty()
@@ -130,15 +135,17 @@ impl Survey {
     /// Replaces the verdicts of `hosts` with those in `newer`.
     pub(super) fn merge(&mut self, newer: Self, hosts: &Affected) {
         let Affected::Hosts(hosts) = hosts else {
-            return *self = newer;
+            *self = newer;
+            return;
         };
-        (self.at, self.configuration, self.is_partial) = (newer.at, newer.configuration, true);
+
+        self.at = newer.at;
+        self.configuration = newer.configuration;
+        self.is_partial = true;
         let mut newer = newer.verdicts.into_iter().peekable();
         for host in hosts {
-            match (
-                self.position(host),
-                newer.next_if(|verdict| verdict.host.pattern == *host),
-            ) {
+            let verdict = newer.next_if(|verdict| verdict.host.pattern == *host);
+            match (self.position(host), verdict) {
                 (Ok(position), Some(verdict)) => self.verdicts[position] = verdict,
                 (Ok(position), None) => drop(self.verdicts.remove(position)),
                 (Err(position), Some(verdict)) => self.verdicts.insert(position, verdict),
@@ -147,7 +154,7 @@ impl Survey {
         }
     }
 
-    /// Checks `hosts`.
+    /// Checks `hosts`, and returns a survey with only their verdicts.
     #[must_use]
     pub(super) fn next(
         &self,
@@ -159,11 +166,21 @@ impl Survey {
         now: i64,
     ) -> Self {
         let mut checks = Checks::new(&configuration, now);
+        let mut pool = ProblemPool {
+            onsets,
+            known: HashMap::default(),
+        };
+
         let mut relays = if *hosts == Affected::All {
             relays(&configuration.snapshot)
         } else {
             Vec::new()
         };
+        for relay in &mut relays {
+            relay.problems = pool.intern(checks.relay(relay));
+        }
+
+        // With the same configuration, the hosts need not be collected from the snapshot again.
         let hosts = if !self.verdicts.is_empty() && self.is_complete_for(&configuration) {
             self.verdicts
                 .iter()
@@ -172,24 +189,8 @@ impl Survey {
         } else {
             served_hosts_among(&configuration.snapshot, hosts)
         };
+
         let mut earlier = self.in_order();
-        let mut known = HashMap::default();
-        let mut shared = |problem: Problem| {
-            let with_onset = |problem: &Problem| {
-                let since = onsets
-                    .get(&onset_key(problem))
-                    .copied()
-                    .unwrap_or(problem.since);
-                Arc::new(Problem {
-                    since,
-                    ..problem.clone()
-                })
-            };
-            known.entry(problem).or_insert_with_key(with_onset).clone()
-        };
-        for relay in &mut relays {
-            relay.problems = by_cause(checks.relay(relay)).map(&mut shared).collect();
-        }
         let verdicts = hosts.into_iter().map(|host| {
             let Tls {
                 state: tls,
@@ -198,34 +199,29 @@ impl Survey {
                 valid_until,
             } = checks.tls(&host);
             let presented = checks.presented(&host);
-            // What clients do comes before what the gate suspects.
-            let rejections = presented
-                .iter()
-                .filter_map(|it| checks.rotation(&host.pattern, it, history, rotations));
+
+            // Rejections by real clients come before a warning of the gate.
+            let rejections = presented.iter().filter_map(|certificate| {
+                checks.rotation(&host.pattern, certificate, history, rotations)
+            });
             let mut problems: Vec<_> = rejections.chain(problem).collect();
             problems.extend(checks.requests(&host));
+
+            // Errors in the traffic are a problem of their own only if no known failure explains them.
             let mut explained_until =
                 earlier(&host.pattern).map_or(0, |verdict| verdict.explained_until);
             if problems.iter().any(|problem| problem.state == State::Fails) {
                 explained_until = now + SETTLING;
             } else if now >= explained_until {
-                let is_explained = || {
-                    problems
-                        .iter()
-                        .any(|problem| problem.reason == Reason::CertificateRejected)
-                        || rotations
-                            .of(&host.pattern)
-                            .is_some_and(|it| now < it.rejected_at + SETTLING)
-                };
-                let handshakes = checks
-                    .handshakes(&host, history)
-                    .filter(|_| !is_explained());
-                problems.extend(checks.server_errors(&host, history).or(handshakes));
+                problems.extend(traffic_problem(
+                    &checks, &host, &problems, history, rotations, now,
+                ));
             }
+
             let is_steady =
                 problems.is_empty() && !host.routes.iter().any(ServedRoute::needs_external_server);
             let steady_until = if is_steady { valid_until } else { i64::MIN };
-            let problems = by_cause(problems).map(&mut shared).collect();
+            let problems = pool.intern(problems);
             HostVerdict {
                 host,
                 tls,
@@ -236,6 +232,7 @@ impl Survey {
                 steady_until,
             }
         });
+
         Self {
             at: now,
             verdicts: verdicts.collect(),
@@ -262,11 +259,9 @@ impl Survey {
         } in &self.verdicts
         {
             let old = earlier(&host.pattern).map(|old| &*old.presented);
-            if let Some(old) = old.filter(|old| {
-                old.iter()
-                    .map(|it| id(it))
-                    .ne(presented.iter().map(|it| id(it)))
-            }) {
+            if let Some(old) = old
+                && ids(old).ne(ids(presented))
+            {
                 Arc::make_mut(rotations).record(&host.pattern, [old, presented], history, self.at);
             }
             if problems
@@ -276,6 +271,7 @@ impl Survey {
                 Arc::make_mut(rotations).set_rejected(&host.pattern, self.at);
             }
         }
+
         if rotations.needs_pruning(self.at) {
             Arc::make_mut(rotations).prune(self.at);
         }
@@ -319,6 +315,58 @@ impl Survey {
     }
 }
 
+fn ids(certificates: &[Arc<Certificate>]) -> impl Iterator<Item = CertificateId> {
+    certificates.iter().map(|certificate| id(certificate))
+}
+
+/// Reports server errors, or else failed handshakes that no rejected certificate explains.
+fn traffic_problem(
+    checks: &Checks,
+    host: &ServedHost,
+    known: &[Problem],
+    history: &History,
+    rotations: &Rotations,
+    now: i64,
+) -> Option<Problem> {
+    if let Some(problem) = checks.server_errors(host, history) {
+        return Some(problem);
+    }
+
+    let problem = checks.handshakes(host, history)?;
+    let is_explained = known
+        .iter()
+        .any(|problem| problem.reason == Reason::CertificateRejected)
+        || rotations
+            .of(&host.pattern)
+            .is_some_and(|watched| now < watched.rejected_at + SETTLING);
+    if is_explained { None } else { Some(problem) }
+}
+
+/// Lets the hosts of one survey share equal problems, and dates each back to its onset.
+struct ProblemPool<'a> {
+    onsets: &'a Onsets,
+    known: HashMap<Problem, Arc<Problem>>,
+}
+
+impl ProblemPool<'_> {
+    fn intern(&mut self, problems: Vec<Problem>) -> Box<[Arc<Problem>]> {
+        by_cause(problems)
+            .map(|problem| self.intern_one(problem))
+            .collect()
+    }
+
+    fn intern_one(&mut self, problem: Problem) -> Arc<Problem> {
+        let shared = self.known.entry(problem).or_insert_with_key(|problem| {
+            let onset = self.onsets.get(&onset_key(problem));
+            Arc::new(Problem {
+                since: onset.copied().unwrap_or(problem.since),
+                ..problem.clone()
+            })
+        });
+        shared.clone()
+    }
+}
+
 /// The worst first, and one for each cause.
 fn by_cause(mut problems: Vec<Problem>) -> impl Iterator<Item = Problem> {
     problems.sort_by_key(|problem| problem.state);
@@ -357,7 +405,7 @@ impl HostVerdict {
             .host
             .tls_listeners
             .iter()
-            .filter_map(|it| configuration.inventory.listener(&it.id));
+            .filter_map(|listener| configuration.inventory.listener(&listener.id));
         routes
             .map(ServedRoute::owner)
             .chain(backends.map(|key| ObjectRef::new(Kind::Service, &key.service)))
@@ -380,12 +428,12 @@ impl HostVerdict {
             .objects(configuration)
             .into_iter()
             .flat_map(|object| configuration.about(&object));
-        all.filter(|it| {
-            it.severity > Severity::Info
+        all.filter(|diagnostic| {
+            diagnostic.severity > Severity::Info
                 && self
                     .problems
                     .iter()
-                    .all(|problem| problem.reason != it.reason)
+                    .all(|problem| problem.reason != diagnostic.reason)
         })
     }
 }

@@ -17,6 +17,7 @@ use crate::monitor::relays::Transport;
 const MAX_NAMED: usize = 20;
 
 impl Checks<'_> {
+    /// The worst problem of a backend: it has no endpoints, policies deny clients, or endpoints fail.
     pub(super) fn backend(
         &mut self,
         served: &ServedRoute,
@@ -39,6 +40,7 @@ impl Checks<'_> {
                 None => problem,
             });
         };
+
         if let Some(known) = self.backends.get(key) {
             return known.clone();
         }
@@ -80,9 +82,12 @@ impl Checks<'_> {
             .report
             .about(&Subject::Cluster(key.clone().into()));
         // Diagnostics about the Service itself concern its health check.
-        diagnostics
-            .iter()
-            .find(|it| it.object.as_ref().is_none_or(|it| it.kind != Kind::Service))
+        diagnostics.iter().find(|diagnostic| {
+            diagnostic
+                .object
+                .as_ref()
+                .is_none_or(|object| object.kind != Kind::Service)
+        })
     }
 
     pub(super) fn without_endpoints(
@@ -92,11 +97,9 @@ impl Checks<'_> {
         diagnostic: Option<&Diagnostic>,
     ) -> Problem {
         let service = &key.service;
-        let reason = diagnostic.map_or(Reason::NoEndpoints, |it| it.reason);
-        let message = match (
-            self.configuration.inventory.not_ready(key).len(),
-            diagnostic,
-        ) {
+        let reason = diagnostic.map_or(Reason::NoEndpoints, |found| found.reason);
+        let not_ready = self.configuration.inventory.not_ready(key).len();
+        let message = match (not_ready, diagnostic) {
             (0, Some(diagnostic)) => sentence(&diagnostic.message),
             (0, None) => format!("Service {service} has no endpoint."),
             (count, _) => format!(
@@ -104,6 +107,7 @@ impl Checks<'_> {
                 plural(count, "endpoint")
             ),
         };
+
         let repair = match reason {
             Reason::NoEndpoints => self.repairs.endpoints(service),
             _ => self.repairs.edit(
@@ -123,15 +127,19 @@ impl Checks<'_> {
         }
     }
 
-    /// `relayed` is `None` for HTTP.
+    /// Describes the endpoint that started to fail last. `relayed` is `None` for HTTP.
     pub fn unhealthy(&self, cluster: &Cluster, relayed: Option<Transport>) -> Option<Problem> {
         if let Some(problem) = self.unresolved(cluster) {
             return Some(problem);
         }
+
         let cluster = &*cluster.live();
         let Some((endpoint, failure)) = cluster.failing().max_by_key(|(_, failure)| failure.since)
         else {
-            return self.silent(cluster).filter(|_| relayed.is_none());
+            return match relayed {
+                None => self.unresponsive(cluster),
+                Some(_) => None,
+            };
         };
         let service = &cluster.key.service;
         let all = cluster.endpoints.len();
@@ -141,6 +149,7 @@ impl Checks<'_> {
             FailureKind::Check => "fails its health check",
             FailureKind::Ejected => "is ejected: it fails requests that its peers serve",
         };
+
         let none_left = if all > 1 {
             format!(" All {all} endpoints are unhealthy.")
         } else {
@@ -155,14 +164,16 @@ impl Checks<'_> {
                 format!(" Healthy endpoints: {left} of {all}."),
             ),
         };
-        let zone = match state == State::Degraded && cluster.has_lost_zone() {
-            true => " None is for the zone of this replica, so requests go to other zones.",
-            false => "",
+        let zone = if state == State::Degraded && cluster.has_lost_zone() {
+            " None is for the zone of this replica, so requests go to other zones."
+        } else {
+            ""
         };
         let ejected = cluster
             .failing()
-            .filter(|(it, failure)| failure.kind == FailureKind::Ejected && *it != endpoint);
-        let others = also_ejected(ejected.map(|(it, _)| it));
+            .filter(|(other, failure)| failure.kind == FailureKind::Ejected && *other != endpoint);
+        let others = also_ejected(ejected.map(|(other, _)| other));
+
         let repair = match failure.kind {
             FailureKind::Connect | FailureKind::Check => {
                 self.repairs.backend(service, endpoint, relayed)
@@ -182,7 +193,7 @@ impl Checks<'_> {
         })
     }
 
-    fn silent(&self, cluster: &Cluster) -> Option<Problem> {
+    fn unresponsive(&self, cluster: &Cluster) -> Option<Problem> {
         let endpoint = cluster.silent().next()?;
         let service = &cluster.key.service;
         Some(Problem {

@@ -19,6 +19,7 @@ use super::{Checks, is_error};
 use crate::monitor::hosts::ServedHost;
 use crate::monitor::problem::{Problem, State, date, sentence};
 
+/// What a client finds when it connects to a host with TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TlsState {
@@ -36,12 +37,24 @@ pub enum TlsState {
     Missing,
 }
 
+/// The result of checking the certificates of a host.
 pub struct Tls {
     pub state: TlsState,
     pub certificate: Option<Arc<Certificate>>,
     pub problem: Option<Problem>,
     /// When the first of the certificates that were checked expires, in Unix seconds.
     pub valid_until: i64,
+}
+
+impl Tls {
+    fn without_certificate(state: TlsState) -> Self {
+        Self {
+            state,
+            certificate: None,
+            problem: None,
+            valid_until: i64::MAX,
+        }
+    }
 }
 
 impl TlsState {
@@ -86,71 +99,75 @@ impl TlsState {
 impl Checks<'_> {
     /// The worst result among the listeners and key algorithms of the host.
     pub fn tls(&self, host: &ServedHost) -> Tls {
+        // As a server name, `*.example.com` finds the wildcard of `example.com`.
+        let name = host.pattern.to_string();
+        let of_listeners = host
+            .tls_listeners
+            .iter()
+            .map(|listener| self.listener_tls(host, &name, listener));
+        worst(of_listeners)
+            .or_else(|| self.ingress_tls(host, &name))
+            .unwrap_or_else(|| Tls::without_certificate(TlsState::Plain))
+    }
+
+    /// Judges what a Gateway's listener presents for the server name `name`.
+    fn listener_tls(&self, host: &ServedHost, name: &str, listener: &Listener) -> Tls {
+        if listener.mode == ListenerMode::TlsPassthrough {
+            return Tls::without_certificate(TlsState::Passthrough);
+        }
+
+        let snapshot = &self.configuration.snapshot;
+        let client = (Some(name), ClientKeys::ALL);
+        let mut results = Vec::new();
+        for mut certificate in snapshot.certificates_of(listener, name) {
+            if listener.uses_default_certificate {
+                certificate = snapshot
+                    .certificates
+                    .or_valid(certificate, client, true, self.now);
+            }
+            results.push(self.certificate(&host.pattern, Some(certificate), Some(listener)));
+        }
+        let mut tls = worst_of_listener(results)
+            .unwrap_or_else(|| self.certificate(&host.pattern, None, Some(listener)));
+
+        // An issuer's error is the cause, so it replaces the problem that follows from it.
+        if listener.uses_default_certificate {
+            tls.problem = self
+                .not_issued(host, Some(listener), tls.state)
+                .or(tls.problem);
+        }
+        tls
+    }
+
+    /// Judges what is presented for the host of an Ingress. `None` if it is meant for plain HTTP.
+    fn ingress_tls(&self, host: &ServedHost, name: &str) -> Option<Tls> {
+        let rules = host.ingress.as_ref()?;
+        if rules.passthrough.is_some() {
+            return Some(Tls::without_certificate(TlsState::Passthrough));
+        }
+
         let map = &self.configuration.snapshot.certificates;
         let pattern = &host.pattern;
-        // As a server name, `*.example.com` finds the wildcard of `example.com`.
-        let name = pattern.to_string();
-        let without = |state| Tls {
-            state,
-            certificate: None,
-            problem: None,
-            valid_until: i64::MAX,
+        // No certificate can cover the names that rules without a host serve.
+        let wants_tls = rules.has_tls && *pattern != HostPattern::Any;
+        let uses_default = wants_tls
+            || map
+                .default
+                .iter()
+                .any(|bound| bound.certificate.pair.covers(pattern));
+        let certificates = match map.find(name) {
+            Some(own) => own,
+            None if uses_default => &map.default,
+            None => return None,
         };
-        let or_valid = |chosen, only_common| {
-            map.or_valid(
-                chosen,
-                (Some(&name), ClientKeys::ALL),
-                only_common,
-                self.now,
-            )
-        };
-        let of_listeners = host.tls_listeners.iter().map(|listener| {
-            if listener.mode == ListenerMode::TlsPassthrough {
-                return without(TlsState::Passthrough);
-            }
-            let judge = |certificate| self.certificate(pattern, certificate, Some(&**listener));
-            let certificates = self.configuration.snapshot.certificates_of(listener, &name);
-            let certificates = certificates.map(|it| {
-                if listener.uses_default_certificate {
-                    or_valid(it, true)
-                } else {
-                    it
-                }
-            });
-            let tls = worst_of_listener(certificates.map(|it| judge(Some(it))).collect())
-                .unwrap_or_else(|| judge(None));
-            let not_issued = listener
-                .uses_default_certificate
-                .then(|| self.not_issued(host, Some(listener), tls.state));
-            Tls {
-                problem: not_issued.flatten().or(tls.problem),
-                ..tls
-            }
-        });
-        let of_ingress = || {
-            let rules = host.ingress.as_ref()?;
-            if rules.passthrough.is_some() {
-                return Some(without(TlsState::Passthrough));
-            }
-            // No certificate can cover the names that rules without a host serve.
-            let wants_tls = rules.has_tls && *pattern != HostPattern::Any;
-            let uses_default = wants_tls
-                || map
-                    .default
-                    .iter()
-                    .any(|it| it.certificate.pair.covers(pattern));
-            let certificates = map.find(&name).or(uses_default.then_some(&map.default))?;
-            let tls = worst(certificates.iter().map(|it| {
-                self.certificate(pattern, Some(or_valid(&it.certificate, false)), None)
-            }))?;
-            Some(Tls {
-                problem: self.not_issued(host, None, tls.state).or(tls.problem),
-                ..tls
-            })
-        };
-        worst(of_listeners)
-            .or_else(of_ingress)
-            .unwrap_or_else(|| without(TlsState::Plain))
+
+        let client = (Some(name), ClientKeys::ALL);
+        let mut tls = worst(certificates.iter().map(|bound| {
+            let presented = map.or_valid(&bound.certificate, client, false, self.now);
+            self.certificate(pattern, Some(presented), None)
+        }))?;
+        tls.problem = self.not_issued(host, None, tls.state).or(tls.problem);
+        Some(tls)
     }
 
     /// Judges the certificate that a listener, or else an Ingress, presents for `host`.
@@ -161,15 +178,19 @@ impl Checks<'_> {
         listener: Option<&Listener>,
     ) -> Tls {
         let snapshot = &self.configuration.snapshot;
-        let state = certificate.map_or(TlsState::Missing, |it| {
-            TlsState::of(it, host, snapshot, self.now)
+        let state = certificate.map_or(TlsState::Missing, |presented| {
+            TlsState::of(presented, host, snapshot, self.now)
         });
-        let problem = certificate.and_then(|certificate| self.of_certificate(state, certificate));
-        let problem = problem.or_else(|| self.of_reference(state, host, listener));
-        let problem = problem.or_else(|| self.of_file(certificate?));
-        let problem = problem.or_else(|| self.of_renewal(certificate?));
-        let problem = problem.or_else(|| self.of_doubt(certificate?));
-        let valid_until = certificate.map_or(i64::MAX, |it| it.pair.accepted_until);
+
+        // Only the first problem is reported. Those that make the host fail come first.
+        let problem = certificate
+            .and_then(|certificate| self.invalid_certificate(state, certificate))
+            .or_else(|| self.unusable_secret(state, host, listener))
+            .or_else(|| self.invalid_file(certificate?))
+            .or_else(|| self.renewal_requested(certificate?))
+            .or_else(|| self.gate_warning(certificate?));
+
+        let valid_until = certificate.map_or(i64::MAX, |presented| presented.pair.accepted_until);
         Tls {
             state,
             certificate: certificate.cloned(),
@@ -186,26 +207,31 @@ impl Checks<'_> {
         tls: TlsState,
     ) -> Option<Problem> {
         let parent = listener
-            .and_then(|it| self.configuration.inventory.listener(&it.id))
-            .map(|it| &it.owner);
+            .and_then(|listener| self.configuration.inventory.listener(&listener.id))
+            .map(|source| &source.owner);
         let owners = host
             .routes
             .iter()
             .map(|route| route.owner())
             .chain(parent.cloned());
-        let patterns = [
-            Some(host.pattern.clone()),
-            host.pattern.wildcard().filter(|_| parent.is_some()),
-        ];
+
+        // An object can have many hosts, and only the message says which one is meant.
+        let wildcard = if parent.is_some() {
+            host.pattern.wildcard()
+        } else {
+            None
+        };
+        let patterns = [Some(host.pattern.clone()), wildcard];
         let diagnostic = owners
             .flat_map(|owner| self.configuration.about(&owner))
-            .find(|it| {
-                it.reason == Reason::CertificateNotIssued
+            .find(|diagnostic| {
+                diagnostic.reason == Reason::CertificateNotIssued
                     && patterns
                         .iter()
                         .flatten()
-                        .any(|pattern| it.message.contains(&format!(" {pattern}:")))
+                        .any(|pattern| diagnostic.message.contains(&format!(" {pattern}:")))
             })?;
+
         let repair = match parent {
             Some(parent) => self.repairs.edit(
                 parent,
@@ -213,18 +239,14 @@ impl Checks<'_> {
             ),
             None => self.repairs.not_issued(&host.pattern),
         };
+        let (state, symptom) = match tls {
+            TlsState::Valid => (State::Degraded, "Certificate not renewed"),
+            _ => (State::Fails, tls.symptom()),
+        };
         Some(Problem {
-            state: if tls == TlsState::Valid {
-                State::Degraded
-            } else {
-                State::Fails
-            },
+            state,
             reason: diagnostic.reason,
-            symptom: if tls == TlsState::Valid {
-                "Certificate not renewed"
-            } else {
-                tls.symptom()
-            },
+            symptom,
             object: diagnostic.object.clone(),
             message: sentence(&diagnostic.message),
             repair,
@@ -232,8 +254,8 @@ impl Checks<'_> {
         })
     }
 
-    /// A problem of the certificate that is in use.
-    fn of_certificate(&self, state: TlsState, certificate: &Certificate) -> Option<Problem> {
+    /// The certificate in use is revoked, or its chain is outside its validity period.
+    fn invalid_certificate(&self, state: TlsState, certificate: &Certificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
         let pair = &certificate.pair;
         let from = pair.accepted_from;
@@ -256,6 +278,7 @@ impl Checks<'_> {
             ),
             _ => return None,
         };
+
         let is_leaf =
             state == TlsState::Revoked || !(pair.not_before..=pair.not_after).contains(&self.now);
         let subject = if is_leaf {
@@ -275,22 +298,25 @@ impl Checks<'_> {
     }
 
     /// The certificate is from the last good version of its file.
-    fn of_file(&self, certificate: &Certificate) -> Option<Problem> {
+    fn invalid_file(&self, certificate: &Certificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
         let object = ObjectRef::new(Kind::Secret, secret);
         let of_leaf = self
             .configuration
             .report
             .about(&Subject::Staple(certificate.pair.fingerprint));
-        let is_of_file = |it: &&Diagnostic| {
-            is_error(it) && of_leaf.iter().all(|other| other.reason != it.reason)
+        let is_of_file = |diagnostic: &&Diagnostic| {
+            is_error(diagnostic)
+                && of_leaf
+                    .iter()
+                    .all(|other| other.reason != diagnostic.reason)
         };
         let found = self.configuration.about(&object).find(is_of_file)?;
         Some(self.degraded_by(found, secret, "Fallback certificate"))
     }
 
     /// The gate serves the certificate, although clients may reject it.
-    fn of_doubt(&self, certificate: &Certificate) -> Option<Problem> {
+    fn gate_warning(&self, certificate: &Certificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
         let object = Some(ObjectRef::new(Kind::Secret, secret));
         let mut diagnostics = self
@@ -298,8 +324,11 @@ impl Checks<'_> {
             .report
             .about(&Subject::Staple(certificate.pair.fingerprint))
             .iter();
-        let found = diagnostics.find(|it| {
-            it.object == object && Flaw::ALL.iter().any(|flaw| flaw.reason() == it.reason)
+        let found = diagnostics.find(|diagnostic| {
+            diagnostic.object == object
+                && Flaw::ALL
+                    .iter()
+                    .any(|flaw| flaw.reason() == diagnostic.reason)
         })?;
         Some(self.degraded_by(found, secret, "Clients may reject the certificate"))
     }
@@ -323,7 +352,7 @@ impl Checks<'_> {
     }
 
     /// The certificate is still valid, but its CA requests a new one.
-    fn of_renewal(&self, certificate: &Certificate) -> Option<Problem> {
+    fn renewal_requested(&self, certificate: &Certificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
         let answer = self
             .configuration
@@ -331,6 +360,7 @@ impl Checks<'_> {
             .certificates
             .revocation(&certificate.pair)?
             .ari_answer()?;
+
         let subject = format!("the certificate in Secret {secret}");
         let (reason, symptom, message) = match answer.verdict {
             Verdict::RevocationAnnounced => {
@@ -351,6 +381,7 @@ impl Checks<'_> {
             }
             _ => return None,
         };
+
         let object = Some(ObjectRef::new(Kind::Secret, secret));
         let repair = self.repairs.renewal(secret);
         Some(Problem {
@@ -365,7 +396,7 @@ impl Checks<'_> {
     }
 
     /// A problem of the Secret that should be in use. The host is degraded while its last good certificate is valid.
-    fn of_reference(
+    fn unusable_secret(
         &self,
         tls: TlsState,
         host: &HostPattern,
@@ -373,18 +404,20 @@ impl Checks<'_> {
     ) -> Option<Problem> {
         let (secret, diagnostic) = self.reference(host, listener);
         let (state, symptom) = match tls {
-            TlsState::Valid => diagnostic
-                .filter(|it| is_error(it))
-                .map(|_| (State::Degraded, "Fallback certificate"))?,
+            TlsState::Valid if diagnostic.is_some_and(is_error) => {
+                (State::Degraded, "Fallback certificate")
+            }
+            TlsState::Valid => return None,
             _ => (State::Fails, tls.symptom()),
         };
+
         let (reason, message) = match (diagnostic, secret) {
-            (Some(it), Some(secret))
-                if it.reason == Reason::SecretNotFound && state == State::Fails =>
+            (Some(found), Some(secret))
+                if found.reason == Reason::SecretNotFound && state == State::Fails =>
             {
-                (it.reason, format!("Secret {secret} does not exist."))
+                (found.reason, format!("Secret {secret} does not exist."))
             }
-            (Some(it), _) => (it.reason, sentence(&it.message)),
+            (Some(found), _) => (found.reason, sentence(&found.message)),
             (None, Some(secret)) => (
                 Reason::HostMismatch,
                 format!("The certificate in Secret {secret} does not cover the host."),
@@ -394,7 +427,8 @@ impl Checks<'_> {
                 "No certificate covers the host.".into(),
             ),
         };
-        let owner = diagnostic.and_then(|it| it.object.as_ref());
+
+        let owner = diagnostic.and_then(|found| found.object.as_ref());
         let repair = match (secret, owner) {
             (None, Some(owner)) if listener.is_some() => self
                 .repairs
@@ -431,36 +465,43 @@ impl Checks<'_> {
         {
             let error = configuration
                 .about(&source.owner)
-                .find(|it| it.field == source.field && is_error(it));
-            return match error.map(|it| it.reason) {
+                .find(|diagnostic| diagnostic.field == source.field && is_error(diagnostic));
+            return match error.map(|error| error.reason) {
                 Some(Reason::InvalidCertificateRef) => (source.secret.as_ref(), error),
                 // A listener that is invalid for another reason presents no certificate either.
-                Some(_) if listener.is_some_and(|it| it.certificates.is_empty()) => (None, error),
+                Some(_) if listener.is_some_and(|listener| listener.certificates.is_empty()) => {
+                    (None, error)
+                }
                 _ => (source.secret.as_ref(), None),
             };
         }
+
         let map = &configuration.snapshot.certificates;
         let provider = [Some(host.clone()), host.wildcard()]
             .into_iter()
             .flatten()
-            .find(|it| map.get(it).is_some());
+            .find(|pattern| map.get(pattern).is_some());
         let of_provider = provider.map_or(Subject::DefaultCertificate, Subject::Certificates);
         let mut diagnostics = configuration
             .report
             .about(&Subject::Certificates(host.clone()));
-        // The hold of a wildcard or of the default certificate.
+
+        // A held update of a wildcard or of the default certificate is reported there, and not for
+        // each host that uses it.
         if diagnostics.is_empty()
             && map
                 .find(&host.to_string())
                 .unwrap_or(&map.default)
                 .iter()
-                .any(|it| it.hold.is_some())
+                .any(|bound| bound.hold.is_some())
         {
             diagnostics = configuration.report.about(&of_provider);
         }
         (
             configuration.inventory.secret_of(host),
-            diagnostics.iter().max_by_key(|it| it.severity),
+            diagnostics
+                .iter()
+                .max_by_key(|diagnostic| diagnostic.severity),
         )
     }
 }
@@ -485,10 +526,10 @@ fn worst_of_listener(mut all: Vec<Tls>) -> Option<Tls> {
     if all.iter().any(|tls| tls.state == TlsState::Valid) {
         let out_of_date = all
             .iter_mut()
-            .filter(|it| matches!(it.state, TlsState::Expired | TlsState::NotYetValid));
-        out_of_date
-            .filter_map(|tls| tls.problem.as_mut())
-            .for_each(|problem| problem.state = State::Degraded);
+            .filter(|tls| matches!(tls.state, TlsState::Expired | TlsState::NotYetValid));
+        for problem in out_of_date.filter_map(|tls| tls.problem.as_mut()) {
+            problem.state = State::Degraded;
+        }
     }
     worst(all.into_iter())
 }

@@ -8,23 +8,21 @@ use crate::monitor::hosts::ServedRoute;
 use crate::monitor::problem::{Problem, State};
 
 impl Checks<'_> {
+    /// Reports an outage of the rate limit server, if the route has a shared limit.
     pub fn limit_server(&self, served: &ServedRoute) -> Option<Problem> {
-        served.policies().find(|policy| {
-            policy
-                .limits
-                .as_ref()
-                .is_some_and(|it| it.has_shared_rate())
-        })?;
-        let health = self
-            .configuration
-            .limit_sharing
-            .as_ref()?
-            .health
-            .borrow()
-            .clone();
+        let mut limits = served
+            .policies()
+            .filter_map(|policy| policy.limits.as_ref());
+        if !limits.any(|limits| limits.has_shared_rate()) {
+            return None;
+        }
+
+        let sharing = self.configuration.limit_sharing.as_ref()?;
+        let health = sharing.health.borrow().clone();
         let Health::Down { message, since } = health else {
             return None;
         };
+
         let text = "Check that the server runs and the gateway can reach it, or correct rate-limit-server and its \
                     Secret";
         Some(Problem {

@@ -12,7 +12,7 @@ use crate::monitor::hosts::ServedRoute;
 use crate::monitor::problem::{Problem, State};
 
 impl Checks<'_> {
-    /// A name of the route whose last addresses are in use.
+    /// Reports the first name of the route that no longer resolves, and whose last addresses are used.
     pub(super) fn dns_outage(&self, served: &ServedRoute) -> Option<Problem> {
         let route = &served.route;
         let clusters = &self.configuration.snapshot.clusters;
@@ -32,47 +32,53 @@ impl Checks<'_> {
             .policy
             .mirror
             .iter()
-            .flat_map(|it| &it.target)
-            .map(|it| &it.server);
+            .flat_map(|mirror| &mirror.target)
+            .map(|target| &target.server);
         let of_urls = of_auth.chain(of_mirror).filter_map(|server| match server {
             Server::Service(_, endpoint) | Server::Name(endpoint) => Some(endpoint),
             Server::Variable => None,
         });
-        backend
-            .map(|it| &**it)
+
+        let mut endpoints = backend
+            .map(|endpoint| &**endpoint)
             .into_iter()
-            .chain(of_urls)
-            .find_map(|endpoint| {
-                let Endpoint::Name { host, port } = endpoint else {
-                    return None;
-                };
-                let outage = self
-                    .configuration
-                    .last_addresses
-                    .as_ref()?
-                    .outage(host, *port, self.now)?;
-                Some(Problem {
-                    state: State::Degraded,
-                    reason: Reason::NameNotResolved,
-                    symptom: "DNS lost",
-                    object: Some(served.owner()),
-                    message: format!(
-                        "Cannot resolve {}: {}. Its last addresses stay in use.",
-                        &**host, outage.error
-                    ),
-                    repair: self.repairs.name(host),
-                    since: outage.since,
-                })
-            })
+            .chain(of_urls);
+        endpoints.find_map(|endpoint| self.name_outage(served, endpoint))
+    }
+
+    fn name_outage(&self, served: &ServedRoute, endpoint: &Endpoint) -> Option<Problem> {
+        let Endpoint::Name { host, port } = endpoint else {
+            return None;
+        };
+        let outage = self
+            .configuration
+            .last_addresses
+            .as_ref()?
+            .outage(host, *port, self.now)?;
+
+        Some(Problem {
+            state: State::Degraded,
+            reason: Reason::NameNotResolved,
+            symptom: "DNS lost",
+            object: Some(served.owner()),
+            message: format!(
+                "Cannot resolve {}: {}. Its last addresses stay in use.",
+                &**host, outage.error
+            ),
+            repair: self.repairs.name(host),
+            since: outage.since,
+        })
     }
 
     /// A backend whose name has no known address.
     pub(super) fn unresolved(&self, cluster: &Cluster) -> Option<Problem> {
-        let ((host, _, resolution), service) = (cluster.name()?, &cluster.key.service);
+        let (host, _, resolution) = cluster.name()?;
+        let service = &cluster.key.service;
         let answer = resolution.answer.load_full()?;
         let Err(Unresolved::NotFound(error)) = &answer.addresses else {
             return None;
         };
+
         Some(Problem {
             state: State::Fails,
             reason: Reason::NameNotResolved,

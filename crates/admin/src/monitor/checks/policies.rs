@@ -24,7 +24,7 @@ impl Checks<'_> {
         let mut denials = cluster
             .endpoints
             .iter()
-            .filter_map(|it| denial(snapshot, cluster, it, client));
+            .filter_map(|endpoint| denial(snapshot, cluster, endpoint, client));
         let decision = denials.next()?;
         let denying = 1 + denials.count();
         let all = cluster.endpoints.len();
@@ -36,6 +36,7 @@ impl Checks<'_> {
                 format!("{denying} of {all} endpoints of Service {service}"),
             )
         };
+
         let clients = client.map_or("browsers".into(), |client| client.to_string());
         let policy = decision
             .policy
@@ -60,19 +61,21 @@ impl Checks<'_> {
                 format!("Policies close {backend} to {clients}: {decision}."),
             ),
         };
+
+        let repair = match &policy {
+            Some(policy) => self.repairs.edit(policy, "Allow the clients of this host"),
+            None if decision.reason == Reason::WaypointRequired => self.repairs.edit(
+                &ObjectRef::new(Kind::Service, service),
+                "Restrict the routes with annotations, then set that label to false",
+            ),
+            None => self.repairs.policies(),
+        };
         Some(Problem {
             state,
             reason: diagnostics::Reason::PolicyDenies,
             symptom: "403 response",
             message,
-            repair: match &policy {
-                Some(policy) => self.repairs.edit(policy, "Allow the clients of this host"),
-                None if decision.reason == Reason::WaypointRequired => self.repairs.edit(
-                    &ObjectRef::new(Kind::Service, service),
-                    "Restrict the routes with annotations, then set that label to false",
-                ),
-                None => self.repairs.policies(),
-            },
+            repair,
             object: policy.or_else(|| Some(ObjectRef::new(Kind::Service, service))),
             since: self.now,
         })
@@ -99,6 +102,7 @@ pub fn denial<'a>(
     if workloads.is_empty() {
         return None;
     }
+
     let address = endpoint.policy_address();
     let destination = address.ip();
     let port = address.port();
@@ -109,6 +113,7 @@ pub fn denial<'a>(
             reason: Reason::Undecidable,
         });
     }
+
     let decide = |source| {
         workloads.decide(
             namespace,
@@ -124,19 +129,28 @@ pub fn denial<'a>(
         workloads
             .at(destination, namespace)
             .iter()
-            .flat_map(|it| it.policies.policies())
+            .flat_map(|workload| workload.policies.policies())
     };
     let mut decision = decide(client.unwrap_or(Ipv4Addr::UNSPECIFIED.into()));
-    let others = policies()
-        .flat_map(|policy| boundaries(policy))
-        .chain([Ipv6Addr::UNSPECIFIED.into()]);
-    let may_allow = || {
-        let others: Vec<_> = others.take(MAX_BOUNDARIES + 1).collect();
-        others.len() > MAX_BOUNDARIES || others.into_iter().any(|source| decide(source).allowed)
-    };
-    if decision.allowed || client.is_none() && may_allow() {
+    if decision.allowed {
         return None;
     }
+
+    // A decision can only change at the edge of a network that a policy names, so these addresses
+    // stand for all clients.
+    if client.is_none() {
+        let sources: Vec<_> = policies()
+            .flat_map(|policy| boundaries(policy))
+            .chain([Ipv6Addr::UNSPECIFIED.into()])
+            .take(MAX_BOUNDARIES + 1)
+            .collect();
+        if sources.len() > MAX_BOUNDARIES
+            || sources.into_iter().any(|source| decide(source).allowed)
+        {
+            return None;
+        }
+    }
+
     if decision.reason == Reason::NoneAllowed {
         decision.policy = policies()
             .find(|policy| policy.action == Action::Allow)
@@ -152,13 +166,12 @@ fn boundaries(policy: &Authorization) -> impl Iterator<Item = IpAddr> {
         .iter()
         .flat_map(|group| &group.rules)
         .flat_map(|rule| &rule.matches);
-    let networks =
-        matches
-            .flat_map(|it| &it.conditions)
-            .flat_map(|condition| match &condition.values {
-                Values::SourceIps(networks) => &networks[..],
-                _ => &[],
-            });
+    let networks = matches
+        .flat_map(|matcher| &matcher.conditions)
+        .flat_map(|condition| match &condition.values {
+            Values::SourceIps(networks) => &networks[..],
+            _ => &[],
+        });
     networks.flat_map(|network| {
         let after = match network.broadcast() {
             IpAddr::V4(last) => Ipv4Addr::from_bits(last.to_bits().wrapping_add(1)).into(),

@@ -23,30 +23,51 @@ impl Checks<'_> {
 
     /// Requests cause the fetches, so a provider has no problem before the first one that needs it.
     pub fn provider(&self, served: &ServedRoute) -> Option<Problem> {
-        let problems = served.policies().flat_map(|it| it.authentication.providers()).filter_map(|(provider, prefix)| {
-            let (Outage { error, since }, has_keys) =
-                self.configuration.providers.as_ref()?.outage(provider)?;
-            let (state, symptom, consequence) = match has_keys {
-                true => (State::Degraded, "Provider lost", "The last keys stay in use."),
-                false => (State::Fails, "503 response", "Requests that need its keys get 503."),
-            };
-            let action = format!(
-                "Check that the provider runs and the gateway can reach it, or correct {prefix}-issuer and \
+        served
+            .policies()
+            .flat_map(|policy| policy.authentication.providers())
+            .filter_map(|(provider, prefix)| self.provider_outage(served, provider, prefix))
+            .min_by_key(|problem| problem.state)
+    }
+
+    /// `prefix` starts the names of the annotations that configure `provider`.
+    fn provider_outage(
+        &self,
+        served: &ServedRoute,
+        provider: &Arc<Provider>,
+        prefix: &str,
+    ) -> Option<Problem> {
+        let (Outage { error, since }, has_keys) =
+            self.configuration.providers.as_ref()?.outage(provider)?;
+        let (state, symptom, consequence) = if has_keys {
+            (
+                State::Degraded,
+                "Provider lost",
+                "The last keys stay in use.",
+            )
+        } else {
+            (
+                State::Fails,
+                "503 response",
+                "Requests that need its keys get 503.",
+            )
+        };
+
+        let action = format!(
+            "Check that the provider runs and the gateway can reach it, or correct {prefix}-issuer and \
                  {prefix}-ca-secret"
-            );
-            Some(Problem {
-                state,
-                reason: Reason::ProviderUnavailable,
-                symptom,
-                message: format!(
-                    "The last request to the issuer {} failed: {error}. {consequence}",
-                    provider.issuer
-                ),
-                repair: self.repairs.edit(&served.owner(), &action),
-                object: Some(served.owner()),
-                since: i64::try_from(since).unwrap_or(self.now),
-            })
-        });
-        problems.min_by_key(|problem| problem.state)
+        );
+        Some(Problem {
+            state,
+            reason: Reason::ProviderUnavailable,
+            symptom,
+            message: format!(
+                "The last request to the issuer {} failed: {error}. {consequence}",
+                provider.issuer
+            ),
+            repair: self.repairs.edit(&served.owner(), &action),
+            object: Some(served.owner()),
+            since: i64::try_from(since).unwrap_or(self.now),
+        })
     }
 }

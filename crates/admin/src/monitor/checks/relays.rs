@@ -9,6 +9,7 @@ use crate::monitor::problem::{Problem, State};
 use crate::monitor::relays::{Relay, RelayBackend, Transport};
 
 impl Checks<'_> {
+    /// The problems of a port, of its route and of its backends.
     pub fn relay(&self, relay: &Relay) -> Vec<Problem> {
         let symptom = match relay.port.transport {
             Transport::Tcp => CLOSED_CONNECTION,
@@ -20,10 +21,13 @@ impl Checks<'_> {
             let found: Vec<_> = relay
                 .backends
                 .iter()
-                .filter_map(|it| self.relayed_to(relay, owner, it))
+                .filter_map(|backend| self.relayed_to(relay, owner, backend))
                 .collect();
-            let is_partial =
-                found.iter().filter(|it| it.state == State::Fails).count() < relay.backends.len();
+            let is_partial = found
+                .iter()
+                .filter(|problem| problem.state == State::Fails)
+                .count()
+                < relay.backends.len();
             problems.extend(found.into_iter().map(|problem| match problem.state {
                 State::Fails if is_partial => Problem {
                     state: State::Degraded,
@@ -33,10 +37,13 @@ impl Checks<'_> {
                 _ => problem,
             }));
         }
-        problems
-            .iter_mut()
-            .filter(|it| it.state == State::Fails)
-            .for_each(|it| it.symptom = symptom);
+
+        // Clients of a port get no status code, so all failures look the same to them.
+        for problem in &mut problems {
+            if problem.state == State::Fails {
+                problem.symptom = symptom;
+            }
+        }
         problems
     }
 
@@ -46,7 +53,7 @@ impl Checks<'_> {
             Some(id) => self.configuration.listener_error(id),
             None => self
                 .about_entry(relay)
-                .find(|it| it.reason == Reason::PortUnavailable),
+                .find(|error| error.reason == Reason::PortUnavailable),
         }?;
         let action = match error.reason {
             Reason::PortUnavailable => "Make the port available, or change it",
@@ -79,12 +86,14 @@ impl Checks<'_> {
         backend: &RelayBackend,
     ) -> Option<Problem> {
         let Some(key) = &backend.key else {
+            // `of_route` has already reported a closed route.
             let is_closed = relay
                 .route
                 .as_ref()
-                .is_some_and(|it| matches!(it.route.action, RouteAction::Refuse(_)));
+                .is_some_and(|relayed| matches!(relayed.route.action, RouteAction::Refuse(_)));
             return (!is_closed).then(|| self.without_backend(owner, ""));
         };
+
         let transport = relay.port.transport;
         let Some(cluster) = backend
             .cluster
@@ -93,17 +102,18 @@ impl Checks<'_> {
         else {
             let diagnostic = match transport {
                 Transport::Tcp => self.about_cluster(key),
-                Transport::Udp => self.about_entry(relay).find(|it| {
+                Transport::Udp => self.about_entry(relay).find(|error| {
                     [
                         Reason::ServiceNotFound,
                         Reason::ServicePortNotFound,
                         Reason::ExternalNameRefused,
                     ]
-                    .contains(&it.reason)
+                    .contains(&error.reason)
                 }),
             };
             return Some(self.without_endpoints(owner, key, diagnostic));
         };
+
         let problems = self
             .denied(cluster, None)
             .into_iter()
@@ -120,6 +130,6 @@ impl Checks<'_> {
             .map(|owner| self.configuration.about(owner));
         all.into_iter()
             .flatten()
-            .filter(move |it| it.field == field && is_error(it))
+            .filter(move |diagnostic| diagnostic.field == field && is_error(diagnostic))
     }
 }

@@ -26,32 +26,35 @@ impl Checks<'_> {
             .ingress
             .as_ref()
             .map(|_| map.find(&name).unwrap_or(&map.default));
+
         // The names of a wildcard can select any certificate of a listener.
         let is_wide = !matches!(host.pattern, HostPattern::Exact(_));
         let for_names = host
             .tls_listeners
             .iter()
             .filter(|_| is_wide)
-            .flat_map(|it| &it.certificates);
+            .flat_map(|listener| &listener.certificates);
         let bound = of_ingress
             .into_iter()
             .chain(for_names)
-            .flat_map(|it| it.iter())
-            .map(|it| &it.certificate);
+            .flat_map(|certificates| certificates.iter())
+            .map(|bound| &bound.certificate);
         let of_listeners = host
             .tls_listeners
             .iter()
-            .flat_map(|it| snapshot.certificates_of(it, &name));
+            .flat_map(|listener| snapshot.certificates_of(listener, &name));
+
         let mut all: Vec<_> = bound
             .chain(of_listeners)
-            .filter(|it| it.secret.is_some())
+            .filter(|certificate| certificate.secret.is_some())
             .cloned()
             .collect();
-        all.sort_by_key(|it| id(it));
-        all.dedup_by_key(|it| id(it));
+        all.sort_by_key(|certificate| id(certificate));
+        all.dedup_by_key(|certificate| id(certificate));
         all.into()
     }
 
+    /// Reports `certificate` if clients reject it more often than the one that it replaced.
     pub fn rotation(
         &self,
         host: &HostPattern,
@@ -64,11 +67,12 @@ impl Checks<'_> {
             .of(host)?
             .rotations
             .iter()
-            .find(|it| it.certificate == id(certificate))?;
-        let secret = certificate
-            .secret
-            .as_ref()
-            .filter(|_| rotation.baseline.is_exceeded_by(minute))?;
+            .find(|rotation| rotation.certificate == id(certificate))?;
+        let secret = certificate.secret.as_ref()?;
+        if !rotation.baseline.is_exceeded_by(minute) {
+            return None;
+        }
+
         let HandshakeCounts { completed, failed } = minute;
         let message = format!(
             "Clients reject the certificate in Secret {secret} since its rotation on {}: {}. {failed} of {} full \
@@ -91,15 +95,12 @@ impl Checks<'_> {
     }
 }
 
-fn replacement(
-    Rotation {
+fn replacement(rotation: &Rotation, secret: &str, serial: &str) -> String {
+    let Rotation {
         old_secret,
         old_serial,
         ..
-    }: &Rotation,
-    secret: &str,
-    serial: &str,
-) -> String {
+    } = rotation;
     if old_secret != secret {
         format!("serial {serial} replaced serial {old_serial} of Secret {old_secret}")
     } else if old_serial == serial {
@@ -114,8 +115,8 @@ fn alerts(host: &HostPattern, history: &History, since: i64) -> String {
         .errors
         .of(host)
         .iter()
-        .filter_map(|it| match it.error.cause {
-            Cause::Handshake(cause) if cause.is_certificate_alert() && it.last >= since => {
+        .filter_map(|entry| match entry.error.cause {
+            Cause::Handshake(cause) if cause.is_certificate_alert() && entry.last >= since => {
                 Some(cause.name())
             }
             _ => None,

@@ -27,20 +27,30 @@ fn percent(part: u64, all: u64) -> u64 {
 impl Checks<'_> {
     pub fn server_errors(&self, host: &ServedHost, history: &History) -> Option<Problem> {
         let minute = history.of(&host.pattern)?.last_minute();
-        let errors =
-            Some(percent(minute.server_errors, minute.requests)).filter(|it| *it >= DEGRADED)?;
-        let failures =
-            |route: &&ServedRoute| route.counters().map(|it| it.by_class()[4]).sum::<u64>();
+        let errors = percent(minute.server_errors, minute.requests);
+        if errors < DEGRADED {
+            return None;
+        }
+
+        // The problem names the route with the most 5xx responses, and the latest cause of one.
+        let failures = |route: &&ServedRoute| {
+            let by_class = route.counters().map(|counters| counters.by_class());
+            by_class
+                .map(|[.., server_errors]| server_errors)
+                .sum::<u64>()
+        };
         let route = host.routes.iter().max_by_key(failures)?;
         let known = history.errors.of(&host.pattern).iter();
-        let known = known.filter(|it| {
-            it.error
+        let known = known.filter(|entry| {
+            entry
+                .error
                 .status
                 .is_some_and(|status| status.is_server_error())
         });
         let why = known
-            .max_by_key(|it| (it.last, it.count))
-            .map_or("", |it| describe(it.error.cause));
+            .max_by_key(|entry| (entry.last, entry.count))
+            .map_or("", |entry| describe(entry.error.cause));
+
         Some(Problem {
             state: if errors >= FAILS {
                 State::Fails

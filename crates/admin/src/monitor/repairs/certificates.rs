@@ -10,7 +10,9 @@ use super::{Mode, Repairs, example_name, quote, reachable};
 use crate::monitor::problem::Repair;
 
 impl Repairs<'_> {
+    /// How to replace the certificate of `secret`.
     pub fn certificate(self, secret: &ObjectName) -> Repair {
+        // A certificate from PEM files is named after its path.
         if secret.namespace.is_empty() && secret.name.starts_with('/') {
             let code = format!("ls -l {}", quote(&secret.name));
             return Repair {
@@ -18,6 +20,7 @@ impl Repairs<'_> {
                 code,
             };
         }
+
         // Certificates of ACME and the local CA have no real Secret.
         if secret.namespace.is_empty() {
             return Repair {
@@ -25,6 +28,7 @@ impl Repairs<'_> {
                 code: self.command("problems"),
             };
         }
+
         let text = format!("Put a valid certificate and its key into Secret {secret}");
         let namespace = quote(&secret.namespace);
         let name = quote(&secret.name);
@@ -35,6 +39,7 @@ impl Repairs<'_> {
             );
             return Repair { text, code };
         }
+
         let object = ObjectRef::new(Kind::Secret, secret);
         if self.file_of(&object).is_some() {
             return self.edit(&object, "Replace the certificate and key");
@@ -82,6 +87,7 @@ impl Repairs<'_> {
             .hosts
             .find(&host.to_string())
             .is_some_and(|host| host.has_tls);
+
         match (self.missing_flag(host), self.mode()) {
             (None, _) if has_tls => Repair {
                 text: "Wait until the gateway has a certificate for the host, which must be in spec.tls. To check".into(),
@@ -125,25 +131,29 @@ impl Repairs<'_> {
         }
     }
 
+    /// What to do when clients abort their handshakes with `host`.
     pub fn handshakes(self, host: &HostPattern) -> Repair {
         let settings = self.settings();
         let name = example_name(host);
         let certificates = self.0.snapshot.certificates.find(&name);
-        let secret = certificates.and_then(|it| it.iter().next()?.certificate.secret.as_ref());
+        let secret = certificates.and_then(|all| all.iter().next()?.certificate.secret.as_ref());
         let has_no_secret = secret.is_some_and(|secret| secret.namespace.is_empty());
         if has_no_secret && settings.local_ca && (!self.has_acme() || is_for_development(&name)) {
             let folder = settings
                 .state_dir
                 .iter()
-                .map(|it| format!(" --state-dir {}", quote(&it.to_string_lossy())));
+                .map(|folder| format!(" --state-dir {}", quote(&folder.to_string_lossy())));
             return Repair {
                 text: "Install the root of the local CA, so that clients trust it".into(),
                 code: format!("portcullis trust{}", folder.collect::<String>()),
             };
         }
-        let address = match settings.bind_address.first().filter(|_| !self.is_cluster()) {
-            Some(address) => reachable(*address, settings.https_port).to_string(),
-            None => format!("{name}:443"),
+
+        let address = match settings.bind_address.first() {
+            Some(address) if !self.is_cluster() => {
+                reachable(*address, settings.https_port).to_string()
+            }
+            _ => format!("{name}:443"),
         };
         let text = match self.mode() {
             Mode::Demo => "Give clients ca.crt from the folder of the demo. To see the chain",

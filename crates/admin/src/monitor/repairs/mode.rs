@@ -4,6 +4,7 @@ use std::path::Path;
 
 use portcullis_settings::Settings;
 
+/// Where the gateway's objects come from, which decides how an operator can change them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Cluster,
@@ -20,7 +21,7 @@ impl Mode {
         let is_in = |path: &Path, prefix: &str| {
             path.ancestors()
                 .take(2)
-                .filter_map(|it| it.file_name()?.to_str())
+                .filter_map(|folder| folder.file_name()?.to_str())
                 .any(|name| name.starts_with(prefix))
         };
         match settings.manifests.first() {
