@@ -3,6 +3,7 @@
 //! A scrape reads the snapshot, whose routes contain their counters, and takes no lock that a worker uses. Label
 //! values come from the configuration, never from clients, so clients cannot add series.
 
+mod certificates;
 mod endpoints;
 mod expiries;
 mod exposition;
@@ -11,6 +12,7 @@ mod process;
 #[cfg(test)]
 mod tests;
 mod traffic;
+mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,28 +20,21 @@ use aws_lc_rs::digest;
 use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Certificate, CertificateMap};
-use portcullis_certs::revocation::Verdict;
 use portcullis_proxy::limit_sharing::{Health, SharingStatus};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::hosts::RouteAction;
 use portcullis_store::objects::Kind;
 use portcullis_telemetry::version;
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 use self::exposition::Exposition;
 use self::families as family;
 pub use self::process::process_metrics;
-use super::certificates::{Ocsp, Served, algorithm_name, by_host, served};
 use super::policies::{count_rejected, dangling, decisions, dry_run_results};
-use super::view::{SourceStatus, View};
+use super::view::View;
 use super::{AdminState, sum_by_key};
 use crate::monitor::hosts::served_hosts;
 
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-/// A certificate that expires within this many seconds counts as `expiring`.
-const EXPIRING: i64 = 14 * 24 * 3600;
 
 /// Passes the text to `send` in pieces while that returns `true`, and returns the last one. `now` is in Unix seconds.
 pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + 'static) -> String {
@@ -52,25 +47,26 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
         constant.push(("controller_pod", &pod.name));
     }
     let mut out = Exposition::new(&constant, send);
+
     traffic::requests(&mut out, &snapshot, &state.workers);
-    traffic::workers(&mut out, &state.workers);
-    traffic::handshake_failures(&mut out, &state.monitor.handshake_failures(&snapshot, now));
+    workers::write(&mut out, &state.workers);
+    workers::handshake_failures(&mut out, &state.monitor.handshake_failures(&snapshot, now));
     if let Some(logs) = &state.access_logs {
         out.family(&family::ACCESS_LOG_DROPPED)
             .add(&[], logs.dropped());
     }
-    if let Some(status) = state
-        .monitor
-        .configuration()
-        .limit_sharing
-        .as_ref()
-        .filter(|_| settings.rate_limit_server.is_some())
+    if let Some(status) = &state.monitor.configuration().limit_sharing
+        && settings.rate_limit_server.is_some()
     {
         shared_limits(&mut out, status);
     }
+
     policies(&mut out, &snapshot, state);
-    certificates(&mut out, &snapshot, now);
+    certificates::write(&mut out, &snapshot, now);
     configuration(&mut out, &snapshot, &view);
+    sources(&mut out, &view);
+    diagnostics(&mut out, &view);
+    sizes(&mut out, &snapshot);
     let applied = traffic::add_up([&*state.applied].into_iter(), traffic::MICROSECONDS);
     out.family(&family::APPLY_DURATION)
         .distribution(&[], &applied);
@@ -106,6 +102,7 @@ fn policies(out: &mut Exposition, snapshot: &Snapshot, state: &AdminState) {
         let (namespace, name) = name_labels(policy.as_ref());
         family.add(&[namespace, name, reason], count);
     }
+
     let mut family = out.family(&family::POLICY_DRY_RUN);
     for (tried, count) in dry_run_results(&state.workers) {
         let namespace = &*tried.policy.namespace;
@@ -113,6 +110,7 @@ fn policies(out: &mut Exposition, snapshot: &Snapshot, state: &AdminState) {
         let matched = if tried.matches { "true" } else { "false" };
         family.add(&[namespace, name, tried.action, matched], count);
     }
+
     out.family(&family::POLICY_DANGLING)
         .add(&[], dangling(&snapshot.workloads).count());
     out.family(&family::POLICY_REJECTED)
@@ -132,237 +130,6 @@ fn host_label(host: &HostPattern) -> String {
     }
 }
 
-fn certificates(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
-    let class = snapshot.settings.controller_class.as_str();
-    let all = served(snapshot);
-    let rows: Vec<_> = all.iter().flat_map(|served| rows(served, class)).collect();
-
-    let mut expire = out.family(&family::EXPIRE_TIME);
-    for row in &rows {
-        expire.add(&row.labels(), row.pair.not_after);
-    }
-    let mut intermediate = out.family(&family::INTERMEDIATE_EXPIRE_TIME);
-    for row in rows
-        .iter()
-        .filter(|row| row.pair.accepted_until < row.pair.not_after)
-    {
-        intermediate.add(&row.labels(), row.pair.accepted_until);
-    }
-    let mut lifetime = out.family(&family::LIFETIME);
-    for row in &rows {
-        lifetime.add(
-            &row.labels(),
-            row.pair.not_after.saturating_sub(row.pair.not_before),
-        );
-    }
-    let mut info = out.family(&family::CERTIFICATE_INFO);
-    for row in &rows {
-        let [namespace, class, host, secret, identifier] = row.labels();
-        let Issuer {
-            organization,
-            common_name,
-        } = &row.issuer;
-        let serial = &row.pair.serial;
-        let algorithm = algorithm_name(row.pair.algorithm);
-        info.add(
-            &[
-                namespace,
-                class,
-                host,
-                secret,
-                identifier,
-                organization,
-                common_name,
-                serial,
-                algorithm,
-            ],
-            1,
-        );
-    }
-
-    handshakes(out, &snapshot.certificates);
-
-    let mut states =
-        BTreeMap::from(["valid", "expiring", "expired", "not_yet_valid"].map(|state| (state, 0)));
-    let mut staples: BTreeMap<_, u64> = BTreeMap::new();
-    for Served { certificate, .. } in &all {
-        *states
-            .entry(validity(
-                certificate.pair.accepted_from,
-                certificate.pair.accepted_until,
-                now,
-            ))
-            .or_default() += 1;
-        *staples
-            .entry(Ocsp::of(certificate, snapshot).state.as_str())
-            .or_default() += 1;
-    }
-    let mut family = out.family(&family::CERTIFICATES);
-    states
-        .iter()
-        .for_each(|(state, count)| family.add(&[state], count));
-    let mut family = out.family(&family::OCSP);
-    staples
-        .iter()
-        .for_each(|(state, count)| family.add(&[state], count));
-    staple_times(out, &all, snapshot, now);
-    verdicts(out, &all, &snapshot.certificates);
-    expiries::write(out, &all, snapshot);
-}
-
-fn verdicts(out: &mut Exposition, all: &[Served], map: &CertificateMap) {
-    let mut counts = BTreeMap::from(Verdict::ALL.map(|verdict| (verdict, 0)));
-    let mut to_replace = BTreeSet::new();
-    for Certificate { secret, pair, .. } in all.iter().map(|served| &*served.certificate) {
-        let verdict = map.verdict(pair);
-        *counts.entry(verdict).or_default() += 1;
-        if let Some(secret) = secret.as_ref().filter(|_| verdict.needs_replacement()) {
-            to_replace.insert([
-                &*secret.namespace,
-                &*secret.name,
-                &*pair.serial,
-                verdict.as_str(),
-            ]);
-        }
-    }
-    let mut family = out.family(&family::VERDICTS);
-    counts
-        .iter()
-        .for_each(|(verdict, count)| family.add(&[verdict.as_str()], count));
-    let mut family = out.family(&family::REPLACEMENT_NEEDED);
-    to_replace.iter().for_each(|labels| family.add(labels, 1));
-}
-
-/// Counts by Secret and host, without those that are 0.
-fn handshakes(out: &mut Exposition, map: &CertificateMap) {
-    let all = by_host(map).chain([(HostPattern::Any, &map.default)]);
-    let counts = sum_by_key(all.flat_map(|(host, of_host)| {
-        let certificates = of_host.iter().map(|binding| &binding.certificate);
-        certificates.map(move |it| ((it.secret.as_ref(), host.clone()), it.handshakes.get()))
-    }));
-    let mut family = out.family(&family::CERTIFICATE_HANDSHAKES);
-    for ((secret, host), count) in counts.into_iter().filter(|(_, count)| *count > 0) {
-        let (namespace, name) = name_labels(secret);
-        family.add(&[namespace, name, &host_label(&host)], count);
-    }
-}
-
-/// Age and remaining lifetime of the stapled OCSP responses, in seconds.
-fn staple_times(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: i64) {
-    let times: Vec<_> = all
-        .iter()
-        .filter_map(|Served { certificate, .. }| {
-            let ocsp = Ocsp::of(certificate, snapshot);
-            let (namespace, name) = name_labels(certificate.secret.as_ref());
-            Some((
-                [namespace, name, &certificate.pair.serial],
-                now - ocsp.this_update?.0,
-                ocsp.next_update?.0 - now,
-            ))
-        })
-        .collect();
-    let mut family = out.family(&family::STAPLE_AGE);
-    times
-        .iter()
-        .for_each(|(labels, age, _)| family.add(labels, age));
-    let mut family = out.family(&family::STAPLE_REMAINING);
-    times
-        .iter()
-        .for_each(|(labels, _, remaining)| family.add(labels, remaining));
-}
-
-fn validity(not_before: i64, not_after: i64, now: i64) -> &'static str {
-    if now < not_before {
-        "not_yet_valid"
-    } else if now > not_after {
-        "expired"
-    } else if now > not_after.saturating_sub(EXPIRING) {
-        "expiring"
-    } else {
-        "valid"
-    }
-}
-
-/// Labels of one certificate for one host.
-struct Row<'a> {
-    namespace: &'a str,
-    class: &'a str,
-    host: String,
-    secret: &'a str,
-    /// Issuer and serial number as in ingress-nginx, where the issuer is always empty.
-    identifier: String,
-    issuer: Issuer,
-    pair: &'a KeyPair,
-}
-
-fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>> {
-    let Served {
-        certificate,
-        hosts,
-        default,
-        ..
-    } = served;
-    let pair = &certificate.pair;
-    let (namespace, secret) = name_labels(certificate.secret.as_ref());
-    let issuer = Issuer::of(pair.leaf());
-    let mut hosts: BTreeSet<_> = hosts
-        .iter()
-        .map(host_label)
-        .chain(default.then(|| "_".to_owned()))
-        .collect();
-    // The certificate of a listener without routes.
-    if hosts.is_empty() {
-        hosts.insert(String::new());
-    }
-    hosts.into_iter().map(move |host| Row {
-        namespace,
-        class,
-        host,
-        secret,
-        identifier: format!("-{}", pair.serial),
-        issuer: issuer.clone(),
-        pair,
-    })
-}
-
-impl Row<'_> {
-    fn labels(&self) -> [&str; 5] {
-        [
-            self.namespace,
-            self.class,
-            &self.host,
-            self.secret,
-            &self.identifier,
-        ]
-    }
-}
-
-/// Empty fields if the certificate has none.
-#[derive(Clone, Default)]
-struct Issuer {
-    organization: String,
-    common_name: String,
-}
-
-impl Issuer {
-    fn of(leaf: &[u8]) -> Self {
-        let Ok((_, leaf)) = X509Certificate::from_der(leaf) else {
-            return Self::default();
-        };
-        let text = |value: Option<&x509_parser::x509::AttributeTypeAndValue<'_>>| {
-            value
-                .and_then(|value| value.as_str().ok())
-                .unwrap_or_default()
-                .to_owned()
-        };
-        let issuer = leaf.issuer();
-        Self {
-            organization: text(issuer.iter_organization().next()),
-            common_name: text(issuer.iter_common_name().next()),
-        }
-    }
-}
-
 fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
     out.family(&family::BUILD_INFO).add(
         &[
@@ -374,11 +141,13 @@ fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
     );
     out.family(&family::CONFIG_HASH)
         .add(&[], settings_hash(snapshot));
+
     let successful = view.settings.error.is_none() && view.last_restart_error.is_none();
     out.family(&family::RELOAD_SUCCESSFUL)
         .add(&[], u8::from(successful));
     out.family(&family::RELOAD_TIME)
         .add(&[], view.settings.loaded.0);
+
     if let Some(leader) = view.leader {
         let name = view.pod.as_ref().map_or("", |pod| &pod.name);
         out.family(&family::LEADER).add(&[name], u8::from(leader));
@@ -386,6 +155,7 @@ fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
     out.family(&family::READY)
         .add(&[], u8::from(view.unready().is_none()));
     out.family(&family::REVISION).add(&[], snapshot.revision);
+
     let mut family = out.family(&family::CONFIG_CHANGES);
     family.add(&["dynamic"], view.changes.dynamic);
     family.add(&["restart"], view.changes.restart);
@@ -397,25 +167,31 @@ fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
     }
     out.family(&family::RESTART_PENDING)
         .add(&[], view.pending_restart.len());
-    let mut family = out.family(&family::SOURCE_SYNCED);
+}
+
+fn sources(out: &mut Exposition, view: &View) {
     let sources: BTreeMap<_, _> = view
         .sources
         .iter()
         .map(|source| (&source.name, source))
         .collect();
-    sources
-        .iter()
-        .for_each(|(name, source)| family.add(&[name], u8::from(source.synced)));
-    let mut family = out.family(&family::SOURCE_STALE);
-    sources
-        .iter()
-        .for_each(|(name, source)| family.add(&[name], u8::from(source.stale_since.is_some())));
-    let mut family = out.family(&family::WATCH_UP);
-    let is_up = |source: &SourceStatus| source.synced && source.last_error.is_none();
-    sources
-        .iter()
-        .for_each(|(name, source)| family.add(&[name], u8::from(is_up(source))));
 
+    let mut family = out.family(&family::SOURCE_SYNCED);
+    for (name, source) in &sources {
+        family.add(&[name], u8::from(source.synced));
+    }
+    let mut family = out.family(&family::SOURCE_STALE);
+    for (name, source) in &sources {
+        family.add(&[name], u8::from(source.stale_since.is_some()));
+    }
+    let mut family = out.family(&family::WATCH_UP);
+    for (name, source) in &sources {
+        let is_up = source.synced && source.last_error.is_none();
+        family.add(&[name], u8::from(is_up));
+    }
+}
+
+fn diagnostics(out: &mut Exposition, view: &View) {
     let diagnostics = sum_by_key(
         view.diagnostics
             .iter()
@@ -439,8 +215,12 @@ fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
     });
     let of_secrets: BTreeSet<_> = of_secrets.collect();
     let mut family = out.family(&family::CERTIFICATE_ERRORS);
-    of_secrets.iter().for_each(|labels| family.add(labels, 1));
+    for labels in &of_secrets {
+        family.add(labels, 1);
+    }
+}
 
+fn sizes(out: &mut Exposition, snapshot: &Snapshot) {
     out.family(&family::HOSTS)
         .add(&[], served_hosts(snapshot).len());
     out.family(&family::CLUSTERS)
@@ -472,6 +252,7 @@ fn settings_hash(snapshot: &Snapshot) -> u64 {
         .fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
+/// Routes whose Service is missing or has no endpoint, which ingress-nginx calls orphans.
 fn orphans(out: &mut Exposition, snapshot: &Snapshot) {
     let routes = super::routes(snapshot);
     let orphans: BTreeSet<_> = routes
@@ -487,8 +268,9 @@ fn orphans(out: &mut Exposition, snapshot: &Snapshot) {
             Some((&*route.owner.namespace, &*route.owner.name, kind))
         })
         .collect();
+
     let mut family = out.family(&family::ORPHAN_INGRESS);
-    orphans
-        .into_iter()
-        .for_each(|(namespace, ingress, kind)| family.add(&[namespace, ingress, kind], 1));
+    for (namespace, ingress, kind) in orphans {
+        family.add(&[namespace, ingress, kind], 1);
+    }
 }

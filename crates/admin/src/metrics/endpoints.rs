@@ -24,13 +24,11 @@ pub fn endpoints(out: &mut Exposition, snapshot: &Snapshot) {
     let mut unhealthy = BTreeMap::new();
     let mut starting = BTreeSet::new();
     let mut hints = BTreeSet::new();
-    let (mut failures, mut cross_zone) = (BTreeMap::<_, u64>::new(), BTreeMap::new());
-    for cluster in snapshot
-        .clusters
-        .0
-        .values()
-        .chain(snapshot.mesh_services.clusters())
-    {
+    let mut failures = BTreeMap::<_, u64>::new();
+    let mut cross_zone = BTreeMap::new();
+
+    let clusters = snapshot.clusters.0.values();
+    for cluster in clusters.chain(snapshot.mesh_services.clusters()) {
         let service = &cluster.key.service;
         let cluster = &*cluster.live();
         for (endpoint, failure) in cluster.failing() {
@@ -50,6 +48,7 @@ pub fn endpoints(out: &mut Exposition, snapshot: &Snapshot) {
             }
         }
     }
+
     let mut family = out.family(&families::ENDPOINT_UNHEALTHY);
     for ((service, endpoint), reason) in &unhealthy {
         family.add(&[&service.namespace, &service.name, endpoint, reason], 1);
@@ -62,6 +61,7 @@ pub fn endpoints(out: &mut Exposition, snapshot: &Snapshot) {
     for (service, state) in hints {
         family.add(&[&service.namespace, &service.name, state], 1);
     }
+
     for (family, sums) in [
         (&families::ENDPOINT_FAILURES, failures),
         (&families::CROSS_ZONE, cross_zone),

@@ -10,29 +10,44 @@ use super::families as family;
 use crate::certificates::Served;
 use crate::expiry::others;
 
-pub(super) fn write(out: &mut Exposition, served: &[Served], snapshot: &Snapshot) {
-    let named = || {
-        served
-            .iter()
-            .filter_map(|it| Some((it, it.certificate.secret.as_ref()?)))
-    };
-    let held =
-        named().filter_map(|(it, secret)| Some([&*secret.namespace, &*secret.name, it.held?]));
-    let mut family = out.family(&family::HELD);
-    BTreeSet::from_iter(held)
-        .iter()
-        .for_each(|labels| family.add(labels, 1));
+/// In Unix seconds. The order is by expiry.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Times {
+    expires: i64,
+    warning_from: Option<i64>,
+}
 
-    let leaves: Vec<_> = named()
-        .filter_map(|(it, secret)| {
-            Some((
-                it,
-                secret,
-                Dated::of_certificate(it.certificate.pair.leaf())?,
-            ))
-        })
-        .collect();
-    let of_served = leaves.iter().map(|(it, secret, leaf)| {
+pub(super) fn write(out: &mut Exposition, served: &[Served], snapshot: &Snapshot) {
+    holds(out, served);
+    expiry_times(out, served, snapshot);
+}
+
+fn holds(out: &mut Exposition, served: &[Served]) {
+    let held = served.iter().filter_map(|served| {
+        let secret = served.certificate.secret.as_ref()?;
+        Some([&*secret.namespace, &*secret.name, served.held?])
+    });
+    let mut family = out.family(&family::HELD);
+    for labels in BTreeSet::from_iter(held) {
+        family.add(&labels, 1);
+    }
+}
+
+/// Server certificates, and the CAs, CRLs and client certificates of the configuration.
+fn expiry_times(out: &mut Exposition, served: &[Served], snapshot: &Snapshot) {
+    let mut leaves = Vec::new();
+    for Served { certificate, .. } in served {
+        if let Some(secret) = &certificate.secret
+            && let Some(leaf) = Dated::of_certificate(certificate.pair.leaf())
+        {
+            let times = Times {
+                expires: certificate.pair.accepted_until,
+                warning_from: None,
+            };
+            leaves.push((secret, leaf, times));
+        }
+    }
+    let of_served = leaves.iter().map(|(secret, leaf, times)| {
         let labels = [
             "server",
             &secret.namespace,
@@ -40,18 +55,24 @@ pub(super) fn write(out: &mut Exposition, served: &[Served], snapshot: &Snapshot
             leaf.subject.as_deref().unwrap_or_default(),
             &leaf.issuer,
         ];
-        (labels, (it.certificate.pair.accepted_until, None))
+        (labels, *times)
     });
-    let of_others = others(snapshot).into_iter().map(|it| {
+
+    let of_others = others(snapshot).into_iter().map(|other| {
         let labels = [
-            it.kind,
-            &it.object.namespace,
-            &it.object.name,
-            it.subject.unwrap_or_default(),
-            it.issuer,
+            other.kind,
+            &other.object.namespace,
+            &other.object.name,
+            other.subject.unwrap_or_default(),
+            other.issuer,
         ];
-        (labels, (it.expires.0, Some(it.warning_from.0)))
+        let times = Times {
+            expires: other.expires.0,
+            warning_from: Some(other.warning_from.0),
+        };
+        (labels, times)
     });
+
     // Of those with equal labels, the first to expire counts.
     let mut rows = BTreeMap::new();
     for (labels, times) in of_served.chain(of_others) {
@@ -59,11 +80,15 @@ pub(super) fn write(out: &mut Exposition, served: &[Served], snapshot: &Snapshot
             .and_modify(|known| *known = times.min(*known))
             .or_insert(times);
     }
+
     let mut family = out.family(&family::EXPIRY);
-    rows.iter()
-        .for_each(|(labels, (expires, _))| family.add(labels, expires));
+    for (labels, times) in &rows {
+        family.add(labels, times.expires);
+    }
     let mut family = out.family(&family::EXPIRY_WARNING);
-    rows.iter()
-        .filter_map(|(labels, (_, from))| Some((labels, (*from)?)))
-        .for_each(|(labels, from)| family.add(labels, from));
+    for (labels, times) in &rows {
+        if let Some(from) = times.warning_from {
+            family.add(labels, from);
+        }
+    }
 }

@@ -121,11 +121,16 @@ impl Samples<'_> {
     fn sample(&mut self, suffix: &str, labels: &str, bound: Option<f64>, value: impl Display) {
         if self.out.text.len() >= PIECE {
             let piece = std::mem::take(&mut self.out.text);
-            self.out.send.take_if(|send| !send(piece));
+            if let Some(send) = &mut self.out.send
+                && !send(piece)
+            {
+                self.out.send = None;
+            }
         }
         if self.out.send.is_none() {
             return;
         }
+
         self.announce();
         let text = &mut self.out.text;
         text.push_str(self.family.name);

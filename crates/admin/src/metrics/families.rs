@@ -2,6 +2,7 @@
 //! from it. Metrics that ingress-nginx also has keep its names, so that dashboards and alerts continue to work;
 //! others start with `portcullis_`.
 
+/// The name, type, labels and help text that all series of one metric share.
 #[derive(Debug)]
 pub struct Family {
     pub name: &'static str,
@@ -11,6 +12,7 @@ pub struct Family {
     pub help: &'static str,
 }
 
+/// The value of the `# TYPE` line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricType {
     Counter,

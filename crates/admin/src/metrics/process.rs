@@ -17,10 +17,8 @@ pub fn process_metrics(started: i64) -> String {
 
 /// `as_nginx` adds the families of ingress-nginx.
 pub(super) fn process(out: &mut Exposition, started: i64, as_nginx: bool) {
-    if let Some(stat) = fs::read_to_string("/proc/self/stat")
-        .ok()
-        .as_deref()
-        .and_then(Stat::parse)
+    if let Ok(text) = fs::read_to_string("/proc/self/stat")
+        && let Some(stat) = Stat::parse(&text)
     {
         #[allow(clippy::cast_precision_loss)]
         let seconds = stat.ticks as f64 / rustix::param::clock_ticks_per_second() as f64;
@@ -32,6 +30,7 @@ pub(super) fn process(out: &mut Exposition, started: i64, as_nginx: bool) {
         out.family(&family::PROCESS_VIRTUAL)
             .add(&[], stat.virtual_bytes);
         out.family(&family::PROCESS_THREADS).add(&[], stat.threads);
+
         if as_nginx {
             out.family(&family::NGINX_CPU).add(&[], seconds);
             out.family(&family::NGINX_RESIDENT).add(&[], resident);
@@ -41,6 +40,7 @@ pub(super) fn process(out: &mut Exposition, started: i64, as_nginx: bool) {
             out.family(&family::NGINX_PROCESSES).add(&[], 1);
         }
     }
+
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
         // Does not count the descriptor of the directory itself.
         out.family(&family::PROCESS_FDS)

@@ -1,17 +1,14 @@
-//! Metrics of requests by route, and of connections and handshakes by worker.
+//! Metrics of requests by route.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use portcullis_base::counter::Counter;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::hosts::{Route, RouteAction};
-use portcullis_telemetry::handshake_failures::FailureKey;
 use portcullis_telemetry::histogram::Histogram;
-use portcullis_telemetry::overload::Shedding;
 use portcullis_telemetry::route_stats::Counters;
 use portcullis_telemetry::route_stats::nginx::{Measure, Series};
-use portcullis_telemetry::worker_stats::{Gauge, Relayed, WorkerStats};
+use portcullis_telemetry::worker_stats::WorkerStats;
 
 use super::exposition::{Distribution, Exposition};
 use super::families::{self as family, Family};
@@ -89,36 +86,41 @@ type Traffic<'a> = BTreeMap<RouteLabels<'a>, Vec<&'a Counters>>;
 /// Selects one histogram of a route.
 type Pick = fn(&Counters) -> &Histogram;
 
-pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc<WorkerStats>]) {
+/// Groups the counters of all routes that have had requests by their labels.
+fn collect_traffic<'a>(snapshot: &'a Snapshot, workers: &'a [Arc<WorkerStats>]) -> Traffic<'a> {
     let mut traffic = Traffic::new();
     let settings = &snapshot.settings;
     let as_nginx = settings.has_nginx_metrics();
-    let unmatched = crate::hosts(snapshot).filter_map(|host| host.unmatched.as_deref());
-    let routes = crate::routes(snapshot).chain(unmatched).flat_map(|route| {
-        let canary = route.canary.as_ref().map(|canary| &*canary.route);
-        let labels = canary.map(|canary| {
-            let service = RouteLabels::of(if as_nginx { route } else { canary }).service;
-            (
-                canary,
-                RouteLabels {
-                    service,
-                    ..RouteLabels::of_canary(canary)
-                },
-            )
-        });
-        std::iter::once((route, RouteLabels::of(route))).chain(labels)
-    });
-    for (route, mut labels) in routes.filter(|(route, _)| route.stats.counters().next().is_some()) {
+
+    let mut add = |route: &'a Route, mut labels: RouteLabels<'a>| {
+        if route.stats.counters().next().is_none() {
+            return;
+        }
         if as_nginx && !settings.metrics_per_host {
             labels.host.clear();
         }
+        // Routes can share their counters, which must not be counted twice.
         let same = traffic.entry(labels).or_default();
         for counters in route.stats.counters() {
             if !same.iter().any(|known| std::ptr::eq(*known, counters)) {
                 same.push(counters);
             }
         }
+    };
+
+    let unmatched = crate::hosts(snapshot).filter_map(|host| host.unmatched.as_deref());
+    for route in crate::routes(snapshot).chain(unmatched) {
+        add(route, RouteLabels::of(route));
+        if let Some(canary) = &route.canary {
+            let mut labels = RouteLabels::of_canary(&canary.route);
+            // ingress-nginx labels a canary with the Service of the main route.
+            if as_nginx {
+                labels.service = RouteLabels::of(route).service;
+            }
+            add(&canary.route, labels);
+        }
     }
+
     let unrouted: Vec<_> = workers
         .iter()
         .flat_map(|worker| worker.unrouted.counters())
@@ -126,7 +128,14 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
     if !unrouted.is_empty() && (!as_nginx || settings.metrics_per_undefined_host) {
         traffic.insert(RouteLabels::unrouted(), unrouted);
     }
+    traffic
+}
 
+/// Writes the families about requests, except those in `exclude-socket-metrics`.
+pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc<WorkerStats>]) {
+    let traffic = collect_traffic(snapshot, workers);
+    let settings = &snapshot.settings;
+    let as_nginx = settings.has_nginx_metrics();
     let excluded = &settings.exclude_socket_metrics;
     let is_wanted = |family: &Family| {
         let short = family.name.strip_prefix("nginx_ingress_controller_");
@@ -134,6 +143,7 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
             .iter()
             .any(|name| name == family.name || Some(name.as_str()) == short)
     };
+
     let by_class = as_nginx && settings.report_status_classes;
     if is_wanted(&family::REQUESTS) {
         counts(out, &traffic, by_class);
@@ -141,12 +151,17 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
     if is_wanted(&family::CONNECT_DURATION) {
         connect_durations(out, &traffic);
     }
+
     if as_nginx {
         let wanted = NGINX_HISTOGRAMS
             .into_iter()
             .filter(|(family, ..)| is_wanted(family));
-        return wanted.for_each(|histogram| nginx_histograms(out, histogram, &traffic, by_class));
+        for histogram in wanted {
+            nginx_histograms(out, histogram, &traffic, by_class);
+        }
+        return;
     }
+
     let all: [(&Family, f64, Pick); 5] = [
         (&family::REQUEST_DURATION, MICROSECONDS, |c| {
             &c.request_duration
@@ -160,8 +175,8 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
         (&family::REQUEST_SIZE, BYTES, |c| &c.request_size),
         (&family::RESPONSE_SIZE, BYTES, |c| &c.response_size),
     ];
-    for (family, per, pick) in all.into_iter().filter(|(family, ..)| is_wanted(family)) {
-        histograms(out, family, &traffic, per, pick);
+    for (family, divisor, pick) in all.into_iter().filter(|(family, ..)| is_wanted(family)) {
+        histograms(out, family, &traffic, divisor, pick);
     }
 }
 
@@ -191,7 +206,7 @@ static NGINX_HISTOGRAMS: [NginxHistogram; 6] = [
 
 fn nginx_histograms(
     out: &mut Exposition,
-    (family, per, measure): NginxHistogram,
+    (family, divisor, measure): NginxHistogram,
     traffic: &Traffic<'_>,
     by_class: bool,
 ) {
@@ -204,7 +219,7 @@ fn nginx_histograms(
                 .push(series);
         }
         for ((method, status), series) in all {
-            let distribution = total(series.iter().map(|series| series.read(measure)), per);
+            let distribution = total(series.iter().map(|series| series.read(measure)), divisor);
             family.distribution_by(&status, method, &labels.values(), &distribution);
         }
     }
@@ -248,10 +263,9 @@ fn connect_durations(out: &mut Exposition, traffic: &Traffic<'_>) {
             .iter()
             .map(|counters| counters.reused_connections())
             .sum();
-        distribution
-            .buckets
-            .iter_mut()
-            .for_each(|(_, count)| *count += reused);
+        for (_, count) in &mut distribution.buckets {
+            *count += reused;
+        }
         family.distribution(&labels.values(), &distribution);
     }
 }
@@ -264,23 +278,23 @@ fn histograms(
     out: &mut Exposition,
     family: &'static Family,
     traffic: &Traffic<'_>,
-    per: f64,
+    divisor: f64,
     pick: Pick,
 ) {
     let mut family = out.family(family);
     for (labels, counters) in traffic {
-        let distribution = add_up(counters.iter().map(|counters| pick(counters)), per);
+        let distribution = add_up(counters.iter().map(|counters| pick(counters)), divisor);
         family.distribution(&labels.values(), &distribution);
     }
 }
 
 pub(super) fn add_up<'a>(
     histograms: impl Iterator<Item = &'a Histogram>,
-    per: f64,
+    divisor: f64,
 ) -> Distribution {
     total(
         histograms.map(|histogram| (histogram.sum(), histogram.cumulative())),
-        per,
+        divisor,
     )
 }
 
@@ -291,183 +305,22 @@ pub(super) fn add_up<'a>(
 )]
 fn total(
     histograms: impl Iterator<Item = (u64, impl Iterator<Item = (Option<u64>, u64)>)>,
-    per: f64,
+    divisor: f64,
 ) -> Distribution {
     let mut total = Distribution::default();
     for (sum, counts) in histograms {
         let buckets = counts.map(|(bound, count)| {
-            let bound = bound.map_or(f64::INFINITY, |bound| bound as f64 / per);
+            let bound = bound.map_or(f64::INFINITY, |bound| bound as f64 / divisor);
             (bound, count)
         });
         if total.buckets.is_empty() {
             total.buckets = buckets.collect()
         } else {
-            total
-                .buckets
-                .iter_mut()
-                .zip(buckets)
-                .for_each(|(sum, (_, count))| sum.1 += count)
+            for ((_, so_far), (_, count)) in total.buckets.iter_mut().zip(buckets) {
+                *so_far += count;
+            }
         }
-        total.sum += sum as f64 / per;
+        total.sum += sum as f64 / divisor;
     }
     total
-}
-
-pub(super) fn workers(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
-    let counter =
-        |pick: fn(&WorkerStats) -> &Counter| workers.iter().map(|w| pick(w).get()).sum::<u64>();
-    let gauge =
-        |pick: fn(&WorkerStats) -> &Gauge| workers.iter().map(|w| pick(w).get()).sum::<u64>();
-
-    out.family(&family::CONNECTIONS)
-        .add(&["active"], gauge(|w| &w.connections));
-    out.family(&family::CONNECTIONS_TOTAL)
-        .add(&["accepted"], counter(|w| &w.accepted));
-    let mut family = out.family(&family::WORKER_CONNECTIONS);
-    for (index, worker) in workers.iter().enumerate() {
-        family.add(&[&index.to_string()], worker.connections.get());
-    }
-
-    out.family(&family::CONNECTIONS_EVICTED)
-        .add(&[], counter(|w| &w.evicted));
-    overload(out, workers);
-    let mut family = out.family(&family::HTTP2_CLOSED);
-    family.add(&["http2_flood"], counter(|w| &w.http2_closed.flood));
-    family.add(&["http2_resets"], counter(|w| &w.http2_closed.resets));
-    family.add(
-        &["http2_header_timeout"],
-        counter(|w| &w.http2_closed.header_timeout),
-    );
-    family.add(
-        &["http2_protocol_error"],
-        counter(|w| &w.http2_closed.protocol_error),
-    );
-
-    out.family(&family::HTTP3_CONNECTIONS)
-        .add(&[], counter(|w| &w.quic.established));
-    let mut family = out.family(&family::HTTP3_CLOSED);
-    family.add(&["http3_flood"], counter(|w| &w.quic.closed_for_flood));
-    family.add(&["http3_resets"], counter(|w| &w.quic.closed_for_resets));
-    family.add(
-        &["http3_protocol_error"],
-        counter(|w| &w.quic.closed_for_protocol_error),
-    );
-    out.family(&family::QUIC_RETRIES)
-        .add(&[], counter(|w| &w.quic.retries));
-    let mut family = out.family(&family::QUIC_DROPPED);
-    family.add(&["buffer_full"], counter(|w| &w.quic.dropped));
-    family.add(&["misrouted"], counter(|w| &w.quic.misrouted));
-
-    out.family(&family::REQUESTS_TOTAL)
-        .add(&[], counter(|w| &w.requests));
-    out.family(&family::REQUESTS_IN_FLIGHT)
-        .add(&[], gauge(|w| &w.requests_in_flight));
-
-    let failures = workers
-        .iter()
-        .flat_map(|worker| worker.handshakes_failed.iter());
-    let mut family = out.family(&family::HANDSHAKES);
-    family.add(&["full"], counter(|w| &w.handshakes_full));
-    family.add(&["resumed"], counter(|w| &w.handshakes_resumed));
-    family.add(&["failed"], failures.map(|(_, count)| count).sum::<u64>());
-    out.family(&family::SNI_NO_MATCH)
-        .add(&[], counter(|w| &w.sni_no_match));
-    let mut family = out.family(&family::DEFAULT_CERTIFICATE);
-    family.add(&["true"], counter(|w| &w.default_for_host));
-    family.add(&["false"], counter(|w| &w.default_for_others));
-    out.family(&family::HANDSHAKES_STAPLED)
-        .add(&[], counter(|w| &w.handshakes_stapled));
-    out.family(&family::HANDSHAKES_UNSTAPLED)
-        .add(&[], counter(|w| &w.handshakes_unstapled));
-    out.family(&family::MUST_STAPLE_UNSTAPLED)
-        .add(&[], counter(|w| &w.must_staple_unstapled));
-    out.family(&family::HANDSHAKES_IN_FLIGHT)
-        .add(&[], gauge(|w| &w.handshakes));
-    out.family(&family::TUNNELS_OPEN)
-        .add(&[], gauge(|w| &w.tunnels.open));
-    let mut family = out.family(&family::TUNNELS);
-    family.add(&["opened"], counter(|w| &w.tunnels.opened));
-    family.add(&["denied"], counter(|w| &w.tunnels.denied));
-    family.add(&["refused"], counter(|w| &w.tunnels.refused));
-    family.add(&["unavailable"], counter(|w| &w.tunnels.unavailable));
-    type Pick = fn(&WorkerStats) -> &Relayed;
-    let relayed: [(_, Pick); 3] = [
-        ("tls", |worker| &worker.passed_through),
-        ("tcp", |worker| &worker.tcp_services),
-        ("udp", |worker| &worker.udp_services),
-    ];
-    let mut family = out.family(&family::RELAYED_OPEN);
-    for (protocol, pick) in relayed {
-        family.add(
-            &[protocol],
-            workers.iter().map(|w| pick(w).open.get()).sum::<u64>(),
-        );
-    }
-    let mut family = out.family(&family::RELAYED);
-    for (protocol, pick) in relayed {
-        let sum = |result: fn(&Relayed) -> &Counter| {
-            workers.iter().map(|w| result(pick(w)).get()).sum::<u64>()
-        };
-        family.add(&[protocol, "opened"], sum(|relayed| &relayed.opened));
-        family.add(&[protocol, "denied"], sum(|relayed| &relayed.denied));
-        family.add(
-            &[protocol, "unavailable"],
-            sum(|relayed| &relayed.unavailable),
-        );
-    }
-    let mut family = out.family(&family::UDP_DROPPED);
-    family.add(&["buffer_full"], counter(|w| &w.udp_dropped.buffer_full));
-    family.add(&["queue_full"], counter(|w| &w.udp_dropped.queue_full));
-    family.add(
-        &["connection_limit"],
-        counter(|w| &w.udp_dropped.connection_limit),
-    );
-    family.add(
-        &["session_closed"],
-        counter(|w| &w.udp_dropped.session_closed),
-    );
-    family.add(&["send_failed"], counter(|w| &w.udp_dropped.send_failed));
-    out.family(&family::UPSTREAM_IDLE)
-        .add(&[], gauge(|w| &w.upstream_idle));
-    out.family(&family::PROXY_HEADERS_REFUSED)
-        .add(&[], counter(|w| &w.proxy_headers_refused));
-    out.family(&family::RESPONSES_BROKEN)
-        .add(&[], counter(|w| &w.responses_broken));
-    out.family(&family::PANICS).add(&[], counter(|w| &w.panics));
-    let spans = workers.first().and_then(|worker| worker.spans.get());
-    out.family(&family::SPANS_EXPORTED)
-        .add(&[], spans.map_or(0, |spans| spans.exported.get()));
-    out.family(&family::SPANS_DROPPED)
-        .add(&[], spans.map_or(0, |spans| spans.dropped.get()));
-}
-
-pub(super) fn handshake_failures(out: &mut Exposition, series: &BTreeMap<FailureKey, u64>) {
-    let mut family = out.family(&family::HANDSHAKE_FAILURES);
-    for ((host, cause), count) in series {
-        family.add(&[cause.reason(), cause.name(), &host.to_string()], count);
-    }
-}
-
-fn overload(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
-    let mut family = out.family(&family::LOAD_SHED);
-    for action in Shedding::ALL {
-        family.add(
-            &[action.name()],
-            workers
-                .iter()
-                .map(|worker| worker.overload.total(action))
-                .sum::<u64>(),
-        );
-    }
-    let memory = workers
-        .first()
-        .and_then(|worker| worker.overload.memory.get())
-        .cloned()
-        .unwrap_or_default();
-    out.family(&family::MEMORY_LIMIT)
-        .add(&[], memory.limit.get());
-    let mut family = out.family(&family::MEMORY_USED);
-    family.add(&["resident"], memory.resident.get());
-    family.add(&["sockets"], memory.sockets.get());
-    family.add(&["other_processes"], memory.other_processes.get());
 }

@@ -1,0 +1,262 @@
+//! Metrics of the certificates in use: expiry, handshakes, stapling and revocation.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use portcullis_base::names::HostPattern;
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Certificate, CertificateMap};
+use portcullis_certs::revocation::Verdict;
+use portcullis_snapshot::Snapshot;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+use super::exposition::Exposition;
+use super::{expiries, families as family, host_label, name_labels};
+use crate::certificates::{Ocsp, Served, algorithm_name, by_host, served};
+use crate::sum_by_key;
+
+/// A certificate that expires within this many seconds counts as `expiring`.
+const EXPIRING: i64 = 14 * 24 * 3600;
+
+pub(super) fn write(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
+    let all = served(snapshot);
+    per_host(out, &all, &snapshot.settings.controller_class);
+    handshakes(out, &snapshot.certificates);
+    states(out, &all, snapshot, now);
+    staple_times(out, &all, snapshot, now);
+    verdicts(out, &all, &snapshot.certificates);
+    expiries::write(out, &all, snapshot);
+}
+
+/// The families with one series for each certificate and host.
+fn per_host(out: &mut Exposition, all: &[Served], class: &str) {
+    let rows: Vec<_> = all.iter().flat_map(|served| rows(served, class)).collect();
+
+    let mut expire = out.family(&family::EXPIRE_TIME);
+    for row in &rows {
+        expire.add(&row.labels(), row.pair.not_after);
+    }
+
+    let mut intermediate = out.family(&family::INTERMEDIATE_EXPIRE_TIME);
+    for row in rows
+        .iter()
+        .filter(|row| row.pair.accepted_until < row.pair.not_after)
+    {
+        intermediate.add(&row.labels(), row.pair.accepted_until);
+    }
+
+    let mut lifetime = out.family(&family::LIFETIME);
+    for row in &rows {
+        lifetime.add(
+            &row.labels(),
+            row.pair.not_after.saturating_sub(row.pair.not_before),
+        );
+    }
+
+    let mut info = out.family(&family::CERTIFICATE_INFO);
+    for row in &rows {
+        let [namespace, class, host, secret, identifier] = row.labels();
+        let Issuer {
+            organization,
+            common_name,
+        } = &row.issuer;
+        let serial = &row.pair.serial;
+        let algorithm = algorithm_name(row.pair.algorithm);
+        info.add(
+            &[
+                namespace,
+                class,
+                host,
+                secret,
+                identifier,
+                organization,
+                common_name,
+                serial,
+                algorithm,
+            ],
+            1,
+        );
+    }
+}
+
+/// Counts the certificates by validity, and by the state of their OCSP response.
+fn states(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: i64) {
+    let mut states =
+        BTreeMap::from(["valid", "expiring", "expired", "not_yet_valid"].map(|state| (state, 0)));
+    let mut staples: BTreeMap<_, u64> = BTreeMap::new();
+    for Served { certificate, .. } in all {
+        let pair = &certificate.pair;
+        let state = validity(pair.accepted_from, pair.accepted_until, now);
+        *states.entry(state).or_default() += 1;
+        let ocsp = Ocsp::of(certificate, snapshot);
+        *staples.entry(ocsp.state.as_str()).or_default() += 1;
+    }
+
+    let mut family = out.family(&family::CERTIFICATES);
+    for (state, count) in states {
+        family.add(&[state], count);
+    }
+    let mut family = out.family(&family::OCSP);
+    for (state, count) in staples {
+        family.add(&[state], count);
+    }
+}
+
+fn verdicts(out: &mut Exposition, all: &[Served], map: &CertificateMap) {
+    let mut counts = BTreeMap::from(Verdict::ALL.map(|verdict| (verdict, 0)));
+    let mut to_replace = BTreeSet::new();
+    for Certificate { secret, pair, .. } in all.iter().map(|served| &*served.certificate) {
+        let verdict = map.verdict(pair);
+        *counts.entry(verdict).or_default() += 1;
+        if let Some(secret) = secret
+            && verdict.needs_replacement()
+        {
+            to_replace.insert([
+                &*secret.namespace,
+                &*secret.name,
+                &*pair.serial,
+                verdict.as_str(),
+            ]);
+        }
+    }
+
+    let mut family = out.family(&family::VERDICTS);
+    for (verdict, count) in counts {
+        family.add(&[verdict.as_str()], count);
+    }
+    let mut family = out.family(&family::REPLACEMENT_NEEDED);
+    for labels in &to_replace {
+        family.add(labels, 1);
+    }
+}
+
+/// Counts by Secret and host, without those that are 0.
+fn handshakes(out: &mut Exposition, map: &CertificateMap) {
+    let all = by_host(map).chain([(HostPattern::Any, &map.default)]);
+    let counts = sum_by_key(all.flat_map(|(host, of_host)| {
+        let certificates = of_host.iter().map(|binding| &binding.certificate);
+        certificates.map(move |used| ((used.secret.as_ref(), host.clone()), used.handshakes.get()))
+    }));
+    let mut family = out.family(&family::CERTIFICATE_HANDSHAKES);
+    for ((secret, host), count) in counts.into_iter().filter(|(_, count)| *count > 0) {
+        let (namespace, name) = name_labels(secret);
+        family.add(&[namespace, name, &host_label(&host)], count);
+    }
+}
+
+/// Age and remaining lifetime of the stapled OCSP responses, in seconds.
+fn staple_times(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: i64) {
+    let times: Vec<_> = all
+        .iter()
+        .filter_map(|Served { certificate, .. }| {
+            let ocsp = Ocsp::of(certificate, snapshot);
+            let (namespace, name) = name_labels(certificate.secret.as_ref());
+            Some((
+                [namespace, name, &certificate.pair.serial],
+                now - ocsp.this_update?.0,
+                ocsp.next_update?.0 - now,
+            ))
+        })
+        .collect();
+
+    let mut family = out.family(&family::STAPLE_AGE);
+    for (labels, age, _) in &times {
+        family.add(labels, age);
+    }
+    let mut family = out.family(&family::STAPLE_REMAINING);
+    for (labels, _, remaining) in &times {
+        family.add(labels, remaining);
+    }
+}
+
+fn validity(not_before: i64, not_after: i64, now: i64) -> &'static str {
+    if now < not_before {
+        "not_yet_valid"
+    } else if now > not_after {
+        "expired"
+    } else if now > not_after.saturating_sub(EXPIRING) {
+        "expiring"
+    } else {
+        "valid"
+    }
+}
+
+/// Labels of one certificate for one host.
+struct Row<'a> {
+    namespace: &'a str,
+    class: &'a str,
+    host: String,
+    secret: &'a str,
+    /// Issuer and serial number as in ingress-nginx, where the issuer is always empty.
+    identifier: String,
+    issuer: Issuer,
+    pair: &'a KeyPair,
+}
+
+fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>> {
+    let Served {
+        certificate,
+        hosts,
+        default,
+        ..
+    } = served;
+    let pair = &certificate.pair;
+    let (namespace, secret) = name_labels(certificate.secret.as_ref());
+    let issuer = Issuer::of(pair.leaf());
+
+    let mut hosts: BTreeSet<_> = hosts
+        .iter()
+        .map(host_label)
+        .chain(default.then(|| "_".to_owned()))
+        .collect();
+    // The certificate of a listener without routes.
+    if hosts.is_empty() {
+        hosts.insert(String::new());
+    }
+    hosts.into_iter().map(move |host| Row {
+        namespace,
+        class,
+        host,
+        secret,
+        identifier: format!("-{}", pair.serial),
+        issuer: issuer.clone(),
+        pair,
+    })
+}
+
+impl Row<'_> {
+    fn labels(&self) -> [&str; 5] {
+        [
+            self.namespace,
+            self.class,
+            &self.host,
+            self.secret,
+            &self.identifier,
+        ]
+    }
+}
+
+/// Empty fields if the certificate has none.
+#[derive(Clone, Default)]
+struct Issuer {
+    organization: String,
+    common_name: String,
+}
+
+impl Issuer {
+    fn of(leaf: &[u8]) -> Self {
+        let Ok((_, leaf)) = X509Certificate::from_der(leaf) else {
+            return Self::default();
+        };
+        let text = |value: Option<&x509_parser::x509::AttributeTypeAndValue<'_>>| {
+            value
+                .and_then(|value| value.as_str().ok())
+                .unwrap_or_default()
+                .to_owned()
+        };
+        let issuer = leaf.issuer();
+        Self {
+            organization: text(issuer.iter_organization().next()),
+            common_name: text(issuer.iter_common_name().next()),
+        }
+    }
+}
