@@ -21,15 +21,16 @@ use serde::Serialize;
 use crate::monitor::hosts::{ServedHost, ServedRoute};
 
 const NAMED_NETWORKS: usize = 8;
-/// Each route repeats the texts of its object.
+/// Texts are cut at this many characters, because each route repeats those of its object.
 const MAX_TEXT: usize = 300;
 const MAX_FILTERS: usize = 8;
 
+/// The rules that decide which clients may use a route.
 #[derive(Default)]
 pub struct Access<'a> {
     /// A client must pass all of them.
     required: Vec<Rule<'a>>,
-    /// And one of these (`satisfy: any`).
+    /// A client must also pass one of these (`satisfy: any`).
     alternatives: Vec<Rule<'a>>,
 }
 
@@ -45,6 +46,7 @@ enum Rule<'a> {
     Gateway(&'a ObjectName, &'a RoutePolicy),
 }
 
+/// One access rule as a sentence.
 #[derive(Serialize)]
 pub struct RuleJson {
     kind: &'static str,
@@ -53,6 +55,7 @@ pub struct RuleJson {
 }
 
 impl<'a> Access<'a> {
+    /// Collects the rules of a route, and those that it gets from its host, listeners and Gateway.
     pub fn of(host: &'a ServedHost, served: &'a ServedRoute) -> Self {
         let mut access = Self {
             required: Rule::of_gateway(&served.route.policy).collect(),
@@ -60,61 +63,68 @@ impl<'a> Access<'a> {
         };
         let mut filters = Vec::new();
         let mut has_snippet = host.has_snippet;
+
         let is_redirected = matches!(served.route.action, RouteAction::Redirect(_));
         let of_host = host.client_auth.as_deref().map(Guard::ClientCertificate);
         for guard in of_host.into_iter().chain(served.route.guards()) {
             match guard {
-                Guard::ClientCertificate(auth) => access
-                    .required
-                    .extend(denies_clients(auth).then_some(Rule::Certificate(auth))),
-                // A redirect precedes them.
+                Guard::ClientCertificate(auth) => {
+                    if denies_clients(auth) {
+                        access.required.push(Rule::Certificate(auth));
+                    }
+                }
+                // A redirect is sent before these guards run.
                 Guard::Addresses(_) | Guard::Authentication(_) | Guard::AnyOf(..)
                     if is_redirected => {}
                 Guard::Addresses(sources) => access.required.push(Rule::Addresses(sources)),
                 Guard::Authentication(rule) => access.required.push(Rule::Authentication(rule)),
-                Guard::AnyOf(rules, sources) => {
-                    // Credentials override a denylist, and no client gets in by being missing from it.
-                    let listed = sources
-                        .filter(|sources| sources.has_allowlist())
-                        .map(Rule::Addresses);
-                    let any: Vec<_> = listed
-                        .into_iter()
-                        .chain(rules.iter().map(Rule::Authentication))
-                        .collect();
-                    if any.len() > 1 {
-                        &mut access.alternatives
-                    } else {
-                        &mut access.required
-                    }
-                    .extend(any);
-                }
+                Guard::AnyOf(rules, sources) => access.add_any_of(rules, sources),
                 Guard::Filter(service) => filters.push(Some(&*service.cluster)),
                 Guard::Script(_) => has_snippet = true,
                 // They apply to all clients alike, and are among the options of the route.
                 Guard::Rate(_) | Guard::Answer(_) | Guard::Closed(_) => {}
             }
         }
-        for of_listener in host
+
+        let of_listeners = host
             .listeners()
-            .filter_map(|it| it.filters.as_deref())
-            .take(MAX_FILTERS)
-        {
-            filters.extend(of_listener.services.is_none().then_some(None));
-            filters.extend(
-                of_listener
-                    .services
-                    .iter()
-                    .flatten()
-                    .map(|service| Some(&*service.cluster)),
-            );
+            .filter_map(|listener| listener.filters.as_deref());
+        for of_listener in of_listeners.take(MAX_FILTERS) {
+            match &of_listener.services {
+                Some(services) => {
+                    filters.extend(services.iter().map(|service| Some(&*service.cluster)))
+                }
+                None => filters.push(None),
+            }
         }
         filters.sort();
         filters.dedup();
         access
             .required
             .extend(filters.into_iter().take(MAX_FILTERS).map(Rule::Filter));
-        access.required.extend(has_snippet.then_some(Rule::Snippet));
+
+        if has_snippet {
+            access.required.push(Rule::Snippet);
+        }
         access
+    }
+
+    /// Adds the rules of `satisfy: any`. A single one leaves no choice, so it is required.
+    fn add_any_of(&mut self, rules: &'a [AuthRule], sources: Option<&'a SourceRanges>) {
+        let mut choices = Vec::new();
+        // Credentials override a denylist, and no client gets in by being missing from it.
+        if let Some(sources) = sources
+            && sources.has_allowlist()
+        {
+            choices.push(Rule::Addresses(sources));
+        }
+        choices.extend(rules.iter().map(Rule::Authentication));
+
+        if choices.len() > 1 {
+            self.alternatives.extend(choices);
+        } else {
+            self.required.extend(choices);
+        }
     }
 
     /// For connections without requests, to which only addresses apply.
@@ -153,32 +163,21 @@ impl<'a> Access<'a> {
             .collect()
     }
 
-    /// With the blocklist of addresses, which applies to all routes and so is not in the summary.
+    /// All rules as sentences. Unlike the summary, they include the gateway-wide blocklist.
     pub fn rules(&self, settings: &Settings) -> Vec<RuleJson> {
-        let json = |rule: &Rule<'_>, required| {
-            let mut text = rule.to_string();
-            if let Some((end, _)) = text.char_indices().nth(MAX_TEXT) {
-                text.replace_range(end.., "…");
-            }
-            RuleJson {
-                kind: rule.kind(),
-                text,
-                required,
-            }
-        };
-        let blocklist = (!settings.block_cidrs.is_empty()).then(|| RuleJson {
-            kind: "blocklist",
-            text: "The address must not be in the setting block-cidrs.".into(),
-            required: true,
-        });
-        let required = self
-            .required
-            .iter()
-            .map(|rule| json(rule, true))
-            .chain(blocklist);
-        required
-            .chain(self.alternatives.iter().map(|rule| json(rule, false)))
-            .collect()
+        let mut rules: Vec<_> = self.required.iter().map(|rule| rule.to_json()).collect();
+        if !settings.block_cidrs.is_empty() {
+            rules.push(RuleJson {
+                kind: "blocklist",
+                text: "The address must not be in the setting block-cidrs.".into(),
+                required: true,
+            });
+        }
+        rules.extend(self.alternatives.iter().map(|rule| RuleJson {
+            required: false,
+            ..rule.to_json()
+        }));
+        rules
     }
 }
 
@@ -191,10 +190,22 @@ impl<'a> Rule<'a> {
     fn of_gateway(policy: &'a RoutePolicy) -> impl Iterator<Item = Self> {
         let of_gateway = policy
             .of_gateway()
-            .filter(|(_, it)| it.guards().any(Guard::protects_backend));
+            .filter(|(_, policy)| policy.guards().any(Guard::protects_backend));
         of_gateway
             .map(|(name, guards)| Self::Gateway(name, guards))
             .into_iter()
+    }
+
+    fn to_json(self) -> RuleJson {
+        let mut text = self.to_string();
+        if let Some((end, _)) = text.char_indices().nth(MAX_TEXT) {
+            text.replace_range(end.., "…");
+        }
+        RuleJson {
+            kind: self.kind(),
+            text,
+            required: true,
+        }
     }
 
     fn kind(self) -> &'static str {
@@ -241,24 +252,19 @@ impl fmt::Display for Rule<'_> {
             }
             Self::Snippet => f.write_str("A snippet runs, and may deny the request."),
             Self::Gateway(name, guards) => {
-                let is_choice = guards.guards().any(|it| matches!(it, Guard::AnyOf(..)));
-                write!(
-                    f,
-                    "Gateway {name}{}:",
-                    if is_choice { ", one of these" } else { "" }
-                )?;
-                let rules = guards
-                    .authentication
-                    .rules()
-                    .iter()
-                    .map(Self::Authentication);
-                let mut all = guards
-                    .sources
-                    .as_deref()
-                    .map(Self::Addresses)
-                    .into_iter()
-                    .chain(rules);
-                all.try_for_each(|rule| write!(f, " {rule}"))
+                let is_choice = guards
+                    .guards()
+                    .any(|guard| matches!(guard, Guard::AnyOf(..)));
+                let choice = if is_choice { ", one of these" } else { "" };
+                write!(f, "Gateway {name}{choice}:")?;
+
+                if let Some(sources) = &guards.sources {
+                    write!(f, " {}", Self::Addresses(sources))?;
+                }
+                for rule in guards.authentication.rules() {
+                    write!(f, " {}", Self::Authentication(rule))?;
+                }
+                Ok(())
             }
         }
     }

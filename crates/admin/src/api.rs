@@ -25,16 +25,19 @@ pub fn certificates(state: &AdminState, secret: Option<&str>) -> String {
         certificates: Vec<CertificateJson<'a>>,
         others: Vec<OtherJson<'a>>,
     }
+
     let snapshot = state.shared.load();
     let mut all = served(&snapshot);
     if let Some(wanted) = secret {
-        all.retain(|it| {
-            it.certificate
+        all.retain(|served| {
+            served
+                .certificate
                 .secret
                 .as_ref()
                 .is_some_and(|secret| secret.to_string() == wanted)
         });
     }
+
     let certificates = all
         .iter()
         .map(|served| CertificateJson::new(served, &snapshot))
@@ -61,51 +64,54 @@ pub fn diagnostics(state: &AdminState) -> String {
     })
 }
 
+#[derive(Serialize)]
+struct StatusJson<'a> {
+    version: &'static str,
+    commit: Option<&'static str>,
+    pid: u32,
+    #[serde(rename = "generation")]
+    revision: u64,
+    ready: bool,
+    not_ready_because: Option<String>,
+    draining: bool,
+    leader: Option<bool>,
+    started: Time,
+    uptime_seconds: i64,
+    pending_restart: &'a [PendingRestart],
+    changes: ChangeCounts,
+    last_restart_error: Option<&'a str>,
+    last_crash: Option<CrashJson<'a>>,
+    supervisor: u32,
+    generations: &'a [GenerationStatus],
+    settings: &'a SettingsStatus,
+    sources: &'a [SourceStatus],
+    hosts: usize,
+    routes: usize,
+    certificates: usize,
+    clusters: usize,
+    endpoints: usize,
+    endpoints_unhealthy: usize,
+    requests: u64,
+    diagnostics: Counts,
+    policies: Summary,
+    workers: Vec<WorkerJson>,
+}
+
+#[derive(Serialize)]
+struct CrashJson<'a> {
+    reason: &'a str,
+    at: Time,
+}
+
+#[derive(Serialize)]
+struct Counts {
+    error: usize,
+    warning: usize,
+    info: usize,
+}
+
 /// `/api/v1/status`. `now` is in Unix seconds.
 pub fn status(state: &AdminState, now: i64) -> String {
-    #[derive(Serialize)]
-    struct Answer<'a> {
-        version: &'static str,
-        commit: Option<&'static str>,
-        pid: u32,
-        #[serde(rename = "generation")]
-        revision: u64,
-        ready: bool,
-        not_ready_because: Option<String>,
-        draining: bool,
-        leader: Option<bool>,
-        started: Time,
-        uptime_seconds: i64,
-        pending_restart: &'a [PendingRestart],
-        changes: ChangeCounts,
-        last_restart_error: Option<&'a str>,
-        last_crash: Option<CrashJson<'a>>,
-        supervisor: u32,
-        generations: &'a [GenerationStatus],
-        settings: &'a SettingsStatus,
-        sources: &'a [SourceStatus],
-        hosts: usize,
-        routes: usize,
-        certificates: usize,
-        clusters: usize,
-        endpoints: usize,
-        endpoints_unhealthy: usize,
-        requests: u64,
-        diagnostics: Counts,
-        policies: Summary,
-        workers: Vec<WorkerJson>,
-    }
-    #[derive(Serialize)]
-    struct CrashJson<'a> {
-        reason: &'a str,
-        at: Time,
-    }
-    #[derive(Serialize)]
-    struct Counts {
-        error: usize,
-        warning: usize,
-        info: usize,
-    }
     let snapshot = state.shared.load();
     let view = state.view();
     let hosts = served_hosts(&snapshot);
@@ -118,7 +124,8 @@ pub fn status(state: &AdminState, now: i64) -> String {
             .filter(|found| found.severity == severity)
             .count()
     };
-    to_json(&Answer {
+
+    to_json(&StatusJson {
         version: version::NUMBER,
         commit: version::commit(),
         pid: std::process::id(),
@@ -144,6 +151,7 @@ pub fn status(state: &AdminState, now: i64) -> String {
         settings: &view.settings,
         sources: &view.sources,
         hosts: hosts.len(),
+        // A rule with several backends counts once.
         routes: routes
             .filter(|route| matches!(route.share, Share::Main | Share::Weighted(0)))
             .count(),

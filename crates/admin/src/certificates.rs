@@ -11,6 +11,7 @@ use portcullis_certs::map::{Certificate, CertificateMap, Hold, HostCertificates}
 use portcullis_certs::ocsp::{OcspState, OcspStatus};
 use portcullis_certs::revocation::Verdict;
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::gateways::Listener;
 use serde::Serialize;
 
 use super::rfc3339::Time;
@@ -19,7 +20,7 @@ use crate::monitor::affected::hosts_of;
 /// A certificate in use.
 pub struct Served {
     pub certificate: Arc<Certificate>,
-    /// Sorted.
+    /// The hosts that it is presented for, sorted.
     pub hosts: Vec<HostPattern>,
     /// It is the default certificate, for clients whose server name has no certificate.
     pub default: bool,
@@ -27,56 +28,66 @@ pub struct Served {
     pub held: Option<&'static str>,
 }
 
-/// Lists each certificate once: first those without a Secret, then by Secret and algorithm.
-pub fn served(snapshot: &Snapshot) -> Vec<Served> {
-    let map = &snapshot.certificates;
-    let mut all: HashMap<_, Served> = HashMap::new();
-    let mut entry = |certificate: &Arc<Certificate>, host: Option<HostPattern>, default: bool| {
-        // Equal certificates in two Secrets are two rows, because each Secret is renewed separately.
-        let key = (certificate.secret.clone(), certificate.pair.digest);
-        let row = all.entry(key).or_insert_with(|| Served {
-            certificate: certificate.clone(),
-            hosts: Vec::new(),
-            default: false,
-            held: None,
-        });
-        row.default |= default;
-        row.hosts.extend(host);
-    };
-    for (host, of_host) in by_host(map) {
-        of_host
-            .iter()
-            .for_each(|binding| entry(&binding.certificate, Some(host.clone()), false));
-    }
-    map.default
-        .iter()
-        .for_each(|binding| entry(&binding.certificate, None, true));
-    let is_default = |other: &Arc<Certificate>| {
-        map.default
-            .iter()
-            .any(|it| Arc::ptr_eq(&it.certificate, other))
-    };
-    for listener in snapshot
+/// Equal certificates in two Secrets are two rows, because each Secret is renewed separately.
+type Rows = HashMap<(Option<ObjectName>, [u8; 32]), Served>;
+
+/// The row of `certificate`, which is added if it is new.
+fn row<'a>(rows: &'a mut Rows, certificate: &Arc<Certificate>) -> &'a mut Served {
+    let key = (certificate.secret.clone(), certificate.pair.digest);
+    rows.entry(key).or_insert_with(|| Served {
+        certificate: certificate.clone(),
+        hosts: Vec::new(),
+        default: false,
+        held: None,
+    })
+}
+
+fn listeners(snapshot: &Snapshot) -> impl Iterator<Item = &Arc<Listener>> {
+    snapshot
         .gateways
         .0
         .values()
         .flat_map(|site| site.listeners.values())
-    {
-        let own = listener
-            .certificates
-            .iter()
-            .flat_map(|certificates| certificates.iter());
-        own.for_each(|binding| entry(&binding.certificate, None, false));
-        for host in hosts_of(listener) {
-            let name = host.to_string();
-            let presented = snapshot
-                .certificates_of(listener, &name)
-                .filter(|it| !is_default(it));
-            presented.for_each(|it| entry(it, Some(host.clone()), false));
-        }
+}
+
+fn add_listener(rows: &mut Rows, listener: &Listener, snapshot: &Snapshot) {
+    // The listener's own certificates get a row even if no route is attached.
+    for binding in listener.certificates.iter().flat_map(|own| own.iter()) {
+        row(rows, &binding.certificate);
     }
 
-    let mut all: Vec<_> = all.into_values().collect();
+    let default = &snapshot.certificates.default;
+    for host in hosts_of(listener) {
+        for presented in snapshot.certificates_of(listener, &host.to_string()) {
+            let is_default = default
+                .iter()
+                .any(|binding| Arc::ptr_eq(&binding.certificate, presented));
+            if !is_default {
+                row(rows, presented).hosts.push(host.clone());
+            }
+        }
+    }
+}
+
+/// Lists each certificate once: first those without a Secret, then by Secret and algorithm.
+pub fn served(snapshot: &Snapshot) -> Vec<Served> {
+    let map = &snapshot.certificates;
+    let mut rows = Rows::new();
+    for (host, of_host) in by_host(map) {
+        for binding in of_host.iter() {
+            row(&mut rows, &binding.certificate)
+                .hosts
+                .push(host.clone());
+        }
+    }
+    for binding in map.default.iter() {
+        row(&mut rows, &binding.certificate).default = true;
+    }
+    for listener in listeners(snapshot) {
+        add_listener(&mut rows, listener, snapshot);
+    }
+
+    let mut all: Vec<_> = rows.into_values().collect();
     let held = held(snapshot);
     for served in &mut all {
         served.held = held
@@ -107,27 +118,21 @@ pub fn by_host(
 /// The reasons of holds, by the Secret and the digest of the certificate that stays in use.
 pub fn held(snapshot: &Snapshot) -> HashMap<(&Option<ObjectName>, [u8; 32]), &'static str> {
     let map = &snapshot.certificates;
-    let listeners = snapshot
-        .gateways
-        .0
-        .values()
-        .flat_map(|site| site.listeners.values());
     let of_names = map
         .exact
         .values()
         .chain(map.wildcard.values())
         .chain([&map.default]);
-    let bindings = of_names
-        .chain(listeners.flat_map(|it| &it.certificates))
-        .flat_map(|it| it.iter());
-    bindings
-        .filter_map(|it| {
-            Some((
-                (&it.certificate.secret, it.certificate.pair.digest),
-                it.hold.and_then(Hold::reason)?.as_str(),
-            ))
-        })
-        .collect()
+    let of_listeners = listeners(snapshot).flat_map(|listener| &listener.certificates);
+
+    let mut reasons = HashMap::new();
+    for binding in of_names.chain(of_listeners).flat_map(|all| all.iter()) {
+        if let Some(reason) = binding.hold.and_then(Hold::reason) {
+            let Certificate { secret, pair, .. } = &*binding.certificate;
+            reasons.insert((secret, pair.digest), reason.as_str());
+        }
+    }
+    reasons
 }
 
 fn order(served: &Served) -> (&Option<ObjectName>, Algorithm, &[u8]) {
@@ -161,6 +166,7 @@ impl Ocsp {
             None if certificate.pair.ocsp_responder.is_none() => OcspState::NoResponder,
             None => OcspState::Pending,
         };
+
         let time = |pick: fn(&OcspStatus) -> Option<u64>| {
             known
                 .and_then(|status| pick(status))
@@ -211,11 +217,12 @@ impl RevocationJson {
             CrlJson {
                 verdict: check.verdict(),
                 this_update: check.answer.map(|answer| Time(answer.this_update)),
-                revoked_at: revocation.map(|it| Time(it.at)),
-                reason: revocation.map(|it| it.reason_name()),
+                revoked_at: revocation.map(|revocation| Time(revocation.at)),
+                reason: revocation.map(|revocation| revocation.reason_name()),
                 last_error: check.error.clone(),
             }
         });
+
         let ari = status
             .and_then(|status| status.ari.as_ref())
             .map(|check| AriJson {
@@ -231,6 +238,7 @@ impl RevocationJson {
                     .and_then(|answer| answer.explanation.clone()),
                 last_error: check.error.clone(),
             });
+
         Self {
             verdict: snapshot.certificates.verdict(pair),
             crl,
@@ -253,6 +261,7 @@ pub fn algorithm_name(algorithm: Algorithm) -> &'static str {
     }
 }
 
+/// A [`Served`] certificate as the API presents it.
 #[derive(Serialize)]
 pub struct CertificateJson<'a> {
     names: &'a [HostPattern],
@@ -292,6 +301,7 @@ impl<'a> CertificateJson<'a> {
                 .get(host)
                 .is_some_and(|host| host.passthrough.is_some())
         };
+
         Self {
             passed_through: !default && !hosts.is_empty() && hosts.iter().all(is_passed),
             names: &pair.names,

@@ -8,6 +8,7 @@ use super::{AdminState, to_json};
 use crate::monitor::changes::{Change, ChangeKind};
 use crate::monitor::problem::State;
 
+/// A [`Change`] as the API presents it.
 #[derive(Serialize)]
 pub struct ChangeJson<'a> {
     at: Time,
@@ -22,25 +23,15 @@ pub struct ChangeJson<'a> {
 
 impl<'a> ChangeJson<'a> {
     pub fn new(change: &'a Change) -> Self {
-        let Change {
-            at,
-            kind,
-            ref text,
-            ref object,
-            ref detail,
-            ref hosts,
-            more_hosts,
-            effect,
-        } = *change;
         Self {
-            at: Time(at),
-            kind,
-            text,
-            object,
-            detail,
-            hosts,
-            more_hosts,
-            effect,
+            at: Time(change.at),
+            kind: change.kind,
+            text: &change.text,
+            object: &change.object,
+            detail: &change.detail,
+            hosts: &change.hosts,
+            more_hosts: change.more_hosts,
+            effect: change.effect,
         }
     }
 }
@@ -52,6 +43,8 @@ pub fn changes(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
     }
     let kind = query.get("kind").map(parse_kind).transpose()?;
     let search = query.search();
+
+    // A survey records the changes that the monitor's thread has not seen yet.
     drop(state.monitor.observe(now));
     let log = state.monitor.changes();
     let changes = log
@@ -80,5 +73,5 @@ fn matches(change: &Change, search: &Search) -> bool {
     [&change.text, &change.object, &change.detail]
         .into_iter()
         .chain(&change.hosts)
-        .any(|it| search.finds(it))
+        .any(|text| search.finds(text))
 }

@@ -9,11 +9,12 @@ use crate::monitor::changes::Change;
 use crate::monitor::history::History;
 use crate::monitor::series::{Count, SAMPLES, STEP, Sample, Series};
 
+/// The traffic of the last 15 minutes, with marks for the changes in that time.
 #[derive(Serialize)]
 pub struct Charts<'a> {
     step: u32,
     end: Time,
-    /// Per second.
+    /// Responses by status class, and then handshakes, all per second.
     s2: Vec<f64>,
     s3: Vec<f64>,
     s4: Vec<f64>,
@@ -37,12 +38,14 @@ impl<'a> Charts<'a> {
     ) -> Self {
         let idle = Series::default();
         let series = host.map_or(&history.gateway, |host| history.of(host).unwrap_or(&idle));
+        // Soon after the start, only the last samples of the series have been taken.
         let taken = || series.0.iter().skip(SAMPLES - history.connections.len());
         let rate = |pick: fn(&Sample) -> Count| {
             taken()
                 .map(|sample| rounded(f64::from(pick(sample).get()) / f64::from(STEP)))
                 .collect()
         };
+
         Self {
             step: STEP,
             end: Time(history.end),

@@ -15,17 +15,14 @@ use crate::monitor::reasons::describe;
 const RECENT: i64 = 300;
 const NAMED_HOSTS: usize = 5;
 
+/// One warning for each status and cause, which names the first hosts that it affects.
 pub fn diagnostics(errors: &RecentErrors, now: i64) -> Vec<Diagnostic> {
     let mut hosts = BTreeMap::<_, BTreeSet<_>>::new();
-    for (host, counted) in errors
-        .all()
-        .filter(|(_, counted)| now - counted.last <= RECENT)
-    {
+    for (host, counted) in errors.all() {
         let cause = counted.error.cause;
-        if let Some((status, advice)) = counted
-            .error
-            .status
-            .and_then(|it| Some((it, advice(it, cause)?)))
+        if now - counted.last <= RECENT
+            && let Some(status) = counted.error.status
+            && let Some(advice) = advice(status, cause)
         {
             hosts
                 .entry((status.as_u16(), describe(cause), advice))
@@ -33,37 +30,36 @@ pub fn diagnostics(errors: &RecentErrors, now: i64) -> Vec<Diagnostic> {
                 .insert(host);
         }
     }
-    let rows = hosts
-        .into_iter()
-        .map(|((status, why, (reason, repair)), hosts)| {
-            let mut named = hosts
-                .iter()
-                .take(NAMED_HOSTS)
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-                .join(", ");
-            if hosts.len() > NAMED_HOSTS {
-                named += &format!(" and {} more", hosts.len() - NAMED_HOSTS);
-            }
-            let message =
-                format!("Requests for {named} got {status} in the last 5 minutes. {why} {repair}");
-            Diagnostic::general(Severity::Warning, "", reason, message)
-        });
-    rows.collect()
+
+    let mut rows = Vec::new();
+    for ((status, why, (reason, repair)), hosts) in hosts {
+        let mut named = hosts
+            .iter()
+            .take(NAMED_HOSTS)
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(", ");
+        if hosts.len() > NAMED_HOSTS {
+            named += &format!(" and {} more", hosts.len() - NAMED_HOSTS);
+        }
+        let message =
+            format!("Requests for {named} got {status} in the last 5 minutes. {why} {repair}");
+        rows.push(Diagnostic::general(Severity::Warning, "", reason, message));
+    }
+    rows
 }
 
 /// Reason and repair of the row.
 fn advice(status: StatusCode, cause: Cause) -> Option<(Reason, &'static str)> {
     if let Cause::BackendTls(fault) = cause {
-        return Some((
-            if fault == TlsFault::NotTls {
-                Reason::BackendProtocol
-            } else {
-                Reason::BackendTlsFailed
-            },
-            fault.repair(),
-        ));
+        let reason = if fault == TlsFault::NotTls {
+            Reason::BackendProtocol
+        } else {
+            Reason::BackendTlsFailed
+        };
+        return Some((reason, fault.repair()));
     }
+
     match (status, cause.name()) {
         (_, "upstream_cert_expired") => {
             Some((Reason::BackendTlsFailed, "Renew it, or its CA in ca.crt."))

@@ -3,6 +3,7 @@
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::lifetime::{Dated, expires_soon};
+use portcullis_certs::map::Certificate;
 use portcullis_snapshot::Snapshot;
 use serde::{Serialize, Serializer};
 
@@ -13,9 +14,10 @@ use super::{AdminState, to_json};
 use crate::monitor::checks::certificates::TlsState;
 
 const WEEK: i64 = 7 * 24 * 3600;
-/// The last one also counts all later weeks.
+/// Bars in the chart of expiries. The last one also counts all later weeks.
 const WEEKS: usize = 14;
 
+/// A certificate with its state and its chain.
 #[derive(Serialize)]
 pub struct CertificateDetails<'a> {
     #[serde(flatten)]
@@ -98,7 +100,7 @@ pub fn others(snapshot: &Snapshot) -> Vec<OtherJson<'_>> {
         })
     });
     let mut all: Vec<_> = all.collect();
-    all.sort_by_key(|it| (it.expires, it.object, it.kind, it.subject));
+    all.sort_by_key(|other| (other.expires, other.object, other.kind, other.subject));
     all
 }
 
@@ -113,6 +115,7 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
         /// The first ones, whatever the offset.
         others: Vec<OtherJson<'a>>,
     }
+
     let snapshot = state.shared.load();
     let search = query.search();
     let state_of =
@@ -120,11 +123,11 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
     let mut all = served(&snapshot);
     all.retain(|served| matches(served, &search));
     all.sort_by_cached_key(|served| {
-        (
-            matches!(state_of(served), TlsState::Valid | TlsState::Fake),
-            served.certificate.pair.accepted_until,
-        )
+        // Certificates that are already invalid come first.
+        let is_fine = matches!(state_of(served), TlsState::Valid | TlsState::Fake);
+        (is_fine, served.certificate.pair.accepted_until)
     });
+
     let mut weeks = [0; WEEKS];
     let mut weeks_soon = [0; WEEKS];
     for valid in all
@@ -138,12 +141,13 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
         weeks[week] += 1;
         weeks_soon[week] += usize::from(expires_soon(pair, now));
     }
+
     let page = all.iter().skip(query.offset()?).take(query.limit()?);
     let certificates = page
         .map(|served| CertificateDetails::new(served, &snapshot, now))
         .collect();
     let mut others = others(&snapshot);
-    others.retain(|it| search.finds(it.object));
+    others.retain(|other| search.finds(other.object));
     others.truncate(query.limit()?);
     Ok(to_json(&Answer {
         weeks,
@@ -154,21 +158,10 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
     }))
 }
 
-fn matches(
-    Served {
-        certificate, hosts, ..
-    }: &Served,
-    search: &Search,
-) -> bool {
-    certificate
-        .pair
-        .names
-        .iter()
-        .chain(hosts)
-        .any(|name| search.finds(name))
-        || certificate
-            .secret
-            .as_ref()
-            .is_some_and(|secret| search.finds(secret))
-        || search.finds(&certificate.pair.serial)
+fn matches(served: &Served, search: &Search) -> bool {
+    let Certificate { secret, pair, .. } = &*served.certificate;
+    let mut names = pair.names.iter().chain(&served.hosts);
+    names.any(|name| search.finds(name))
+        || secret.as_ref().is_some_and(|secret| search.finds(secret))
+        || search.finds(&pair.serial)
 }

@@ -43,6 +43,7 @@ pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
             message,
         });
     }
+
     let snapshot = &observed.survey.configuration.snapshot;
     let site = question.site(snapshot);
     let name = question.host.as_str();
@@ -77,6 +78,7 @@ pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
             steps.request(&routing)
         }
     };
+
     let steps = steps.list;
     let state = steps
         .iter()

@@ -78,6 +78,7 @@ pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejec
                 quoted(name)
             ),
         })?;
+
     let host = &verdict.host.pattern;
     let configuration = &observed.survey.configuration;
     let snapshot = &configuration.snapshot;
@@ -89,24 +90,26 @@ pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejec
     let changes = log
         .iter()
         .filter(|change| concerns(change, &name, &object_names));
-    let errors = |denials| {
-        let all = observed.history.errors.of(host).iter();
-        all.filter(|it| it.error.is_denial() == denials)
-            .map(ErrorJson::new)
-            .collect()
-    };
+
+    let (denied, errors): (Vec<_>, Vec<_>) = observed
+        .history
+        .errors
+        .of(host)
+        .iter()
+        .partition(|entry| entry.error.is_denial());
     let certificate = verdict.certificate.clone().map(|certificate| Served {
         default: snapshot
             .certificates
             .default
             .iter()
-            .any(|it| it.certificate.secret == certificate.secret),
+            .any(|binding| binding.certificate.secret == certificate.secret),
         hosts: vec![host.clone()],
         held: held(snapshot)
             .get(&(&certificate.secret, certificate.pair.digest))
             .copied(),
         certificate,
     });
+
     Ok(to_json(&Answer {
         verdict: VerdictJson::new(verdict, &observed),
         problems: verdict
@@ -127,8 +130,8 @@ pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejec
             .map(|listener| &*listener.id)
             .collect(),
         routes: RouteDetails::of(&verdict.host, configuration),
-        errors: errors(false),
-        denied: errors(true),
+        errors: errors.into_iter().map(ErrorJson::new).collect(),
+        denied: denied.into_iter().map(ErrorJson::new).collect(),
         certificate: certificate
             .as_ref()
             .map(|served| CertificateDetails::new(served, snapshot, now)),
@@ -143,25 +146,19 @@ fn concerns(change: &Change, host: &str, objects: &[String]) -> bool {
 }
 
 impl ErrorJson {
-    fn new(
-        ErrorCount {
-            error,
-            count,
-            first,
-            last,
-            networks,
-        }: &ErrorCount,
-    ) -> Self {
+    fn new(entry: &ErrorCount) -> Self {
+        let error = &entry.error;
         Self {
             reason: error.cause.name(),
             text: describe(error.cause),
             status: error.status.map(u16::from),
             endpoint: error.endpoint,
             policy: error.policy.as_ref().map(ToString::to_string),
-            count: *count,
-            first: Time(*first),
-            last: Time(*last),
-            clients: networks
+            count: entry.count,
+            first: Time(entry.first),
+            last: Time(entry.last),
+            clients: entry
+                .networks
                 .iter()
                 .map(|&(network, count)| Clients { network, count })
                 .collect(),

@@ -10,30 +10,39 @@ use portcullis_telemetry::worker_stats::WorkerStats;
 const RECENT: i64 = 300;
 
 pub fn diagnostics(workers: &[Arc<WorkerStats>], now: i64) -> Vec<Diagnostic> {
-    let row = |action| {
-        let all = workers.iter().map(|worker| &worker.overload);
-        let latest = all.clone().max_by_key(|stats| stats.last(action))?;
-        let age = now - latest.last(action);
-        let total = all.map(|stats| stats.total(action)).sum::<u64>();
-        let (reason, effect, repair) = describe(action, latest);
-        let message = format!(
-            "{effect}: {total} in this generation, the last {} s ago. {repair}",
-            age.max(0)
-        );
-        let severity = Severity::Warning;
-        let field = String::new();
-        (total > 0 && age <= RECENT)
-            .then_some(Diagnostic::general(severity, field, reason, message))
-    };
-    Shedding::ALL.into_iter().rev().filter_map(row).collect()
+    Shedding::ALL
+        .into_iter()
+        .rev()
+        .filter_map(|action| diagnostic(action, workers, now))
+        .collect()
 }
 
+/// A warning if any worker has taken `action` recently.
+fn diagnostic(action: Shedding, workers: &[Arc<WorkerStats>], now: i64) -> Option<Diagnostic> {
+    let all = workers.iter().map(|worker| &worker.overload);
+    let latest = all.clone().max_by_key(|stats| stats.last(action))?;
+    let age = now - latest.last(action);
+    let total = all.map(|stats| stats.total(action)).sum::<u64>();
+    if total == 0 || age > RECENT {
+        return None;
+    }
+
+    let (reason, effect, repair) = describe(action, latest);
+    let message = format!(
+        "{effect}: {total} in this generation, the last {} s ago. {repair}",
+        age.max(0)
+    );
+    Some(Diagnostic::general(Severity::Warning, "", reason, message))
+}
+
+/// The reason, the effect on clients and the repair.
 fn describe(action: Shedding, stats: &OverloadStats) -> (Reason, &'static str, String) {
     let memory = stats.memory.get().cloned().unwrap_or_default();
     let used = memory.used() >> 20;
     let limit = memory.limit.get() >> 20;
     let raise =
         format!("The gateway now uses {used} of {limit} MiB; raise memory-limit or add replicas.");
+
     match action {
         Shedding::Compression => (
             Reason::CompressionSkipped,

@@ -50,6 +50,7 @@ pub fn overview(state: &AdminState, now: i64) -> String {
         changes: Vec<ChangeJson<'a>>,
         traffic: Charts<'a>,
     }
+
     let view = state.view();
     let observed = state.monitor.observe(now);
     let survey = &observed.survey;
@@ -71,18 +72,29 @@ pub fn overview(state: &AdminState, now: i64) -> String {
             )]
         }
         None if survey.verdicts.is_empty() && !survey.relays.is_empty() => {
-            about_relays(&survey.relays, true)
+            // Ports that work are only mentioned if there are no hosts.
+            let mut clauses = about_broken_relays(&survey.relays);
+            if clauses.is_empty() {
+                clauses.extend(about_relays(&survey.relays, State::Works));
+            }
+            clauses
         }
-        None => about_hosts(&counts, newest)
-            .into_iter()
-            .chain(about_relays(&survey.relays, false))
-            .collect(),
+        None => {
+            let mut clauses = about_hosts(&counts, newest);
+            clauses.extend(about_broken_relays(&survey.relays));
+            clauses
+        }
     };
     sentence.extend(about_configuration(&view, survey));
+
+    // Good news about certificates is left out while anything else is wrong.
     let is_calm = sentence.iter().all(|clause| clause.state == State::Works);
-    sentence.extend(
-        about_certificates(&expiring, now).filter(|it| is_calm || it.state != State::Works),
-    );
+    if let Some(clause) = about_certificates(&expiring, now)
+        && (is_calm || clause.state != State::Works)
+    {
+        sentence.push(clause);
+    }
+
     expiring.truncate(EXPIRING);
     to_json(&Answer {
         now: Time(now),
@@ -105,6 +117,7 @@ impl Clause {
     }
 }
 
+/// `newest` is the most urgent of the hosts that do not work.
 fn about_hosts(counts: &Counts, newest: Option<&HostVerdict>) -> Vec<Clause> {
     let Some(newest) = newest else {
         let text = match counts.works {
@@ -114,102 +127,107 @@ fn about_hosts(counts: &Counts, newest: Option<&HostVerdict>) -> Vec<Clause> {
         };
         return vec![Clause::new(State::Works, "hosts", text)];
     };
-    let clause = |state, count, singular, several| match count {
-        0 => None,
-        1 if newest.state() == state => Some(Clause::new(
-            state,
-            "newest",
-            format!("{} {singular}", newest.host.pattern),
-        )),
-        1 => Some(Clause::new(state, "broken", format!("1 host {singular}"))),
-        _ => Some(Clause::new(
-            state,
-            "broken",
-            format!("{} {several}", plural(count, "host")),
-        )),
-    };
-    let failing = clause(State::Fails, counts.fails, "fails", "fail");
-    failing
-        .into_iter()
-        .chain(clause(
-            State::Degraded,
-            counts.degraded,
-            "is degraded",
-            "are degraded",
-        ))
-        .collect()
-}
 
-/// Those that work are only mentioned if there are no hosts.
-fn about_relays(relays: &[Relay], is_alone: bool) -> Vec<Clause> {
-    let clause = |state, singular, several| {
-        let mut found = relays.iter().filter(|relay| relay.state() == state);
-        let first = found.next()?;
-        let text = match found.count() {
-            0 => format!("{} {singular}", first.port),
-            others => format!("{} {several}", plural(others + 1, "port")),
+    let mut clauses = Vec::new();
+    for (state, count) in [
+        (State::Fails, counts.fails),
+        (State::Degraded, counts.degraded),
+    ] {
+        let (topic, subject) = match count {
+            0 => continue,
+            1 if newest.state() == state => ("newest", newest.host.pattern.to_string()),
+            _ => ("broken", plural(count, "host")),
         };
-        Some(Clause::new(state, "ports", text))
-    };
-    let broken = [
-        clause(State::Fails, "fails", "fail"),
-        clause(State::Degraded, "is degraded", "are degraded"),
-    ];
-    let mut clauses: Vec<_> = broken.into_iter().flatten().collect();
-    if is_alone && clauses.is_empty() {
-        clauses.extend(clause(State::Works, "works", "work"));
+        let text = format!("{subject} {}", verb(state, count));
+        clauses.push(Clause::new(state, topic, text));
     }
     clauses
 }
 
-fn about_configuration(view: &View, survey: &Survey) -> impl Iterator<Item = Clause> {
+fn verb(state: State, count: usize) -> &'static str {
+    match (state, count) {
+        (State::Fails, 1) => "fails",
+        (State::Fails, _) => "fail",
+        (State::Degraded, 1) => "is degraded",
+        (State::Degraded, _) => "are degraded",
+        (State::Works, 1) => "works",
+        (State::Works, _) => "work",
+    }
+}
+
+fn about_broken_relays(relays: &[Relay]) -> Vec<Clause> {
+    [State::Fails, State::Degraded]
+        .into_iter()
+        .filter_map(|state| about_relays(relays, state))
+        .collect()
+}
+
+/// Names the only port in `state`, or counts them.
+fn about_relays(relays: &[Relay], state: State) -> Option<Clause> {
+    let mut found = relays.iter().filter(|relay| relay.state() == state);
+    let first = found.next()?;
+    let count = 1 + found.count();
+    let subject = if count == 1 {
+        first.port.to_string()
+    } else {
+        plural(count, "port")
+    };
+    let text = format!("{subject} {}", verb(state, count));
+    Some(Clause::new(state, "ports", text))
+}
+
+fn about_configuration(view: &View, survey: &Survey) -> Vec<Clause> {
+    let mut clauses = Vec::new();
+    let mut add = |topic, text: &str| clauses.push(Clause::new(State::Degraded, topic, text));
+
     let stale = view
         .sources
         .iter()
         .find(|source| source.stale_since.is_some() || source.last_error.is_some());
-    let others = other_diagnostics(survey, &view.diagnostics);
-    let errors = others
+    if let Some(source) = stale {
+        add(
+            "gateway",
+            &format!("changes of {} do not arrive", source.name),
+        );
+    }
+    if view.settings.error.is_some() {
+        add("gateway", "the new settings were rejected");
+    }
+    if view.last_restart_error.is_some() {
+        add("gateway", "the last restart failed");
+    }
+    if let Some(setting) = view.pending_restart.first() {
+        add("gateway", &format!("{} requires a restart", setting.key));
+    }
+
+    // Rejected settings already have their clause.
+    let errors = other_diagnostics(survey, &view.diagnostics)
         .iter()
-        .filter(|it| it.severity == Severity::Error && it.reason != Reason::SettingsRejected)
+        .filter(|found| {
+            found.severity == Severity::Error && found.reason != Reason::SettingsRejected
+        })
         .count();
-    let clauses = [
-        stale.map(|source| {
-            (
-                "gateway",
-                format!("changes of {} do not arrive", source.name),
-            )
-        }),
-        view.settings
-            .error
-            .as_ref()
-            .map(|_| ("gateway", "the new settings were rejected".into())),
-        view.last_restart_error
-            .as_ref()
-            .map(|_| ("gateway", "the last restart failed".into())),
-        view.pending_restart
-            .first()
-            .map(|setting| ("gateway", format!("{} requires a restart", setting.key))),
-        (errors > 0).then(|| {
-            (
-                "problems",
-                format!("the configuration has {}", plural(errors, "error")),
-            )
-        }),
-    ];
+    if errors > 0 {
+        add(
+            "problems",
+            &format!("the configuration has {}", plural(errors, "error")),
+        );
+    }
     clauses
-        .into_iter()
-        .flatten()
-        .map(|(topic, text)| Clause::new(State::Degraded, topic, text))
 }
 
 fn about_certificates(expiring: &[Expiring<'_>], now: i64) -> Option<Clause> {
     let days = usize::try_from((expiring.first()?.expires.0 - now) / DAY).unwrap_or(0);
     let soon = expiring.iter().filter(|certificate| certificate.soon);
-    let when = if soon.clone().all(|it| it.expires.0 - now < 7 * DAY) {
+    let when = if soon
+        .clone()
+        .all(|certificate| certificate.expires.0 - now < 7 * DAY)
+    {
         "this week"
     } else {
         "soon"
     };
+
     let (state, text) = match soon.count() {
         0 if days == 0 => (
             State::Works,
@@ -238,10 +256,10 @@ fn expiring(survey: &Survey) -> Vec<Expiring<'_>> {
     let mut all: Vec<_> = valid
         .filter_map(|verdict| Some((&verdict.host.pattern, verdict.certificate.as_ref()?)))
         .filter(|(_, certificate)| seen.insert((&certificate.secret, certificate.pair.digest)))
-        .map(|(host, it)| Expiring {
+        .map(|(host, certificate)| Expiring {
             host,
-            expires: Time(it.pair.accepted_until),
-            soon: expires_soon(&it.pair, survey.at),
+            expires: Time(certificate.pair.accepted_until),
+            soon: expires_soon(&certificate.pair, survey.at),
         })
         .collect();
     all.sort_by_key(|certificate| certificate.expires);

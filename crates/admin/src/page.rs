@@ -41,13 +41,10 @@ const FILES: &[(&str, &str)] = files![
 /// Content type and text of a script or style sheet.
 pub fn file(path: &str) -> Option<(&'static str, &'static str)> {
     let (_, text) = FILES.iter().find(|(known, _)| *known == path)?;
-    let is_style = path.ends_with(".css");
-    Some((
-        if is_style {
-            "text/css; charset=utf-8"
-        } else {
-            "text/javascript; charset=utf-8"
-        },
-        text,
-    ))
+    let content_type = if path.ends_with(".css") {
+        "text/css; charset=utf-8"
+    } else {
+        "text/javascript; charset=utf-8"
+    };
+    Some((content_type, text))
 }

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::{AdminState, sum_by_key};
 
+/// The body of `/api/v1/policies`.
 #[derive(Serialize)]
 pub struct PoliciesResponse {
     /// Sorted by address. Entries without a pod apply to all other addresses of a namespace.
@@ -89,28 +90,25 @@ impl PoliciesResponse {
 }
 
 fn dry_run(workers: &[Arc<WorkerStats>]) -> Vec<DryRun> {
-    let mut all = BTreeMap::<(String, String), (u64, u64)>::new();
-    for (
-        DryRunResult {
-            policy,
-            action,
-            matches,
-        },
-        count,
-    ) in dry_run_results(workers)
-    {
-        let (matched, not_matched) = all
-            .entry((policy.to_string(), action.to_string()))
-            .or_default();
-        *(if matches { matched } else { not_matched }) += count;
+    let mut rows = BTreeMap::new();
+    for (result, count) in dry_run_results(workers) {
+        let policy = result.policy.to_string();
+        let action = result.action.to_string();
+        let row = rows
+            .entry((policy.clone(), action.clone()))
+            .or_insert(DryRun {
+                policy,
+                action,
+                matched: 0,
+                not_matched: 0,
+            });
+        if result.matches {
+            row.matched += count;
+        } else {
+            row.not_matched += count;
+        }
     }
-    let row = |((policy, action), (matched, not_matched))| DryRun {
-        policy,
-        action,
-        matched,
-        not_matched,
-    };
-    all.into_iter().map(row).collect()
+    rows.into_values().collect()
 }
 
 pub(super) fn dry_run_results(workers: &[Arc<WorkerStats>]) -> BTreeMap<DryRunResult, u64> {
@@ -132,13 +130,15 @@ fn rejected<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Re
         else {
             continue;
         };
+
         let stays = diagnostic.reason == Reason::LastGoodStays;
         // If a policy is defined twice, the first definition is used.
-        if !stays
-            && (diagnostic.severity != Severity::Error || diagnostic.reason == Reason::Duplicate)
-        {
+        let is_rejection =
+            diagnostic.severity == Severity::Error && diagnostic.reason != Reason::Duplicate;
+        if !stays && !is_rejection {
             continue;
         }
+
         let rejected = all.entry(object).or_insert_with(|| Rejected {
             object: object.clone(),
             in_force: "closed",
@@ -192,19 +192,21 @@ impl Summary {
             .chain(all.by_namespace.values())
             .flat_map(|at| at.iter())
         {
-            let mut any = false;
+            let mut has_policy = false;
             for policy in workload.policies.policies() {
-                any = true;
+                has_policy = true;
                 policies.insert(policy.name.clone(), policy.dry_run);
             }
-            workloads += usize::from(any && workload.pod.is_some());
+            workloads += usize::from(has_policy && workload.pod.is_some());
         }
+
         let admits = [policies::Reason::NoAllowPolicy, policies::Reason::Allowed]
             .map(policies::Reason::label);
         let decided = decisions(&state.workers);
         let denied = decided
             .iter()
             .filter(|((_, reason), _)| !admits.contains(reason));
+
         Self {
             workloads,
             dry_run: policies.values().filter(|dry_run| **dry_run).count(),
@@ -254,6 +256,7 @@ fn workloads(workloads: &Workloads) -> Vec<WorkloadJson> {
             ..WorkloadJson::of(workload)
         })
     });
+
     let mut namespaces: Vec<_> = workloads.by_namespace.iter().collect();
     namespaces.sort_by_key(|(namespace, _)| (*namespace).clone());
     let rest = namespaces.into_iter().flat_map(|(namespace, at)| {

@@ -21,6 +21,7 @@ use crate::monitor::problem::{State, sentence};
 use crate::monitor::relays::{Port, Relay, Transport};
 use crate::monitor::survey::Survey;
 
+/// One row of the list of ports.
 #[derive(Serialize)]
 pub struct PortJson<'a> {
     #[serde(flatten)]
@@ -66,7 +67,7 @@ impl BackendJson {
     }
 }
 
-/// Only the rows of the requested page become JSON.
+/// A port by where it is configured. Only the rows of the requested page become JSON.
 #[derive(Clone, Copy)]
 enum Row<'a> {
     Setting {
@@ -89,10 +90,13 @@ pub fn ports(state: &AdminState, query: &Query, now: i64) -> Result<String, Reje
         rows: usize,
         ports: Vec<PortJson<'a>>,
     }
+
     let observed = state.monitor.observe(now);
     let survey = &observed.survey;
     let offset = query.offset()?;
     let snapshot = &*survey.configuration.snapshot;
+
+    // TCP listeners are among the relays.
     let listeners = snapshot.gateways.0.iter().flat_map(|(key, site)| {
         let port = Port::of_site(*key, snapshot);
         let is_tls = site.is_tls;
@@ -106,7 +110,9 @@ pub fn ports(state: &AdminState, query: &Query, now: i64) -> Result<String, Reje
             listener,
         })
     });
+
     let all = of_settings(&snapshot.settings)
+        .into_iter()
         .chain(listeners)
         .chain(survey.relays.iter().map(Row::Relay));
     let (ports, rows) = page(all, &survey.configuration, query, offset)?;
@@ -145,6 +151,7 @@ fn page<'a>(
         .filter(|row| row.matches(&search, configuration))
         .collect();
     rows.sort_by_cached_key(|row| (row.state(configuration), row.port(), row.listener()));
+
     let shown = rows.iter().skip(offset).take(query.limit()?);
     let backends = shown.clone().map(|row| {
         if let Row::Relay(relay) = row {
@@ -156,82 +163,63 @@ fn page<'a>(
     let backends = backends.sum();
     // A Service can have other endpoints for UDP on the same port.
     let mut lists = [PerBackend::new(backends), PerBackend::new(backends)];
-    Ok((
-        shown
-            .map(|row| row.json(configuration, &mut lists))
-            .collect(),
-        rows.len(),
-    ))
+    let page = shown.map(|row| row.json(configuration, &mut lists));
+    Ok((page.collect(), rows.len()))
 }
 
-fn of_settings<'a>(settings: &Settings) -> impl Iterator<Item = Row<'a>> + use<'a> {
+/// The ports that the settings open.
+fn of_settings<'a>(settings: &Settings) -> Vec<Row<'a>> {
+    let mut rows = Vec::new();
+    let mut add = |key, protocol, port| {
+        rows.push(Row::Setting {
+            port,
+            protocol,
+            key,
+        })
+    };
     let tcp = |address, number| Port {
         number,
         transport: Transport::Tcp,
         address,
     };
+
     let https = tcp(None, settings.https_port);
-    let ca = Some(settings.ca_bind_address);
-    let webhook = settings
-        .validating_webhook
-        .filter(|_| settings.source.capabilities().api_server);
-    let all = [
-        ("http-port", "HTTP", Some(tcp(None, settings.http_port))),
-        ("https-port", "HTTPS", Some(https)),
-        (
-            "use-http3",
-            "HTTP/3",
-            settings.use_http3.then_some(Port {
-                transport: Transport::Udp,
-                ..https
-            }),
-        ),
-        (
-            "redirect-port",
-            "HTTP",
-            settings.redirect_port.map(|number| tcp(None, number)),
-        ),
-        (
-            "mesh-port",
-            "HTTPS",
-            settings.mesh_port.map(|number| tcp(None, number)),
-        ),
-        (
-            "hbone-port",
-            "HBONE",
-            settings.hbone_port.map(|number| tcp(None, number)),
-        ),
-        (
-            "admin-port",
-            "HTTP",
-            Some(tcp(Some(settings.admin_bind_address), settings.admin_port)),
-        ),
-        (
-            "ca-port",
-            "gRPC",
-            settings.ca.then(|| tcp(ca, settings.ca_port)),
-        ),
-        (
-            "ca-bundle-port",
-            "HTTPS",
-            settings
-                .ca_bundle_port
-                .filter(|_| settings.ca)
-                .map(|number| tcp(ca, number)),
-        ),
-        (
+    add("http-port", "HTTP", tcp(None, settings.http_port));
+    add("https-port", "HTTPS", https);
+    if settings.use_http3 {
+        let transport = Transport::Udp;
+        add("use-http3", "HTTP/3", Port { transport, ..https });
+    }
+    if let Some(number) = settings.redirect_port {
+        add("redirect-port", "HTTP", tcp(None, number));
+    }
+    if let Some(number) = settings.mesh_port {
+        add("mesh-port", "HTTPS", tcp(None, number));
+    }
+    if let Some(number) = settings.hbone_port {
+        add("hbone-port", "HBONE", tcp(None, number));
+    }
+
+    // The remaining ports have addresses of their own.
+    let admin = tcp(Some(settings.admin_bind_address), settings.admin_port);
+    add("admin-port", "HTTP", admin);
+    if settings.ca {
+        let address = Some(settings.ca_bind_address);
+        add("ca-port", "gRPC", tcp(address, settings.ca_port));
+        if let Some(number) = settings.ca_bundle_port {
+            add("ca-bundle-port", "HTTPS", tcp(address, number));
+        }
+    }
+    if let Some(address) = settings.validating_webhook
+        && settings.source.capabilities().api_server
+    {
+        add(
             "validating-webhook",
             "HTTPS",
-            webhook.map(|address| tcp(Some(address.ip()), address.port())),
-        ),
-    ];
-    all.into_iter().filter_map(|(key, protocol, port)| {
-        Some(Row::Setting {
-            port: port?,
-            protocol,
-            key,
-        })
-    })
+            tcp(Some(address.ip()), address.port()),
+        );
+    }
+    rows
 }
 
 /// The backend for requests without a route on the port of `setting`.
@@ -240,10 +228,12 @@ fn default_backend(setting: &str, settings: &Settings) -> Option<ClusterKey> {
         setting,
         "http-port" | "https-port" | "use-http3" | "mesh-port"
     );
+    if !serves_hosts {
+        return None;
+    }
     settings
         .default_backend_service
         .as_ref()
-        .filter(|_| serves_hosts)
         .map(ClusterKey::default_of)
 }
 
@@ -283,10 +273,8 @@ impl<'a> Row<'a> {
     fn state(self, configuration: &Configuration) -> State {
         match self {
             Self::Relay(relay) => relay.state(),
-            _ if self
-                .listener()
-                .and_then(|id| configuration.listener_error(id))
-                .is_some() =>
+            Self::Listener { listener, .. }
+                if configuration.listener_error(&listener.id).is_some() =>
             {
                 State::Degraded
             }
@@ -299,12 +287,12 @@ impl<'a> Row<'a> {
             Self::Setting { key, .. } => {
                 search.finds(key)
                     || default_backend(key, &configuration.snapshot.settings)
-                        .is_some_and(|it| search.finds(it))
+                        .is_some_and(|backend| search.finds(backend))
             }
             Self::Listener { listener, .. } => configuration
                 .inventory
                 .listener(&listener.id)
-                .is_some_and(|it| search.finds(&it.host)),
+                .is_some_and(|source| search.finds(&source.host)),
             Self::Relay(relay) => {
                 relay.owner.iter().any(|owner| search.finds(owner))
                     || relay
@@ -318,6 +306,7 @@ impl<'a> Row<'a> {
                         .any(|problem| search.finds(&problem.message))
             }
         };
+
         is_own || search.finds(self.port()) || self.listener().is_some_and(|id| search.finds(id))
     }
 
@@ -341,19 +330,20 @@ impl<'a> Row<'a> {
             access_rules: Vec::new(),
             backends: Vec::new(),
         };
+
         match self {
             Self::Setting { key, .. } => {
                 json.setting = Some(key);
                 let snapshot = &configuration.snapshot;
-                json.backends
-                    .extend(default_backend(key, &snapshot.settings).map(|key| {
-                        BackendJson::new(
-                            Some(&key),
-                            snapshot.clusters.get(&key),
-                            configuration,
-                            tcp,
-                        )
-                    }));
+                if let Some(backend) = default_backend(key, &snapshot.settings) {
+                    let cluster = snapshot.clusters.get(&backend);
+                    json.backends.push(BackendJson::new(
+                        Some(&backend),
+                        cluster,
+                        configuration,
+                        tcp,
+                    ));
+                }
             }
             Self::Listener { listener, .. } => {
                 json.hostname = configuration
@@ -367,35 +357,47 @@ impl<'a> Row<'a> {
                     .map(|error| sentence(&error.message));
             }
             Self::Relay(relay) => {
-                let problem = relay.problems.first();
-                let lists = if json.port.transport == Transport::Tcp {
-                    tcp
-                } else {
-                    udp
+                let lists = match relay.port.transport {
+                    Transport::Tcp => tcp,
+                    Transport::Udp => udp,
                 };
-                json.object = relay.owner.as_ref().map(ToString::to_string);
-                json.cause = problem.map(|problem| problem.cause());
-                json.message = problem.map(|problem| problem.message.clone());
-                json.since = problem.map(|problem| Time(problem.since));
-                let access = relay
-                    .route
-                    .as_ref()
-                    .map(|it| Access::of_relayed(&it.route.policy));
-                json.access_rules = access
-                    .unwrap_or_default()
-                    .rules(&configuration.snapshot.settings);
-                let backends = relay.backends.iter().map(|backend| BackendJson {
-                    weight: backend.weight,
-                    ..BackendJson::new(
-                        backend.key.as_deref(),
-                        backend.cluster.as_ref(),
-                        configuration,
-                        lists,
-                    )
-                });
-                json.backends = backends.collect();
+                json.describe_relay(relay, configuration, lists);
             }
         }
         json
+    }
+}
+
+impl PortJson<'_> {
+    fn describe_relay(
+        &mut self,
+        relay: &Relay,
+        configuration: &Configuration,
+        lists: &mut PerBackend<Address>,
+    ) {
+        let problem = relay.problems.first();
+        self.object = relay.owner.as_ref().map(ToString::to_string);
+        self.cause = problem.map(|problem| problem.cause());
+        self.message = problem.map(|problem| problem.message.clone());
+        self.since = problem.map(|problem| Time(problem.since));
+
+        let access = relay
+            .route
+            .as_ref()
+            .map(|relayed| Access::of_relayed(&relayed.route.policy));
+        self.access_rules = access
+            .unwrap_or_default()
+            .rules(&configuration.snapshot.settings);
+
+        let backends = relay.backends.iter().map(|backend| BackendJson {
+            weight: backend.weight,
+            ..BackendJson::new(
+                backend.key.as_deref(),
+                backend.cluster.as_ref(),
+                configuration,
+                lists,
+            )
+        });
+        self.backends = backends.collect();
     }
 }

@@ -16,6 +16,7 @@ use crate::monitor::survey::Survey;
 
 const NAMED_HOSTS: usize = 5;
 
+/// A [`Problem`] with the first hosts and ports that it affects.
 #[derive(Serialize)]
 pub struct ProblemJson<'a> {
     state: State,
@@ -71,23 +72,27 @@ pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, R
         more: usize,
         not_ready_because: Option<String>,
     }
+
     let view = state.view();
     let observed = state.monitor.observe(now);
     let limit = query.limit()?;
     let mut causes = causes(&observed.survey);
-    let mut shed = overload::diagnostics(&state.workers, now);
-    shed.extend(super::crash::diagnostic(view.last_crash.as_ref(), now));
-    let mut diagnostics: Vec<_> = shed
+
+    let mut of_process = overload::diagnostics(&state.workers, now);
+    of_process.extend(super::crash::diagnostic(view.last_crash.as_ref(), now));
+    let mut diagnostics: Vec<_> = of_process
         .iter()
         .chain(other_diagnostics(&observed.survey, &view.diagnostics))
         .collect();
     let exceeded = exceeded::diagnostics(&observed.history.errors, now);
     diagnostics.extend(&exceeded);
+
     let search = query.search();
     causes.retain(|(problem, reach)| matches(problem, reach, &search));
     diagnostics.retain(|diagnostic| search.finds(diagnostic));
     let more = causes.len().saturating_sub(limit) + diagnostics.len().saturating_sub(limit);
     diagnostics.truncate(limit);
+
     let problems = causes
         .iter()
         .take(limit)
@@ -106,23 +111,18 @@ fn causes(survey: &Survey) -> Vec<(&Problem, Reach<'_>)> {
     for verdict in &survey.verdicts {
         for problem in &verdict.problems {
             let cause = causes.entry((problem.state, problem.reason, &problem.object));
-            cause
-                .or_insert((&**problem, Reach::default()))
-                .1
-                .hosts
-                .push(&verdict.host.pattern);
+            let (_, reach) = cause.or_insert((&**problem, Reach::default()));
+            reach.hosts.push(&verdict.host.pattern);
         }
     }
     for relay in &survey.relays {
         for problem in &relay.problems {
             let cause = causes.entry((problem.state, problem.reason, &problem.object));
-            cause
-                .or_insert((&**problem, Reach::default()))
-                .1
-                .ports
-                .push(relay.port);
+            let (_, reach) = cause.or_insert((&**problem, Reach::default()));
+            reach.ports.push(relay.port);
         }
     }
+
     let mut causes: Vec<_> = causes.into_values().collect();
     causes.sort_by_key(|(problem, _)| (problem.state, Reverse(problem.since)));
     causes
@@ -145,6 +145,7 @@ pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a
             reported.extend(reasons.iter().map(|reason| (Some(object.clone()), *reason)));
         }
     }
+
     for relay in &survey.relays {
         for problem in &relay.problems {
             reported.extend(
@@ -152,8 +153,9 @@ pub fn other_diagnostics<'a>(survey: &Survey, all: &'a DiagnosticSet) -> Vec<&'a
             );
         }
     }
-    let is_other = |it: &&Diagnostic| {
-        it.severity > Severity::Info && !reported.contains(&(it.object.clone(), it.reason))
+
+    let is_other = |found: &&Diagnostic| {
+        found.severity > Severity::Info && !reported.contains(&(found.object.clone(), found.reason))
     };
     all.iter().filter(is_other).collect()
 }

@@ -6,8 +6,10 @@ use http::StatusCode;
 use percent_encoding::percent_decode_str;
 use portcullis_base::diagnostics::quoted;
 
+/// The decoded parameters of a request, in their order.
 pub struct Query(Vec<(String, String)>);
 
+/// The error response to a request that the API cannot answer.
 #[derive(Debug)]
 pub struct Rejection {
     pub status: StatusCode,

@@ -28,11 +28,13 @@ pub fn hosts(state: &AdminState, query: &Query) -> String {
         tls: bool,
         routes: Vec<RouteJson<'a>>,
     }
+
     let snapshot = state.shared.load();
     let mut all = served_hosts(&snapshot);
     let search = query.search();
     all.retain(|host| search.finds(&host.pattern));
     let mut unhealthy = PerBackend::new(all.iter().map(|host| host.routes.len()).sum());
+
     // One host at a time, because the values take more memory than their text.
     let mut json = String::from(r#"{"hosts":["#);
     for (position, host) in all.into_iter().enumerate() {
@@ -40,7 +42,9 @@ pub fn hosts(state: &AdminState, query: &Query) -> String {
             .routes
             .iter()
             .map(|route| RouteJson::new(&host, route, &snapshot.clusters, &mut unhealthy));
-        json.extend((position > 0).then_some(','));
+        if position > 0 {
+            json.push(',');
+        }
         json += &to_json(&HostJson {
             host: &host.pattern,
             tls: host.has_tls(),
@@ -92,7 +96,7 @@ struct RouteJson<'a> {
     kind: Option<Kind>,
     /// Service and port; null if the route forwards to no backend.
     backend: Option<String>,
-    /// Of a redirect or a fixed response.
+    /// The status of a redirect or a fixed response.
     #[serde(skip_serializing_if = "Option::is_none")]
     status: Option<u16>,
     protocol: &'static str,
@@ -153,6 +157,7 @@ impl<'a> RouteJson<'a> {
             RouteAction::Fail => Some("the route has no valid backend".into()),
             RouteAction::Redirect(_) | RouteAction::Respond(_) | RouteAction::Split(_) => None,
         };
+
         let classes = || served.counters().map(|counters| counters.by_class());
         Self {
             path: &route.path,
@@ -191,6 +196,7 @@ fn protocol_name(protocol: BackendProtocol) -> &'static str {
     }
 }
 
+/// A route with its conditions, access rules and endpoints.
 #[derive(Serialize)]
 pub struct RouteDetails<'a> {
     #[serde(flatten)]
@@ -202,6 +208,7 @@ pub struct RouteDetails<'a> {
     addresses: Rc<[Address]>,
 }
 
+/// An endpoint with its state.
 #[derive(Serialize)]
 pub struct Address {
     address: String,
@@ -260,6 +267,7 @@ pub fn condition_names(conditions: &Conditions) -> Vec<String> {
         .collect()
 }
 
+/// All endpoints of a backend, including those that are not ready. Those with a problem come first.
 pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Address> {
     let cluster = &*cluster.live();
     let starting = cluster.starting().collect::<HashSet<_>>();
@@ -283,6 +291,7 @@ pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Addres
             since: failure.map(|failure| Time(failure.since)),
         }
     });
+
     let unused = not_ready(cluster, configuration).map(|endpoint| Address {
         address: endpoint.to_string(),
         state: AddressState::NotReady,
@@ -293,21 +302,21 @@ pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Addres
     all
 }
 
-/// Except for terminating endpoints that are in use because no other is left.
+/// The endpoints that are not ready, except terminating ones in use because no other is left.
 fn not_ready(cluster: &Cluster, configuration: &Configuration) -> impl Iterator<Item = Endpoint> {
     let all = configuration.inventory.not_ready(&cluster.key);
-    let used: HashSet<&Endpoint> = cluster
-        .endpoints
-        .iter()
-        .take_while(|_| !all.is_empty())
-        .map(Arc::as_ref)
-        .collect();
+    let used: HashSet<&Endpoint> = if all.is_empty() {
+        HashSet::default()
+    } else {
+        cluster.endpoints.iter().map(Arc::as_ref).collect()
+    };
     all.iter()
         .copied()
         .map(Endpoint::Address)
         .filter(move |endpoint| !used.contains(endpoint))
 }
 
+/// How many endpoints are ready and healthy, out of all.
 #[derive(Default, Serialize)]
 pub struct EndpointCounts {
     ready: usize,

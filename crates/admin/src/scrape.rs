@@ -13,6 +13,7 @@ use tokio::sync::{Mutex, mpsc};
 
 use super::{AdminState, metrics};
 
+/// The body of any response of the admin port.
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 pub fn whole(body: impl Into<Bytes>) -> Body {
@@ -34,6 +35,8 @@ pub async fn scrape(state: Arc<AdminState>, turn: Arc<Mutex<()>>) -> io::Result<
             is_wanted
         })
     });
+
+    // The last piece is not sent through the channel: it is the writer's result.
     let Some(first) = pieces.recv().await else {
         return Ok(whole(writer.await?));
     };

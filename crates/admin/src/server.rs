@@ -15,6 +15,7 @@ use portcullis_base::names::canonical_host;
 use portcullis_net::connect::{AdminClient, record_connections_to};
 use portcullis_net::control_port::http1::{self, Timeouts};
 use portcullis_net::control_port::{ControlPort, Stop};
+use portcullis_settings::Settings;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
@@ -84,6 +85,7 @@ pub fn serve(
         turn: Arc::default(),
         rendering: Semaphore::new(MAX_RENDERING),
     });
+
     let mut ports = JoinSet::new();
     for listener in listeners {
         record_connections_to(listener.local_addr()?.port());
@@ -108,6 +110,15 @@ struct Admin {
     rendering: Semaphore,
 }
 
+/// Where a request comes from.
+#[derive(Clone, Copy)]
+struct Peer {
+    /// A worker of this gateway opened the connection, as it does to a backend.
+    is_gateway: bool,
+    /// The connection is from this machine or pod.
+    is_local: bool,
+}
+
 impl Admin {
     async fn connection(self: Arc<Self>, stream: TcpStream, stop: Stop) {
         let (Ok(peer), Ok(local)) = (stream.peer_addr(), stream.local_addr()) else {
@@ -115,63 +126,32 @@ impl Admin {
         };
         let client = AdminClient::new(peer);
         let is_local = peer.ip().to_canonical().is_loopback() || peer.ip() == local.ip();
+
         let answer = move |request| {
             let admin = self.clone();
-            let is_from_gateway = client.is_gateway();
-            async move { admin.answer(&request, is_from_gateway, is_local).await }
+            let peer = Peer {
+                is_gateway: client.is_gateway(),
+                is_local,
+            };
+            async move { admin.answer(&request, peer).await }
         };
         http1::serve(stream, TIMEOUTS, stop, answer).await;
     }
 
     /// hyper omits the body for HEAD requests.
-    async fn answer(
-        &self,
-        request: &Request<Incoming>,
-        is_from_gateway: bool,
-        is_local: bool,
-    ) -> Answer {
+    async fn answer(&self, request: &Request<Incoming>, peer: Peer) -> Answer {
         let settings = self.state.shared.load().settings.clone();
-        let names = &settings.admin_hosts;
-        let is_for_all = !settings.admin_local_only
-            || !names.is_empty()
-            || FOR_ALL.contains(&request.uri().path());
-        let headers = request.headers();
-        let authority = request.uri().host();
-        let is_proxied =
-            is_from_gateway || OF_GATEWAY.iter().any(|name| headers.contains_key(*name));
-        let mut answer = match check_host(request.version(), headers, authority, names) {
-            _ if !is_local && !is_for_all => text(
-                StatusCode::FORBIDDEN,
-                "the admin port answers other machines only for probes and metrics: use kubectl portcullis or kubectl \
-                 port-forward, or set admin-hosts",
-            ),
-            Ok(()) if is_proxied && !is_published(headers, authority, names) => text(
-                StatusCode::FORBIDDEN,
-                "the admin port refuses requests that the gateway proxied, unless their host is in admin-hosts",
-            ),
-            Err(refusal) => text(StatusCode::MISDIRECTED_REQUEST, refusal),
-            Ok(()) => match *request.method() {
-                Method::GET | Method::HEAD => self.resource(request.uri()).await,
-                _ => {
-                    let mut answer = text(
-                        StatusCode::METHOD_NOT_ALLOWED,
-                        "the admin port only answers GET and HEAD",
-                    );
-                    answer
-                        .headers_mut()
-                        .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-                    answer
-                }
-            },
+        let mut answer = match refuse(request, peer, &settings) {
+            Some(refusal) => refusal,
+            None => self.resource(request.uri()).await,
         };
+
         secure(answer.headers_mut());
-        let pod = self
-            .state
-            .view()
-            .pod
-            .clone()
-            .filter(|_| is_local && settings.share_ports);
-        if let Some(name) = pod.and_then(|pod| HeaderValue::from_str(&pod.name).ok()) {
+        if peer.is_local
+            && settings.share_ports
+            && let Some(pod) = &self.state.view().pod
+            && let Ok(name) = HeaderValue::from_str(&pod.name)
+        {
             answer.headers_mut().insert(POD, name);
         }
         answer
@@ -193,19 +173,16 @@ impl Admin {
             },
             "/" => page(),
             "/metrics" => self.metrics().await,
-            path => match (
-                API.iter().find(|(known, _)| *known == path),
-                page::file(path),
-            ) {
-                (Some((_, render)), _) => {
-                    self.json(*render, Query::new(uri.query().unwrap_or_default()))
-                        .await
-                }
-                (_, Some((content_type, file))) => {
+            path => {
+                if let Some((_, render)) = API.iter().find(|(known, _)| *known == path) {
+                    let query = Query::new(uri.query().unwrap_or_default());
+                    self.json(*render, query).await
+                } else if let Some((content_type, file)) = page::file(path) {
                     response(StatusCode::OK, content_type, whole(file))
+                } else {
+                    not_found()
                 }
-                (None, None) => not_found(),
-            },
+            }
         }
     }
 
@@ -237,6 +214,48 @@ impl Admin {
             Err(_) => internal_error(),
         }
     }
+}
+
+/// The error response for a request that must not be served.
+fn refuse(request: &Request<Incoming>, peer: Peer, settings: &Settings) -> Option<Answer> {
+    let names = &settings.admin_hosts;
+    let is_for_all =
+        !settings.admin_local_only || !names.is_empty() || FOR_ALL.contains(&request.uri().path());
+    if !peer.is_local && !is_for_all {
+        return Some(text(
+            StatusCode::FORBIDDEN,
+            "the admin port answers other machines only for probes and metrics: use kubectl \
+             portcullis or kubectl port-forward, or set admin-hosts",
+        ));
+    }
+
+    let headers = request.headers();
+    let authority = request.uri().host();
+    if let Err(reason) = check_host(request.version(), headers, authority, names) {
+        return Some(text(StatusCode::MISDIRECTED_REQUEST, reason));
+    }
+
+    // A route with the admin port as its backend must not publish it without the operator's consent.
+    let is_proxied = peer.is_gateway || OF_GATEWAY.iter().any(|name| headers.contains_key(*name));
+    if is_proxied && !is_published(headers, authority, names) {
+        return Some(text(
+            StatusCode::FORBIDDEN,
+            "the admin port refuses requests that the gateway proxied, unless their host is in \
+             admin-hosts",
+        ));
+    }
+
+    if !matches!(*request.method(), Method::GET | Method::HEAD) {
+        let mut answer = text(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "the admin port only answers GET and HEAD",
+        );
+        answer
+            .headers_mut()
+            .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        return Some(answer);
+    }
+    None
 }
 
 /// kube-proxy drops the UDP flows of a pod that is not ready. A terminating pod leaves its Services regardless.
@@ -324,6 +343,7 @@ fn check_host(
     if hosts.next().is_some() {
         return Err("more than one Host header".into());
     }
+
     let host = match host {
         Some(host) => Some(
             host.to_str()
@@ -333,10 +353,11 @@ fn check_host(
         None if version == Version::HTTP_10 => None,
         None => return Err("no Host header".into()),
     };
-    [host, authority]
-        .into_iter()
-        .flatten()
-        .try_for_each(|host| check_name(host, names))
+
+    for name in [host, authority].into_iter().flatten() {
+        check_name(name, names)?;
+    }
+    Ok(())
 }
 
 fn check_name(host: &str, names: &[String]) -> Result<(), String> {

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 
 use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
@@ -17,11 +18,13 @@ use super::{AdminState, routes, to_json};
 use crate::monitor::Observed;
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::configuration::Configuration;
-use crate::monitor::problem::State;
+use crate::monitor::history::History;
+use crate::monitor::problem::{Problem, State};
 use crate::monitor::relays::Relay;
 use crate::monitor::series::{Minute, Series};
 use crate::monitor::survey::HostVerdict;
 
+/// One row of the list of hosts: the worst problem, the traffic and the certificate's expiry.
 #[derive(Serialize)]
 pub struct VerdictJson<'a> {
     host: &'a HostPattern,
@@ -36,7 +39,7 @@ pub struct VerdictJson<'a> {
     endpoints: routes::EndpointCounts,
     rate: f64,
     error_rate: f64,
-    /// Attempts and errors.
+    /// The attempts and the errors of each minute.
     minutes: Vec<[u64; 2]>,
     expires: Option<Time>,
     soon: bool,
@@ -57,6 +60,7 @@ impl<'a> VerdictJson<'a> {
             .map(|certificate| &certificate.pair);
         let access_variants = Access::summaries_of_host(&verdict.host);
         let diagnostics = verdict.other_diagnostics(&survey.configuration);
+
         Self {
             host: &verdict.host.pattern,
             state: verdict.state(),
@@ -72,7 +76,7 @@ impl<'a> VerdictJson<'a> {
             minutes: series
                 .into_iter()
                 .flat_map(Series::minutes)
-                .map(|it| [it.attempts(), it.errors()])
+                .map(|minute| [minute.attempts(), minute.errors()])
                 .collect(),
             expires: pair.map(|pair| Time(pair.accepted_until)),
             soon: pair.is_some_and(|pair| expires_soon(pair, survey.at)),
@@ -82,12 +86,13 @@ impl<'a> VerdictJson<'a> {
             },
             access_variants,
             configuration_errors: diagnostics
-                .filter(|it| it.severity == Severity::Error)
+                .filter(|diagnostic| diagnostic.severity == Severity::Error)
                 .count(),
         }
     }
 }
 
+/// The number of hosts in each state.
 #[derive(Default, Serialize)]
 pub struct Counts {
     pub fails: usize,
@@ -118,6 +123,7 @@ pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, R
         services: Vec<PortJson<'a>>,
         more_services: usize,
     }
+
     let flag = |name| {
         query
             .parse(name, "true or false")
@@ -131,23 +137,57 @@ pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, R
     let configuration = &observed.survey.configuration;
 
     let mut found: Vec<_> = observed.survey.verdicts.iter().collect();
-    found.retain(|it| matches(it, &search, configuration));
-    found.retain(|it| {
-        cause.is_none_or(|cause| it.problems.iter().any(|problem| problem.cause() == cause))
-    });
+    found.retain(|verdict| matches(verdict, &search, configuration));
+    found.retain(|verdict| has_cause(&verdict.problems, cause));
     if only_broken {
         found.retain(|verdict| verdict.state() != State::Works);
     }
     let counts = Counts::of(found.iter().copied());
-    let minute = |it: &HostVerdict| {
-        observed
-            .history
-            .of(&it.host.pattern)
+
+    sort(
+        &mut found,
+        query.get("sort").unwrap_or("worst"),
+        &observed.history,
+    )?;
+    let rows = if groups {
+        by_cause(found)
+    } else {
+        found.into_iter().map(|verdict| (verdict, 0)).collect()
+    };
+    let page = rows.iter().skip(query.offset()?).take(query.limit()?);
+    let hosts = page.map(|&(verdict, more)| VerdictJson {
+        more,
+        ..VerdictJson::new(verdict, &observed)
+    });
+
+    let is_listed = |relay: &Relay| {
+        (!only_broken || relay.state() != State::Works) && has_cause(&relay.problems, cause)
+    };
+    let (services, more_services) = ports::services(&observed.survey, query, is_listed)?;
+    Ok(to_json(&Answer {
+        counts,
+        rows: rows.len(),
+        hosts: hosts.collect(),
+        services,
+        more_services,
+    }))
+}
+
+fn has_cause(problems: &[Arc<Problem>], wanted: Option<&str>) -> bool {
+    wanted.is_none_or(|cause| problems.iter().any(|problem| problem.cause() == cause))
+}
+
+/// Applies the parameter `sort` to verdicts that are sorted by host.
+fn sort(found: &mut [&HostVerdict], order: &str, history: &History) -> Result<(), Rejection> {
+    let minute = |verdict: &HostVerdict| {
+        history
+            .of(&verdict.host.pattern)
             .map(Series::last_minute)
             .unwrap_or_default()
     };
     let error_rate = |minute: Minute| minute.errors() * 1_000_000 / minute.attempts().max(1);
-    match query.get("sort").unwrap_or("worst") {
+
+    match order {
         "worst" => found.sort_by_key(|verdict| urgency(verdict)),
         "requests" => found.sort_by_cached_key(|verdict| Reverse(minute(verdict).requests)),
         "errors" => found.sort_by_cached_key(|verdict| Reverse(error_rate(minute(verdict)))),
@@ -160,35 +200,8 @@ pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, R
             ));
         }
     }
-    let rows = if groups {
-        by_cause(found)
-    } else {
-        found.into_iter().map(|verdict| (verdict, 0)).collect()
-    };
-    let page = rows.iter().skip(query.offset()?).take(query.limit()?);
-    let hosts = page.map(|&(verdict, more)| VerdictJson {
-        more,
-        ..VerdictJson::new(verdict, &observed)
-    });
-    let is_listed = |relay: &Relay| {
-        (!only_broken || relay.state() != State::Works)
-            && cause.is_none_or(|cause| {
-                relay
-                    .problems
-                    .iter()
-                    .any(|problem| problem.cause() == cause)
-            })
-    };
-    let (services, more_services) = ports::services(&observed.survey, query, is_listed)?;
-    Ok(to_json(&Answer {
-        counts,
-        rows: rows.len(),
-        hosts: hosts.collect(),
-        services,
-        more_services,
-    }))
+    Ok(())
 }
-
 /// Sort key: the worst first, then the newest.
 pub fn urgency(verdict: &HostVerdict) -> (State, Reverse<Option<i64>>) {
     (

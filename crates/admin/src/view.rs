@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use super::rfc3339::Time;
 
+/// The state of the control loop at one time.
 #[derive(Clone, Debug, Default)]
 pub struct View {
     /// All sources have been read completely and the first snapshot is published.
@@ -102,6 +103,7 @@ impl View {
                 .awaits_webhook
                 .then(|| "waiting for the certificate of the admission webhook".into());
         }
+
         let waiting: Vec<_> = self
             .sources
             .iter()

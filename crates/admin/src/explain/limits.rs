@@ -1,6 +1,6 @@
 //! Describes the rate limits of a route.
 
-use portcullis_snapshot::access::limits::{LimitKey, LimitKind, Limits, RateLimit};
+use portcullis_snapshot::access::limits::{LimitKey, LimitKind, Limits};
 
 use crate::monitor::problem::plural;
 
@@ -9,27 +9,24 @@ pub fn describe(limits: &Limits, has_server: bool) -> impl Iterator<Item = Strin
     let rates = limits
         .rates()
         .filter(|limit| limit.is_shared || *limit.key != LimitKey::Address);
-    rates.map(
-        move |RateLimit {
-                  kind,
-                  key,
-                  is_shared,
-                  ..
-              }| {
-            let effect = match limits.global.as_ref().filter(|_| kind == LimitKind::Global) {
-                Some(global) => format!(
-                    "allows {} in {} s",
-                    plural(global.requests.get() as usize, "request"),
-                    global.window.as_secs_f64()
-                ),
-                None => "counts".into(),
-            };
-            let replicas = if is_shared && has_server {
-                "All replicas count together"
-            } else {
-                "Each replica counts alone"
-            };
-            format!("{} {effect} for each {key}. {replicas}.", kind.annotation())
-        },
-    )
+    rates.map(move |limit| {
+        let effect = match &limits.global {
+            Some(global) if limit.kind == LimitKind::Global => format!(
+                "allows {} in {} s",
+                plural(global.requests.get() as usize, "request"),
+                global.window.as_secs_f64()
+            ),
+            _ => "counts".into(),
+        };
+        let replicas = if limit.is_shared && has_server {
+            "All replicas count together"
+        } else {
+            "Each replica counts alone"
+        };
+        format!(
+            "{} {effect} for each {}. {replicas}.",
+            limit.kind.annotation(),
+            limit.key
+        )
+    })
 }

@@ -16,6 +16,7 @@ const DEFAULT_CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 /// Characters that browsers encode in a pasted URL.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
+/// A request with its client, built from the parameters `url`, `client`, `method` and `header`.
 pub struct Question {
     /// With a scheme, and without credentials.
     pub url: String,
@@ -38,6 +39,7 @@ impl Question {
         *question.request.method_mut() = query
             .parse("method", "a method such as POST")?
             .unwrap_or_default();
+
         let headers = question.request.headers_mut();
         for line in query.all("header") {
             let (name, value) =
@@ -58,6 +60,7 @@ impl Question {
         let uri: Uri = format!("{scheme}{}", utf8_percent_encode(url, ENCODED))
             .parse()
             .ok()?;
+
         let scheme = uri
             .scheme_str()
             .filter(|scheme| matches!(*scheme, "http" | "https"))?;
@@ -98,6 +101,7 @@ impl Question {
             let has_port = matches!(key, SiteKey::Own(address) if address.port() == self.port);
             (has_port && site.is_tls == self.is_tls).then_some(*key)
         });
+
         let rank =
             |site: &SiteKey| match (site, snapshot.host_pattern(*site, Some(self.host.as_str()))) {
                 (SiteKey::Own(address), _)

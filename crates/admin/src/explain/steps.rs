@@ -14,7 +14,6 @@ use portcullis_snapshot::access::authentication::AuthRule;
 use portcullis_snapshot::backends::clusters::balancing::ZoneHints;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::FailureKind;
-use portcullis_snapshot::routing::from_gateway::StatedDefault;
 use portcullis_snapshot::routing::gateways::Listener;
 use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
 use portcullis_snippets::access_rules::Satisfy;
@@ -36,6 +35,7 @@ use crate::routes::condition_names;
 const NAMED_PATHS: usize = 10;
 const NAMED_BACKENDS: usize = 16;
 
+/// One line of an explanation.
 #[derive(Serialize)]
 pub struct Step {
     stage: Stage,
@@ -56,11 +56,15 @@ enum Stage {
     Response,
 }
 
+/// Collects the steps of an explanation, in the order in which a request meets them.
+///
+/// A dry run contacts no server. Where the monitor knows that one would fail, the method for that
+/// stage adds the response as the last step, and returns its status.
 pub struct Steps<'a> {
     pub list: Vec<Step>,
     question: &'a Question,
     survey: &'a Survey,
-    /// Of the host that serves the name.
+    /// The verdict on the host that serves the name.
     verdict: Option<&'a HostVerdict>,
     listener: Option<&'a Listener>,
     checks: Checks<'a>,
@@ -132,6 +136,7 @@ impl<'a> Steps<'a> {
         );
     }
 
+    /// Describes a completed handshake. There is no certificate for plain HTTP or passthrough.
     pub fn handshake(&mut self, certificate: Option<&Arc<Certificate>>) {
         let Some(certificate) = certificate else {
             if self.question.is_tls {
@@ -143,21 +148,22 @@ impl<'a> Steps<'a> {
             }
             return;
         };
+
         let name = HostPattern::Exact(self.question.host.clone());
         let mut tls = self
             .checks
             .certificate(&name, Some(certificate), self.listener);
-        // Diagnostics belong to the configured host, which can be a wildcard.
-        // A client with other key types can get another certificate.
-        let is_worse = |host: TlsState| {
-            tls.state == TlsState::Valid && matches!(host, TlsState::Revoked | TlsState::Expired)
-        };
-        if let Some(verdict) = self
-            .verdict
-            .filter(|it| it.tls == tls.state && it.tls != TlsState::Valid || is_worse(it.tls))
-        {
-            tls = self.checks.tls(&verdict.host);
+        if let Some(verdict) = self.verdict {
+            // Diagnostics belong to the configured host, which can be a wildcard.
+            let has_same_fault = verdict.tls == tls.state && tls.state != TlsState::Valid;
+            // A client with other key types can get another certificate.
+            let is_worse_for_others = tls.state == TlsState::Valid
+                && matches!(verdict.tls, TlsState::Revoked | TlsState::Expired);
+            if has_same_fault || is_worse_for_others {
+                tls = self.checks.tls(&verdict.host);
+            }
         }
+
         match tls.problem {
             // The missing route is the cause, so the certificate needs no repair.
             Some(problem) if self.verdict.is_none() => {
@@ -179,7 +185,10 @@ impl<'a> Steps<'a> {
                 self.add_about(
                     Stage::Tls,
                     text,
-                    certificate.secret.as_ref().map(|it| format!("Secret {it}")),
+                    certificate
+                        .secret
+                        .as_ref()
+                        .map(|secret| format!("Secret {secret}")),
                 );
             }
         }
@@ -188,7 +197,8 @@ impl<'a> Steps<'a> {
     /// Returns the status, if the gateway determines it.
     pub fn request(&mut self, routing: &Routing) -> Option<StatusCode> {
         self.is_relayed = routing.is_relayed;
-        self.stages(routing).filter(|_| !routing.is_relayed)
+        let status = self.stages(routing);
+        if routing.is_relayed { None } else { status }
     }
 
     fn stages(&mut self, routing: &Routing) -> Option<StatusCode> {
@@ -200,18 +210,18 @@ impl<'a> Steps<'a> {
             outcome,
             ..
         } = routing;
+
+        // The guards of the Gateway and the listener run before a route is selected.
         if let Some(status) = self.gateway(of_gateway.as_ref(), outcome.as_ref().err()) {
             return Some(status);
         }
-        if let Some(status) = self.filters(
-            "listener",
-            listener_filters
-                .as_ref()
-                .and_then(|it| it.services.as_deref()),
-            true,
-        ) {
+        let filters = listener_filters
+            .as_ref()
+            .and_then(|filters| filters.services.as_deref());
+        if let Some(status) = self.run_filters("listener", filters) {
             return Some(status);
         }
+
         let shares = route
             .as_ref()
             .map(|route| self.shares_of(route))
@@ -227,17 +237,21 @@ impl<'a> Steps<'a> {
             }
             (None, Err(_)) => {}
         }
-        if let Some((route, admission)) = route.as_ref().zip(admission.as_ref())
+
+        if let (Some(route), Some(admission)) = (route, admission)
             && let Some(status) = self.admission(&route.policy, shares.first().copied(), admission)
         {
             return Some(status);
         }
+
         let refusal = admission
             .as_ref()
             .and_then(|admission| admission.refusal.as_ref());
         match (outcome, refusal) {
             (Ok(forwarding), None) => {
-                let is_checked = admission.as_ref().is_some_and(|it| it.authenticates)
+                let is_checked = admission
+                    .as_ref()
+                    .is_some_and(|admission| admission.authenticates)
                     || route
                         .as_ref()
                         .is_some_and(|route| route.policy.auth_filters.is_some());
@@ -245,6 +259,7 @@ impl<'a> Steps<'a> {
                 self.backend_response(forwarding, failure, is_checked)
             }
             (Ok(forwarding), Some(refusal)) => {
+                // The user still learns where the request would go if it were allowed.
                 self.forwarded(&shares, forwarding);
                 Some(self.local_response(&shares, refusal))
             }
@@ -268,21 +283,32 @@ impl<'a> Steps<'a> {
             );
             self.add(Stage::Access, State::Fails, text);
         } else if admission.is_some()
-            || response.is_some_and(|it| it.reason == Reason::SourceDenied)
+            || response.is_some_and(|response| response.reason == Reason::SourceDenied)
         {
-            self.access_rules(&guards.policy, admission.is_some_and(|it| it.authenticates));
+            self.access_rules(
+                &guards.policy,
+                admission.is_some_and(|admission| admission.authenticates),
+            );
         }
+
         for step in self.list.iter_mut().skip(first) {
             step.object = Some(object.clone());
         }
-        if admission?
+
+        let admission = admission?;
+        if self.lacks_keys(admission) {
+            return Some(self.fail(Reason::ProviderUnavailable));
+        }
+        let refusal = admission.refusal.as_ref()?;
+        Some(self.local_response(&[], refusal))
+    }
+
+    /// Whether the request needs the keys of a provider that could never be fetched.
+    fn lacks_keys(&self, admission: &Admission) -> bool {
+        admission
             .providers
             .iter()
             .any(|provider| self.checks.lacks_keys(provider))
-        {
-            return Some(self.fail(Reason::ProviderUnavailable));
-        }
-        Some(self.local_response(&[], admission?.refusal.as_ref()?))
     }
 
     /// Says where the options come from for which the Gateway has a default.
@@ -290,21 +316,19 @@ impl<'a> Steps<'a> {
         let Some(from) = &served.route.policy.from_gateway else {
             return;
         };
-        for StatedDefault {
-            annotation,
-            value,
-            is_overridden,
-        } in &from.defaults
-        {
-            let (text, object) = match (is_overridden, Short(value)) {
-                (true, value) => (
-                    format!("The route overrides {annotation}: {value} of its Gateway."),
+
+        for default in &from.defaults {
+            let option = format!("{}: {}", default.annotation, Short(&default.value));
+            let (text, object) = if default.is_overridden {
+                (
+                    format!("The route overrides {option} of its Gateway."),
                     served.owner(),
-                ),
-                (false, value) => (
-                    format!("{annotation}: {value} is a default of the Gateway."),
+                )
+            } else {
+                (
+                    format!("{option} is a default of the Gateway."),
                     ObjectRef::new(Kind::Gateway, &from.gateway),
-                ),
+                )
             };
             self.add_about(Stage::Route, text, Some(object.to_string()));
         }
@@ -330,11 +354,12 @@ impl<'a> Steps<'a> {
             "The rule for {host}{path} ({}) matches.",
             conditions.join(", ")
         );
+
         if shares.len() > 1 {
             let named: Vec<_> = shares
                 .iter()
                 .take(NAMED_BACKENDS)
-                .map(|it| describe_share(it))
+                .map(|served| describe_share(served))
                 .collect();
             text += &format!(
                 " It sends {}. The next steps follow one backend.",
@@ -356,7 +381,7 @@ impl<'a> Steps<'a> {
             Some(HostVerdict { host, .. }) => {
                 let rules = host.routes.iter().take(NAMED_PATHS);
                 let mut paths: Vec<_> = rules
-                    .map(|it| format!("{} ({})", it.route.path, it.path_type()))
+                    .map(|served| format!("{} ({})", served.route.path, served.path_type()))
                     .collect();
                 paths.dedup();
                 format!(
@@ -381,29 +406,33 @@ impl<'a> Steps<'a> {
         served: Option<&ServedRoute>,
         admission: &Admission,
     ) -> Option<StatusCode> {
-        if let Some(status) = (!self.is_relayed).then(|| self.body(policy)).flatten() {
+        if !self.is_relayed
+            && let Some(status) = self.body(policy)
+        {
             return Some(status);
         }
+
         self.access_rules(policy, admission.authenticates);
-        served
-            .into_iter()
-            .for_each(|served| self.rate_limits(served));
-        let outage = served
-            .filter(|_| admission.authenticates)
-            .and_then(|it| self.checks.provider(it));
-        self.add_problem(Stage::Access, outage);
-        if admission
-            .providers
-            .iter()
-            .any(|provider| self.checks.lacks_keys(provider))
-        {
+        if let Some(served) = served {
+            self.rate_limits(served);
+            if admission.authenticates {
+                self.add_problem(Stage::Access, self.checks.provider(served));
+            }
+        }
+        if self.lacks_keys(admission) {
             return Some(self.fail(Reason::ProviderUnavailable));
         }
-        self.filters(
-            "rule",
-            policy.auth_filters.as_deref(),
-            admission.refusal.is_none(),
-        )
+
+        let filters = policy.auth_filters.as_deref();
+        if admission.refusal.is_none() {
+            return self.run_filters("rule", filters);
+        }
+
+        // A refused request never reaches the filters, so their state does not matter.
+        for filter in filters.unwrap_or_default() {
+            self.name_filter("rule", filter);
+        }
+        None
     }
 
     fn fail(&mut self, reason: Reason) -> StatusCode {
@@ -417,16 +446,9 @@ impl<'a> Steps<'a> {
         )
     }
 
-    fn local_response(
-        &mut self,
-        shares: &[&ServedRoute],
-        LocalResponse {
-            status,
-            reason,
-            location,
-        }: &LocalResponse,
-    ) -> StatusCode {
-        match *reason {
+    /// Adds the step that explains why the gateway responds itself, if more than `reason` is known.
+    fn cause_of_response(&mut self, shares: &[&ServedRoute], reason: Reason) {
+        match reason {
             Reason::SourceDenied => {
                 let text = format!(
                     "An allowlist or denylist rejects the address {}.",
@@ -448,6 +470,17 @@ impl<'a> Steps<'a> {
             }
             _ => {}
         }
+    }
+
+    /// Describes a response that the gateway sends itself, and returns its status.
+    fn local_response(&mut self, shares: &[&ServedRoute], response: &LocalResponse) -> StatusCode {
+        let LocalResponse {
+            status,
+            reason,
+            location,
+        } = response;
+        self.cause_of_response(shares, *reason);
+
         if self.is_relayed {
             self.add(
                 Stage::Response,
@@ -456,6 +489,7 @@ impl<'a> Steps<'a> {
             );
             return *status;
         }
+
         let location = location
             .as_ref()
             .and_then(|location| location.to_str().ok());
@@ -488,10 +522,8 @@ impl<'a> Steps<'a> {
         shares: &[&ServedRoute],
         forwarding: &Forwarding,
     ) -> Option<StatusCode> {
-        if let Some(target) = forwarding
-            .target
-            .as_ref()
-            .filter(|it| *it != self.question.request.uri())
+        if let Some(target) = &forwarding.target
+            && target != self.question.request.uri()
         {
             self.add(
                 Stage::Rewrite,
@@ -502,42 +534,40 @@ impl<'a> Steps<'a> {
         self.backend(forwarding, shares)
     }
 
+    /// Adds the last step of a forwarded request. `is_checked` says that it must authenticate first.
     fn backend_response(
         &mut self,
         forwarding: &Forwarding,
         failure: Option<StatusCode>,
         is_checked: bool,
     ) -> Option<StatusCode> {
-        let (state, status, text) = match failure {
-            Some(_) if forwarding.target.is_none() => (
-                State::Fails,
-                None,
-                "The gateway closes the connection.".into(),
-            ),
-            Some(status) => (
-                State::Fails,
-                failure,
-                format!("{status}, until the backend is repaired."),
-            ),
-            None if self
-                .list
-                .first()
-                .is_some_and(|tls| tls.state == State::Fails) =>
-            {
-                (
-                    State::Degraded,
-                    None,
-                    "Only clients that ignore the certificate get as far as an endpoint.".into(),
-                )
+        if let Some(status) = failure {
+            // A relayed connection has no target, and gets no status.
+            if forwarding.target.is_none() {
+                self.add(
+                    Stage::Response,
+                    State::Fails,
+                    "The gateway closes the connection.",
+                );
+                return None;
             }
-            None => (
-                State::Works,
-                None,
-                describe_forwarding(forwarding, is_checked),
-            ),
-        };
-        self.add(Stage::Response, state, text);
-        status
+            let text = format!("{status}, until the backend is repaired.");
+            self.add(Stage::Response, State::Fails, text);
+            return Some(status);
+        }
+
+        let tls_fails = self
+            .list
+            .first()
+            .is_some_and(|tls| tls.state == State::Fails);
+        if tls_fails {
+            let text = "Only clients that ignore the certificate get as far as an endpoint.";
+            self.add(Stage::Response, State::Degraded, text);
+        } else {
+            let text = describe_forwarding(forwarding, is_checked);
+            self.add(Stage::Response, State::Works, text);
+        }
+        None
     }
 
     /// Returns the status if the request states a length above the limit.
@@ -547,7 +577,8 @@ impl<'a> Steps<'a> {
         let length = request
             .headers()
             .get(CONTENT_LENGTH)
-            .and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
+            .and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
+
         let text = format!(
             "A body above {} gets 413 (proxy-body-size).",
             plural(limit as usize, "byte")
@@ -562,38 +593,27 @@ impl<'a> Steps<'a> {
         Some(self.fail(Reason::BodyTooLarge))
     }
 
+    /// Lists what `policy` requires. `authenticates` says whether this client must present credentials.
     fn access_rules(&mut self, policy: &RoutePolicy, authenticates: bool) {
-        let client = self.question.client;
-        let is_listed = policy.sources.as_ref().map(|sources| sources.admit(client));
-        let is_choice = authenticates && policy.satisfy == Satisfy::Any;
-        for (applies, text) in [
-            (
-                is_choice,
-                "One way to authenticate is enough (satisfy: any).",
-            ),
-            (
-                is_listed == Some(false) && authenticates,
-                &*format!("The address {client} alone is not allowed."),
-            ),
-            (
-                is_listed == Some(true),
-                &*format!("The address {client} is allowed."),
-            ),
-            (
-                policy.limits.is_some(),
-                "The client must be within its rate and connection limits.",
-            ),
-        ] {
-            if applies {
-                self.add(Stage::Access, State::Works, text);
+        if authenticates && policy.satisfy == Satisfy::Any {
+            self.add_rule("One way to authenticate is enough (satisfy: any).");
+        }
+        if let Some(sources) = &policy.sources {
+            let client = self.question.client;
+            if sources.admit(client) {
+                self.add_rule(format!("The address {client} is allowed."));
+            } else if authenticates {
+                self.add_rule(format!("The address {client} alone is not allowed."));
             }
         }
-        for rule in policy
-            .authentication
-            .rules()
-            .iter()
-            .filter(|_| authenticates)
-        {
+        if policy.limits.is_some() {
+            self.add_rule("The client must be within its rate and connection limits.");
+        }
+
+        if !authenticates {
+            return;
+        }
+        for rule in policy.authentication.rules() {
             let (more, object) = match rule {
                 AuthRule::ApiKey(auth) => (
                     format!(" The backend gets its name in {}.", auth.name_field),
@@ -611,31 +631,35 @@ impl<'a> Steps<'a> {
             return;
         };
         let outage = self.checks.limit_server(served);
-        let has_server = self
-            .survey
-            .configuration
-            .snapshot
-            .settings
-            .rate_limit_server
-            .is_some()
-            && outage.is_none();
-        limits::describe(stated, has_server)
-            .for_each(|text| self.add(Stage::Access, State::Works, text));
+        let settings = &self.survey.configuration.snapshot.settings;
+        let has_server = settings.rate_limit_server.is_some() && outage.is_none();
+        for text in limits::describe(stated, has_server) {
+            self.add_rule(text);
+        }
         self.add_problem(Stage::Access, outage);
     }
 
-    /// Returns the status if a Service that the request reaches has no endpoint to decide.
-    fn filters(
+    fn name_filter(&mut self, owner: &str, filter: &AuthService<RoutePolicy>) {
+        let text = format!("The ExternalAuth filter of the {owner} must allow the request.");
+        self.add_about(
+            Stage::Access,
+            text,
+            Some(format!("Service {}", filter.cluster)),
+        );
+    }
+
+    /// Describes filters that the request reaches. Returns the status if one has no endpoint.
+    fn run_filters(
         &mut self,
         owner: &str,
-        services: Option<&[AuthService<RoutePolicy>]>,
-        is_reached: bool,
+        filters: Option<&[AuthService<RoutePolicy>]>,
     ) -> Option<StatusCode> {
-        for AuthService { cluster, .. } in services? {
-            let text = format!("The ExternalAuth filter of the {owner} must allow the request.");
-            self.add_about(Stage::Access, text, Some(format!("Service {cluster}")));
+        for filter in filters? {
+            self.name_filter(owner, filter);
+
+            let cluster = &filter.cluster;
             let known = self.survey.configuration.snapshot.clusters.get(cluster);
-            if is_reached && known.is_none_or(|cluster| cluster.endpoints.is_empty()) {
+            if known.is_none_or(|cluster| cluster.endpoints.is_empty()) {
                 self.add(
                     Stage::Access,
                     State::Fails,
@@ -653,11 +677,12 @@ impl<'a> Steps<'a> {
         for served in shares {
             let problem = self.checks.route(served);
             if served.backend() != Some(&cluster.key) {
+                // Another backend of the rule affects only its own share of the requests.
                 self.add_problem(
                     Stage::Backend,
-                    problem.map(|it| Problem {
+                    problem.map(|problem| Problem {
                         state: State::Degraded,
-                        ..it
+                        ..problem
                     }),
                 );
             } else if cluster.endpoints.is_empty() {
@@ -667,6 +692,7 @@ impl<'a> Steps<'a> {
         if cluster.endpoints.is_empty() {
             return Some(StatusCode::SERVICE_UNAVAILABLE);
         }
+
         let denied = self.checks.denied(cluster, Some(self.question.client));
         let is_denied = denied
             .as_ref()
@@ -675,29 +701,20 @@ impl<'a> Steps<'a> {
         if is_denied {
             return Some(StatusCode::FORBIDDEN);
         }
-        let problem = self.checks.unhealthy(
-            cluster,
-            forwarding.target.is_none().then_some(Transport::Tcp),
-        );
-        let ready = match cluster.endpoints.first().map(|endpoint| &**endpoint) {
-            Some(socket @ Endpoint::Unix(_)) => format!("The backend is {socket}."),
-            _ => format!(
-                "The backend has {}.",
-                plural(cluster.endpoints.len(), "ready endpoint")
-            ),
-        };
-        let ready = problem.is_none().then_some(ready);
-        self.add_problem(Stage::Backend, problem);
-        for text in [ready, describe_zones(cluster), describe_slow_start(cluster)]
-            .into_iter()
-            .flatten()
-        {
-            self.add_about(
-                Stage::Backend,
-                text,
-                Some(format!("Service {}", cluster.key)),
-            );
+
+        let relayed = forwarding.target.is_none().then_some(Transport::Tcp);
+        let service = || Some(format!("Service {}", cluster.key));
+        match self.checks.unhealthy(cluster, relayed) {
+            None => self.add_about(Stage::Backend, describe_endpoints(cluster), service()),
+            problem => self.add_problem(Stage::Backend, problem),
         }
+        if let Some(text) = describe_zones(cluster) {
+            self.add_about(Stage::Backend, text, service());
+        }
+        if let Some(text) = describe_slow_start(cluster) {
+            self.add_about(Stage::Backend, text, service());
+        }
+
         let unreachable = cluster
             .failing()
             .filter(|(_, failure)| failure.kind == FailureKind::Connect);
@@ -712,6 +729,10 @@ impl<'a> Steps<'a> {
             object: None,
             repair: None,
         });
+    }
+
+    fn add_rule(&mut self, text: impl Into<String>) {
+        self.add(Stage::Access, State::Works, text);
     }
 
     fn add_about(&mut self, stage: Stage, text: String, object: Option<String>) {
@@ -764,6 +785,15 @@ fn describe_forwarding(forwarding: &Forwarding, is_checked: bool) -> String {
     format!("{step} to an endpoint. Whether that responds was not tested.")
 }
 
+fn describe_endpoints(cluster: &Cluster) -> String {
+    match cluster.endpoints.first().map(|endpoint| &**endpoint) {
+        Some(socket @ Endpoint::Unix(_)) => format!("The backend is {socket}."),
+        _ => format!(
+            "The backend has {}.",
+            plural(cluster.endpoints.len(), "ready endpoint")
+        ),
+    }
+}
 fn describe_zones(cluster: &Cluster) -> Option<String> {
     let ignored = |why: &str| format!("Zone hints are ignored: {why}.");
     Some(match cluster.balancing.hints.as_ref()? {
