@@ -1,6 +1,21 @@
 //! JSON responses of the admin port. Scripts, `portcullis certs`, `portcullis status` and the status page read them:
 //! fields are added, but never renamed or removed.
 
+mod access;
+pub mod certificates;
+pub mod changes;
+mod charts;
+pub mod expiry;
+pub mod explain;
+pub mod host;
+pub mod overview;
+pub mod policies;
+pub mod ports;
+pub mod problems;
+pub mod query;
+pub mod routes;
+pub mod verdicts;
+
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Severity};
@@ -10,9 +25,9 @@ use portcullis_telemetry::version;
 use portcullis_telemetry::worker_stats::WorkerStats;
 use serde::Serialize;
 
-use super::certificates::{CertificateJson, served};
-use super::expiry::{OtherJson, others};
-use super::policies::{PoliciesResponse, Summary};
+use self::certificates::{CertificateJson, served};
+use self::expiry::{OtherJson, others};
+use self::policies::{PoliciesResponse, Summary};
 use super::rfc3339::Time;
 use super::view::{PendingRestart, SettingsStatus, SourceStatus};
 use super::{AdminState, to_json};

@@ -1,7 +1,7 @@
 //! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
 
-use crate::explain::question::Question;
-use crate::query::Query;
+use crate::api::explain::question::Question;
+use crate::api::query::Query;
 
 /// The request of `explain` must have a path, as those of clients do.
 pub fn admin_query(bytes: &[u8]) {

@@ -7,36 +7,19 @@
 //! Start reading at `server`, which maps each path to a function in `api` or [`metrics`]. Most of
 //! the API presents the results of the [`monitor`], which finds out which hosts fail, and why.
 
-mod access;
 mod api;
-mod certificates;
-mod changes;
-mod charts;
-mod crash;
-mod exceeded;
-mod expiry;
-mod explain;
 #[cfg(test)]
 mod fixtures;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
-mod host;
 pub mod metrics;
 pub mod monitor;
-mod overload;
-mod overview;
 mod page;
-mod policies;
-mod ports;
-mod problems;
-mod query;
 mod rfc3339;
-mod routes;
 mod scrape;
 mod server;
 #[cfg(test)]
 mod tests;
-mod verdicts;
 pub mod view;
 
 use std::collections::BTreeMap;

@@ -29,7 +29,7 @@ use portcullis_telemetry::version;
 use self::exposition::Exposition;
 use self::families as family;
 pub use self::process::process_metrics;
-use super::policies::{count_rejected, dangling, decisions, dry_run_results};
+use super::api::policies::{count_rejected, dangling, decisions, dry_run_results};
 use super::view::View;
 use super::{AdminState, sum_by_key};
 use crate::monitor::hosts::served_hosts;

@@ -20,12 +20,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
 
-use super::query::{Query, Rejection};
-use super::scrape::{Body, scrape, whole};
-use super::{
-    AdminState, api, changes, expiry, explain, host, metrics, overview, page, ports, problems,
-    response, routes, verdicts,
+use super::api::query::{Query, Rejection};
+use super::api::{
+    self, changes, expiry, explain, host, overview, ports, problems, routes, verdicts,
 };
+use super::scrape::{Body, scrape, whole};
+use super::{AdminState, metrics, page, response};
 
 const CONNECTIONS: usize = 64;
 /// Requests that render or wait for their turn. The other connections are left for probes.

@@ -11,7 +11,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::exposition::Exposition;
 use super::{expiries, families as family, host_label, name_labels};
-use crate::certificates::{Ocsp, Served, algorithm_name, by_host, served};
+use crate::api::certificates::{Ocsp, Served, algorithm_name, by_host, served};
 use crate::sum_by_key;
 
 /// A certificate that expires within this many seconds counts as `expiring`.

@@ -7,8 +7,8 @@ use portcullis_snapshot::Snapshot;
 
 use super::exposition::Exposition;
 use super::families as family;
-use crate::certificates::Served;
-use crate::expiry::others;
+use crate::api::certificates::Served;
+use crate::api::expiry::others;
 
 /// In Unix seconds. The order is by expiry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

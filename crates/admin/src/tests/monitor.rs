@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 
 use crate::AdminState;
 use crate::Time;
-use crate::explain::explain;
+use crate::api::explain::explain;
+use crate::api::query::Query;
 use crate::fixtures::{Gateway, now, observe};
 use crate::monitor::affected::Affected;
 use crate::monitor::configuration::Configuration;
-use crate::query::Query;
 use crate::server::API;
 
 fn get(state: &AdminState, resource: &str, now: i64) -> Value {

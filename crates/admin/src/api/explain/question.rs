@@ -9,7 +9,7 @@ use portcullis_base::names::{HostName, HostPattern};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
 
-use crate::query::{Query, Rejection};
+use crate::api::query::{Query, Rejection};
 
 /// From a range for documentation (RFC 5737), so that it is on no allowlist.
 const DEFAULT_CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);

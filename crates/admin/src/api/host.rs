@@ -15,13 +15,13 @@ use super::charts::Charts;
 use super::expiry::CertificateDetails;
 use super::problems::{ProblemJson, Reach};
 use super::query::{Query, Rejection};
-use super::rfc3339::Time;
 use super::routes::RouteDetails;
 use super::verdicts::VerdictJson;
-use super::{AdminState, to_json};
 use crate::monitor::changes::{Change, ChangeKind};
 use crate::monitor::errors::ErrorCount;
 use crate::monitor::reasons::describe;
+use crate::rfc3339::Time;
+use crate::{AdminState, to_json};
 
 const CHANGES: usize = 8;
 const DIAGNOSTICS: usize = 20;

@@ -1,5 +1,9 @@
 //! `/api/v1/problems`: each cause that affects hosts or ports once, then the remaining errors and warnings.
 
+mod crash;
+mod exceeded;
+mod overload;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
@@ -8,11 +12,11 @@ use portcullis_base::names::HostPattern;
 use serde::Serialize;
 
 use super::query::{Query, Rejection, Search};
-use super::rfc3339::Time;
-use super::{AdminState, exceeded, overload, to_json};
 use crate::monitor::problem::{Problem, Repair, State};
 use crate::monitor::relays::Port;
 use crate::monitor::survey::Survey;
+use crate::rfc3339::Time;
+use crate::{AdminState, to_json};
 
 const NAMED_HOSTS: usize = 5;
 
@@ -79,7 +83,7 @@ pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, R
     let mut causes = causes(&observed.survey);
 
     let mut of_process = overload::diagnostics(&state.workers, now);
-    of_process.extend(super::crash::diagnostic(view.last_crash.as_ref(), now));
+    of_process.extend(crash::diagnostic(view.last_crash.as_ref(), now));
     let mut diagnostics: Vec<_> = of_process
         .iter()
         .chain(other_diagnostics(&observed.survey, &view.diagnostics))

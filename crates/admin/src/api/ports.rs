@@ -12,14 +12,14 @@ use serde::Serialize;
 
 use super::access::{Access, RuleJson};
 use super::query::{Query, Rejection, Search};
-use super::rfc3339::Time;
 use super::routes::{Address, EndpointCounts, PerBackend, addresses};
-use super::{AdminState, to_json};
 use crate::monitor::configuration::Configuration;
 use crate::monitor::hosts::Weight;
 use crate::monitor::problem::{State, sentence};
 use crate::monitor::relays::{Port, Relay, Transport};
 use crate::monitor::survey::Survey;
+use crate::rfc3339::Time;
+use crate::{AdminState, to_json};
 
 /// One row of the list of ports.
 #[derive(Serialize)]

@@ -15,11 +15,11 @@ use serde::Serialize;
 
 use super::access::{Access, RuleJson};
 use super::query::Query;
-use super::rfc3339::Time;
-use super::{AdminState, to_json};
 use crate::monitor::checks::policies::denial;
 use crate::monitor::configuration::Configuration;
 use crate::monitor::hosts::{ServedHost, ServedRoute, Share, Weight, served_hosts};
+use crate::rfc3339::Time;
+use crate::{AdminState, to_json};
 
 pub fn hosts(state: &AdminState, query: &Query) -> String {
     #[derive(Serialize)]

@@ -15,8 +15,8 @@ use serde::Serialize;
 use self::question::Question;
 use self::steps::{Step, Steps};
 use super::query::{Query, Rejection};
-use super::{AdminState, to_json};
 use crate::monitor::problem::State;
+use crate::{AdminState, to_json};
 
 #[derive(Serialize)]
 struct Explanation<'a> {

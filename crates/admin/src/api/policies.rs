@@ -13,7 +13,7 @@ use portcullis_telemetry::worker_stats::WorkerStats;
 use portcullis_tls::spiffe::SpiffeId;
 use serde::Serialize;
 
-use super::{AdminState, sum_by_key};
+use crate::{AdminState, sum_by_key};
 
 /// The body of `/api/v1/policies`.
 #[derive(Serialize)]
@@ -111,7 +111,7 @@ fn dry_run(workers: &[Arc<WorkerStats>]) -> Vec<DryRun> {
     rows.into_values().collect()
 }
 
-pub(super) fn dry_run_results(workers: &[Arc<WorkerStats>]) -> BTreeMap<DryRunResult, u64> {
+pub(crate) fn dry_run_results(workers: &[Arc<WorkerStats>]) -> BTreeMap<DryRunResult, u64> {
     sum_by_key(
         workers
             .iter()
@@ -220,7 +220,7 @@ impl Summary {
 }
 
 /// Decisions of all workers by policy and reason.
-pub(super) fn decisions(
+pub(crate) fn decisions(
     workers: &[Arc<WorkerStats>],
 ) -> BTreeMap<(Option<ObjectName>, &'static str), u64> {
     let all = workers.iter().flat_map(|worker| worker.policies.read());
@@ -228,7 +228,7 @@ pub(super) fn decisions(
 }
 
 /// References from workloads to missing policies.
-pub(super) fn dangling(workloads: &Workloads) -> impl Iterator<Item = &ObjectName> {
+pub(crate) fn dangling(workloads: &Workloads) -> impl Iterator<Item = &ObjectName> {
     let all = workloads.by_address.values().flat_map(|at| at.iter());
     all.flat_map(|workload| workload.policies.dangling())
 }
@@ -242,7 +242,7 @@ fn first_of<'a>(keys: impl Iterator<Item = &'a ObjectName>) -> Vec<String> {
         .collect()
 }
 
-pub(super) fn count_rejected(state: &AdminState) -> usize {
+pub(crate) fn count_rejected(state: &AdminState) -> usize {
     rejected(state.view().diagnostics.iter()).len()
 }
 

@@ -13,8 +13,7 @@ use super::access::Access;
 use super::charts::rounded;
 use super::ports::{self, PortJson};
 use super::query::{Query, Rejection, Search};
-use super::rfc3339::Time;
-use super::{AdminState, routes, to_json};
+use super::routes;
 use crate::monitor::Observed;
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::configuration::Configuration;
@@ -23,6 +22,8 @@ use crate::monitor::problem::{Problem, State};
 use crate::monitor::relays::Relay;
 use crate::monitor::series::{Minute, Series};
 use crate::monitor::survey::HostVerdict;
+use crate::rfc3339::Time;
+use crate::{AdminState, to_json};
 
 /// One row of the list of hosts: the worst problem, the traffic and the certificate's expiry.
 #[derive(Serialize)]

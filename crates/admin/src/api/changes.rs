@@ -3,10 +3,10 @@
 use serde::Serialize;
 
 use super::query::{Query, Rejection, Search};
-use super::rfc3339::Time;
-use super::{AdminState, to_json};
 use crate::monitor::changes::{Change, ChangeKind};
 use crate::monitor::problem::State;
+use crate::rfc3339::Time;
+use crate::{AdminState, to_json};
 
 /// A [`Change`] as the API presents it.
 #[derive(Serialize)]

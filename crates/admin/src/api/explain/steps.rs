@@ -23,14 +23,14 @@ use serde::Serialize;
 
 use super::limits;
 use super::question::Question;
-use crate::access::describe_rule;
+use crate::api::access::describe_rule;
+use crate::api::routes::condition_names;
 use crate::monitor::checks::Checks;
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::hosts::{ServedRoute, Share};
 use crate::monitor::problem::{Problem, Repair, State, date, plural};
 use crate::monitor::relays::Transport;
 use crate::monitor::survey::{HostVerdict, Survey};
-use crate::routes::condition_names;
 
 const NAMED_PATHS: usize = 10;
 const NAMED_BACKENDS: usize = 16;

@@ -10,14 +10,14 @@ use serde::Serialize;
 use super::changes::ChangeJson;
 use super::charts::Charts;
 use super::problems::other_diagnostics;
-use super::rfc3339::Time;
 use super::verdicts::{Counts, VerdictJson, urgency};
-use super::view::View;
-use super::{AdminState, to_json};
 use crate::monitor::checks::certificates::TlsState;
 use crate::monitor::problem::{State, plural};
 use crate::monitor::relays::Relay;
 use crate::monitor::survey::{HostVerdict, Survey};
+use crate::rfc3339::Time;
+use crate::view::View;
+use crate::{AdminState, to_json};
 
 const CHANGES: usize = 8;
 const EXPIRING: usize = 5;

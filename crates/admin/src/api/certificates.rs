@@ -14,8 +14,8 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::Listener;
 use serde::Serialize;
 
-use super::rfc3339::Time;
 use crate::monitor::affected::hosts_of;
+use crate::rfc3339::Time;
 
 /// A certificate in use.
 pub struct Served {

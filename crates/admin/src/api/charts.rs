@@ -4,10 +4,10 @@ use portcullis_base::names::HostPattern;
 use serde::Serialize;
 
 use super::changes::ChangeJson;
-use super::rfc3339::Time;
 use crate::monitor::changes::Change;
 use crate::monitor::history::History;
 use crate::monitor::series::{Count, SAMPLES, STEP, Sample, Series};
+use crate::rfc3339::Time;
 
 /// The traffic of the last 15 minutes, with marks for the changes in that time.
 #[derive(Serialize)]

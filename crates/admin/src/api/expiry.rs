@@ -9,9 +9,9 @@ use serde::{Serialize, Serializer};
 
 use super::certificates::{CertificateJson, Served, served};
 use super::query::{Query, Rejection, Search};
-use super::rfc3339::Time;
-use super::{AdminState, to_json};
 use crate::monitor::checks::certificates::TlsState;
+use crate::rfc3339::Time;
+use crate::{AdminState, to_json};
 
 const WEEK: i64 = 7 * 24 * 3600;
 /// Bars in the chart of expiries. The last one also counts all later weeks.
