@@ -172,13 +172,13 @@ impl Monitor {
         }
         if was_complete {
             // The configuration is the same, so most verdicts cannot have changed.
-            wanted = survey.unsteady(history, now);
+            wanted = survey.hosts_to_recheck(history, now);
         }
 
         let onsets = lock(&self.saved).onsets.clone();
         let mut rotations = lock(&self.saved).rotations.clone();
         let before = survey.take(&wanted);
-        let after = before.next(configuration, &wanted, history, &onsets, &rotations, now);
+        let after = before.check_hosts(configuration, &wanted, history, &onsets, &rotations, now);
 
         // A generation has no hosts until it serves. That must not erase the onsets that it has
         // inherited from the previous one.

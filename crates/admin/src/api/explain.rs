@@ -68,14 +68,14 @@ pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
         listener.map(|listener| &**listener),
     );
     let status = match run {
-        _ if question.has_wrong_scheme(snapshot) => steps.wrong_scheme(),
+        _ if question.has_wrong_scheme(snapshot) => steps.explain_wrong_scheme(),
         DryRun::HandshakeRejected(error) => {
-            steps.rejected_handshake(&error);
+            steps.explain_rejected_handshake(&error);
             None
         }
         DryRun::Routed(certificate, routing) => {
-            steps.handshake(certificate.as_ref());
-            steps.request(&routing)
+            steps.explain_handshake(certificate.as_ref());
+            steps.explain_request(&routing)
         }
     };
 

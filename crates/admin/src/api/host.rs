@@ -20,6 +20,7 @@ use super::verdicts::VerdictJson;
 use crate::monitor::changes::{Change, ChangeKind};
 use crate::monitor::errors::ErrorCount;
 use crate::monitor::reasons::describe;
+use crate::monitor::survey::{HostVerdict, Survey};
 use crate::rfc3339::Time;
 use crate::{AdminState, to_json};
 
@@ -63,21 +64,8 @@ struct Clients {
 
 pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
     let name = query.required("name")?;
-    let pattern = if name == "*" {
-        Some(HostPattern::Any)
-    } else {
-        HostPattern::parse(name).ok()
-    };
     let observed = state.monitor.observe(now);
-    let verdict = pattern
-        .and_then(|pattern| observed.survey.find(&pattern))
-        .ok_or_else(|| Rejection {
-            status: StatusCode::NOT_FOUND,
-            message: format!(
-                "no Ingress or route of this gateway has the host {}",
-                quoted(name)
-            ),
-        })?;
+    let verdict = find_host(&observed.survey, name)?;
 
     let host = &verdict.host.pattern;
     let configuration = &observed.survey.configuration;
@@ -136,6 +124,24 @@ pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejec
             .as_ref()
             .map(|served| CertificateDetails::new(served, snapshot, now)),
     }))
+}
+
+fn find_host<'a>(survey: &'a Survey, name: &str) -> Result<&'a HostVerdict, Rejection> {
+    let pattern = if name == "*" {
+        Some(HostPattern::Any)
+    } else {
+        HostPattern::parse(name).ok()
+    };
+
+    pattern
+        .and_then(|pattern| survey.find(&pattern))
+        .ok_or_else(|| Rejection {
+            status: StatusCode::NOT_FOUND,
+            message: format!(
+                "no Ingress or route of this gateway has the host {}",
+                quoted(name)
+            ),
+        })
 }
 
 /// A change names only its first hosts; the others are recognized by its object.

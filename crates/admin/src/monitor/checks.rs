@@ -166,7 +166,8 @@ impl<'a> Checks<'a> {
             "Client certificates cannot be verified.".into(),
         );
         let action = "Provide a valid CA for client certificates, or correct the reference to it";
-        let problem = self.of_object(&route.owner(), "Rejected clients", error, fallback, action);
+        let problem =
+            self.object_problem(&route.owner(), "Rejected clients", error, fallback, action);
         Some(Problem { state, ..problem })
     }
 
@@ -209,7 +210,7 @@ impl<'a> Checks<'a> {
             Reason::RouteClosed,
             format!("The route is closed, because {cause}."),
         );
-        let problem = self.of_object(object, "503 response", error, fallback, &action);
+        let problem = self.object_problem(object, "503 response", error, fallback, &action);
         if let Cause::Setting(key) = cause {
             Problem {
                 repair: self.repairs.setting(key),
@@ -229,11 +230,11 @@ impl<'a> Checks<'a> {
             Reason::InvalidBackend,
             "A rule has no valid backend.".into(),
         );
-        self.of_object(owner, symptom, error, fallback, "Correct the backend")
+        self.object_problem(owner, symptom, error, fallback, "Correct the backend")
     }
 
     /// A failure with the reason and message of `diagnostic`, or else of `fallback`.
-    fn of_object(
+    fn object_problem(
         &self,
         owner: &ObjectRef,
         symptom: &'static str,

@@ -58,16 +58,16 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
     for new in &after.verdicts {
         let host = &new.host.pattern;
         let old = earlier(&new.host.pattern);
-        differences.state(old, new);
+        differences.diff_state(old, new);
         if is_reconfigured {
-            differences.routes(
+            differences.diff_routes(
                 host,
                 old.map_or(&[], |old| &old.host.routes),
                 &new.host.routes,
             );
-            differences.endpoints(new);
+            differences.diff_endpoints(new);
             if let Some(old) = old {
-                differences.certificate(old, new);
+                differences.diff_certificate(old, new);
             }
         }
     }
@@ -75,7 +75,7 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
     for old in &before.verdicts {
         let is_removed = later(&old.host.pattern).is_none();
         if is_removed {
-            differences.routes(&old.host.pattern, &old.host.routes, &[]);
+            differences.diff_routes(&old.host.pattern, &old.host.routes, &[]);
         }
     }
 
@@ -143,7 +143,7 @@ impl<'a> Differences<'a> {
         change
     }
 
-    fn state(&mut self, old: Option<&HostVerdict>, new: &'a HostVerdict) {
+    fn diff_state(&mut self, old: Option<&HostVerdict>, new: &'a HostVerdict) {
         let old_problem = old.and_then(|old| old.problems.first());
         let (text, problem, detail) = match (old_problem, new.problems.first()) {
             (None, None) => return,
@@ -161,7 +161,7 @@ impl<'a> Differences<'a> {
     }
 
     /// Records a change of the host's certificate. The generated default certificate counts as none.
-    fn certificate(&mut self, old: &HostVerdict, new: &'a HostVerdict) {
+    fn diff_certificate(&mut self, old: &HostVerdict, new: &'a HostVerdict) {
         let pair = |verdict: &HostVerdict| {
             let own = verdict
                 .certificate
@@ -189,7 +189,7 @@ impl<'a> Differences<'a> {
     }
 
     /// Records the routes of `host` that were added, changed or removed.
-    fn routes(&mut self, host: &'a HostPattern, old: &[ServedRoute], new: &[ServedRoute]) {
+    fn diff_routes(&mut self, host: &'a HostPattern, old: &[ServedRoute], new: &[ServedRoute]) {
         let identity = |served: &ServedRoute| (Arc::as_ptr(&served.route), served.weight);
         if old.iter().map(identity).eq(new.iter().map(identity)) {
             return;
@@ -246,7 +246,7 @@ impl<'a> Differences<'a> {
         self.equal_policies = equal;
     }
 
-    fn endpoints(&mut self, verdict: &'a HostVerdict) {
+    fn diff_endpoints(&mut self, verdict: &'a HostVerdict) {
         let [before, after] =
             [self.before, self.after].map(|survey| &survey.configuration.snapshot.clusters);
         for key in verdict.host.backends() {

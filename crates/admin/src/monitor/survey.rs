@@ -75,7 +75,7 @@ impl Survey {
     }
 
     /// The hosts whose verdict can differ at `now`, with the same configuration.
-    pub(super) fn unsteady(&self, history: &History, now: i64) -> Affected {
+    pub(super) fn hosts_to_recheck(&self, history: &History, now: i64) -> Affected {
         let clusters = self.configuration.snapshot.clusters.0.iter();
         let failing = clusters.filter(|(_, cluster)| cluster.live().failing().next().is_some());
         let failing: HashSet<&ClusterKey> = failing.map(|(key, _)| &**key).collect();
@@ -156,7 +156,7 @@ impl Survey {
 
     /// Checks `hosts`, and returns a survey with only their verdicts.
     #[must_use]
-    pub(super) fn next(
+    pub(super) fn check_hosts(
         &self,
         configuration: Arc<Configuration>,
         hosts: &Affected,

@@ -355,7 +355,7 @@ impl Gateway {
         self.now += seconds;
         let checked = {
             let Observed { survey, history } = &*lock(&self.complete.observed);
-            match survey.unsteady(history, self.now) {
+            match survey.hosts_to_recheck(history, self.now) {
                 Affected::Hosts(hosts) => Some(hosts.len()),
                 Affected::All => None,
             }

@@ -92,7 +92,7 @@ impl<'a> Steps<'a> {
         }
     }
 
-    pub fn wrong_scheme(&mut self) -> Option<StatusCode> {
+    pub fn explain_wrong_scheme(&mut self) -> Option<StatusCode> {
         let settings = &self.survey.configuration.snapshot.settings;
         let host = &self.question.host;
         let (cause, status) = if self.question.is_tls {
@@ -114,7 +114,7 @@ impl<'a> Steps<'a> {
         status
     }
 
-    pub fn rejected_handshake(&mut self, error: &HandshakeError) {
+    pub fn explain_rejected_handshake(&mut self, error: &HandshakeError) {
         let name = HostPattern::Exact(self.question.host.clone());
         match (error, self.listener) {
             (HandshakeError::UnrecognizedName, Some(_)) => {
@@ -137,7 +137,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Describes a completed handshake. There is no certificate for plain HTTP or passthrough.
-    pub fn handshake(&mut self, certificate: Option<&Arc<Certificate>>) {
+    pub fn explain_handshake(&mut self, certificate: Option<&Arc<Certificate>>) {
         let Some(certificate) = certificate else {
             if self.question.is_tls {
                 self.add(
@@ -195,13 +195,13 @@ impl<'a> Steps<'a> {
     }
 
     /// Returns the status, if the gateway determines it.
-    pub fn request(&mut self, routing: &Routing) -> Option<StatusCode> {
+    pub fn explain_request(&mut self, routing: &Routing) -> Option<StatusCode> {
         self.is_relayed = routing.is_relayed;
-        let status = self.stages(routing);
+        let status = self.explain_stages(routing);
         if routing.is_relayed { None } else { status }
     }
 
-    fn stages(&mut self, routing: &Routing) -> Option<StatusCode> {
+    fn explain_stages(&mut self, routing: &Routing) -> Option<StatusCode> {
         let Routing {
             of_gateway,
             listener_filters,
@@ -212,13 +212,13 @@ impl<'a> Steps<'a> {
         } = routing;
 
         // The guards of the Gateway and the listener run before a route is selected.
-        if let Some(status) = self.gateway(of_gateway.as_ref(), outcome.as_ref().err()) {
+        if let Some(status) = self.explain_gateway(of_gateway.as_ref(), outcome.as_ref().err()) {
             return Some(status);
         }
         let filters = listener_filters
             .as_ref()
             .and_then(|filters| filters.services.as_deref());
-        if let Some(status) = self.run_filters("listener", filters) {
+        if let Some(status) = self.explain_filters("listener", filters) {
             return Some(status);
         }
 
@@ -226,20 +226,11 @@ impl<'a> Steps<'a> {
             .as_ref()
             .map(|route| self.shares_of(route))
             .unwrap_or_default();
-        match (shares.first(), outcome) {
-            (Some(first), _) => {
-                self.route(first, &shares);
-                self.defaults(first);
-            }
-            (None, Ok(_)) => self.no_route(State::Degraded),
-            (None, Err(response)) if response.reason == Reason::NoRoute => {
-                self.no_route(State::Fails)
-            }
-            (None, Err(_)) => {}
-        }
+        self.explain_match(&shares, outcome.as_ref().err());
 
         if let (Some(route), Some(admission)) = (route, admission)
-            && let Some(status) = self.admission(&route.policy, shares.first().copied(), admission)
+            && let Some(status) =
+                self.explain_admission(&route.policy, shares.first().copied(), admission)
         {
             return Some(status);
         }
@@ -255,20 +246,38 @@ impl<'a> Steps<'a> {
                     || route
                         .as_ref()
                         .is_some_and(|route| route.policy.auth_filters.is_some());
-                let failure = self.forwarded(&shares, forwarding);
-                self.backend_response(forwarding, failure, is_checked)
+                let failure = self.explain_forwarding(&shares, forwarding);
+                self.explain_backend_response(forwarding, failure, is_checked)
             }
             (Ok(forwarding), Some(refusal)) => {
                 // The user still learns where the request would go if it were allowed.
-                self.forwarded(&shares, forwarding);
-                Some(self.local_response(&shares, refusal))
+                self.explain_forwarding(&shares, forwarding);
+                Some(self.explain_local_response(&shares, refusal))
             }
-            (Err(response), _) => Some(self.local_response(&shares, refusal.unwrap_or(response))),
+            (Err(response), _) => {
+                Some(self.explain_local_response(&shares, refusal.unwrap_or(response)))
+            }
+        }
+    }
+
+    /// Names the rule that matches, or says that none does. `response` is the gateway's own, if any.
+    fn explain_match(&mut self, shares: &[&ServedRoute], response: Option<&LocalResponse>) {
+        match (shares.first(), response) {
+            (Some(first), _) => {
+                self.explain_route(first, shares);
+                self.explain_defaults(first);
+            }
+            // The request is forwarded although no rule matches.
+            (None, None) => self.explain_no_route(State::Degraded),
+            (None, Some(response)) if response.reason == Reason::NoRoute => {
+                self.explain_no_route(State::Fails)
+            }
+            (None, Some(_)) => {}
         }
     }
 
     /// Describes the guards of the Gateway. Returns the status if they refuse the request.
-    fn gateway(
+    fn explain_gateway(
         &mut self,
         admission: Option<&Admission>,
         response: Option<&LocalResponse>,
@@ -285,7 +294,7 @@ impl<'a> Steps<'a> {
         } else if admission.is_some()
             || response.is_some_and(|response| response.reason == Reason::SourceDenied)
         {
-            self.access_rules(
+            self.explain_access_rules(
                 &guards.policy,
                 admission.is_some_and(|admission| admission.authenticates),
             );
@@ -300,7 +309,7 @@ impl<'a> Steps<'a> {
             return Some(self.fail(Reason::ProviderUnavailable));
         }
         let refusal = admission.refusal.as_ref()?;
-        Some(self.local_response(&[], refusal))
+        Some(self.explain_local_response(&[], refusal))
     }
 
     /// Whether the request needs the keys of a provider that could never be fetched.
@@ -312,7 +321,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Says where the options come from for which the Gateway has a default.
-    fn defaults(&mut self, served: &ServedRoute) {
+    fn explain_defaults(&mut self, served: &ServedRoute) {
         let Some(from) = &served.route.policy.from_gateway else {
             return;
         };
@@ -346,7 +355,7 @@ impl<'a> Steps<'a> {
             .collect()
     }
 
-    fn route(&mut self, served: &ServedRoute, shares: &[&ServedRoute]) {
+    fn explain_route(&mut self, served: &ServedRoute, shares: &[&ServedRoute]) {
         let mut conditions = vec![served.path_type().to_owned()];
         conditions.extend(served.conditions().into_iter().flat_map(condition_names));
         let Route { host, path, .. } = &*served.route;
@@ -369,7 +378,7 @@ impl<'a> Steps<'a> {
         self.add_about(Stage::Route, text, Some(served.owner().to_string()));
     }
 
-    fn no_route(&mut self, state: State) {
+    fn explain_no_route(&mut self, state: State) {
         let Question { host, request, .. } = self.question;
         let text = match self.verdict {
             Some(HostVerdict { host, .. }) if host.routes.is_empty() => {
@@ -400,21 +409,21 @@ impl<'a> Steps<'a> {
     }
 
     /// Describes the stage `access`. Returns the status if the state of a server or the body decides it.
-    fn admission(
+    fn explain_admission(
         &mut self,
         policy: &RoutePolicy,
         served: Option<&ServedRoute>,
         admission: &Admission,
     ) -> Option<StatusCode> {
         if !self.is_relayed
-            && let Some(status) = self.body(policy)
+            && let Some(status) = self.explain_body_limit(policy)
         {
             return Some(status);
         }
 
-        self.access_rules(policy, admission.authenticates);
+        self.explain_access_rules(policy, admission.authenticates);
         if let Some(served) = served {
-            self.rate_limits(served);
+            self.explain_rate_limits(served);
             if admission.authenticates {
                 self.add_problem(Stage::Access, self.checks.provider(served));
             }
@@ -425,7 +434,7 @@ impl<'a> Steps<'a> {
 
         let filters = policy.auth_filters.as_deref();
         if admission.refusal.is_none() {
-            return self.run_filters("rule", filters);
+            return self.explain_filters("rule", filters);
         }
 
         // A refused request never reaches the filters, so their state does not matter.
@@ -436,7 +445,7 @@ impl<'a> Steps<'a> {
     }
 
     fn fail(&mut self, reason: Reason) -> StatusCode {
-        self.local_response(
+        self.explain_local_response(
             &[],
             &LocalResponse {
                 status: reason.status(),
@@ -447,7 +456,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Adds the step that explains why the gateway responds itself, if more than `reason` is known.
-    fn cause_of_response(&mut self, shares: &[&ServedRoute], reason: Reason) {
+    fn explain_cause(&mut self, shares: &[&ServedRoute], reason: Reason) {
         match reason {
             Reason::SourceDenied => {
                 let text = format!(
@@ -473,13 +482,17 @@ impl<'a> Steps<'a> {
     }
 
     /// Describes a response that the gateway sends itself, and returns its status.
-    fn local_response(&mut self, shares: &[&ServedRoute], response: &LocalResponse) -> StatusCode {
+    fn explain_local_response(
+        &mut self,
+        shares: &[&ServedRoute],
+        response: &LocalResponse,
+    ) -> StatusCode {
         let LocalResponse {
             status,
             reason,
             location,
         } = response;
-        self.cause_of_response(shares, *reason);
+        self.explain_cause(shares, *reason);
 
         if self.is_relayed {
             self.add(
@@ -517,7 +530,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Returns the status if no endpoint would get the request.
-    fn forwarded(
+    fn explain_forwarding(
         &mut self,
         shares: &[&ServedRoute],
         forwarding: &Forwarding,
@@ -531,11 +544,11 @@ impl<'a> Steps<'a> {
                 format!("The backend gets {target}"),
             );
         }
-        self.backend(forwarding, shares)
+        self.explain_backend(forwarding, shares)
     }
 
     /// Adds the last step of a forwarded request. `is_checked` says that it must authenticate first.
-    fn backend_response(
+    fn explain_backend_response(
         &mut self,
         forwarding: &Forwarding,
         failure: Option<StatusCode>,
@@ -571,7 +584,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Returns the status if the request states a length above the limit.
-    fn body(&mut self, policy: &RoutePolicy) -> Option<StatusCode> {
+    fn explain_body_limit(&mut self, policy: &RoutePolicy) -> Option<StatusCode> {
         let limit = policy.max_body?;
         let request = &self.question.request;
         let length = request
@@ -594,7 +607,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Lists what `policy` requires. `authenticates` says whether this client must present credentials.
-    fn access_rules(&mut self, policy: &RoutePolicy, authenticates: bool) {
+    fn explain_access_rules(&mut self, policy: &RoutePolicy, authenticates: bool) {
         if authenticates && policy.satisfy == Satisfy::Any {
             self.add_rule("One way to authenticate is enough (satisfy: any).");
         }
@@ -626,7 +639,7 @@ impl<'a> Steps<'a> {
         }
     }
 
-    fn rate_limits(&mut self, served: &ServedRoute) {
+    fn explain_rate_limits(&mut self, served: &ServedRoute) {
         let Some(stated) = &served.route.policy.limits else {
             return;
         };
@@ -649,7 +662,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Describes filters that the request reaches. Returns the status if one has no endpoint.
-    fn run_filters(
+    fn explain_filters(
         &mut self,
         owner: &str,
         filters: Option<&[AuthService<RoutePolicy>]>,
@@ -672,7 +685,11 @@ impl<'a> Steps<'a> {
     }
 
     /// Returns the status if no endpoint would get the request.
-    fn backend(&mut self, forwarding: &Forwarding, shares: &[&ServedRoute]) -> Option<StatusCode> {
+    fn explain_backend(
+        &mut self,
+        forwarding: &Forwarding,
+        shares: &[&ServedRoute],
+    ) -> Option<StatusCode> {
         let cluster = &*forwarding.cluster.live();
         for served in shares {
             let problem = self.checks.route(served);

@@ -15,13 +15,13 @@ impl Checks<'_> {
             Transport::Tcp => CLOSED_CONNECTION,
             Transport::Udp => "Lost datagrams",
         };
-        let mut problems: Vec<_> = self.of_port(relay).into_iter().collect();
+        let mut problems: Vec<_> = self.port_problem(relay).into_iter().collect();
         if let Some(owner) = &relay.owner {
-            problems.extend(self.of_route(relay));
+            problems.extend(self.closed_relay(relay));
             let found: Vec<_> = relay
                 .backends
                 .iter()
-                .filter_map(|backend| self.relayed_to(relay, owner, backend))
+                .filter_map(|backend| self.relay_backend(relay, owner, backend))
                 .collect();
             let is_partial = found
                 .iter()
@@ -48,7 +48,7 @@ impl Checks<'_> {
     }
 
     /// The port is not open, or its listener is invalid.
-    fn of_port(&self, relay: &Relay) -> Option<Problem> {
+    fn port_problem(&self, relay: &Relay) -> Option<Problem> {
         let error = match &relay.listener {
             Some(id) => self.configuration.listener_error(id),
             None => self
@@ -59,7 +59,7 @@ impl Checks<'_> {
             Reason::PortUnavailable => "Make the port available, or change it",
             _ => "Correct the listener",
         };
-        Some(self.of_object(
+        Some(self.object_problem(
             error.object.as_ref()?,
             "",
             Some(error),
@@ -68,7 +68,7 @@ impl Checks<'_> {
         ))
     }
 
-    fn of_route(&self, relay: &Relay) -> Option<Problem> {
+    fn closed_relay(&self, relay: &Relay) -> Option<Problem> {
         let passthrough = relay.route.as_ref()?;
         let closure = passthrough
             .closed_by
@@ -79,7 +79,7 @@ impl Checks<'_> {
             .or_else(|| self.settings())
     }
 
-    fn relayed_to(
+    fn relay_backend(
         &self,
         relay: &Relay,
         owner: &ObjectRef,
