@@ -1,6 +1,9 @@
 //! `portcullis migrate PATH…`: reports what changes for each Ingress when Portcullis replaces ingress-nginx.
 //!
 //! Annotations are read by the same code as in the gateway. `differences` lists behavior that differs by design.
+//!
+//! `installation` derives the gateway's settings from those of ingress-nginx and compiles the input.
+//! `compatibility` then judges each Ingress, and `report` prints the result.
 
 mod alike;
 mod causes;
@@ -106,6 +109,7 @@ impl MigrateArgs {
         if let Some(Command::Compare(args)) = self.command {
             return args.run();
         }
+
         let runtime = runtime::current_thread()?;
         let (installation, examined) = LocalSet::new().block_on(&runtime, self.read())?;
         if let Some(file) = &self.write_values {
@@ -114,26 +118,21 @@ impl MigrateArgs {
                 File::create_new(file).and_then(|mut file| file.write_all(values.as_bytes()));
             written.with_context(|| format!("cannot create {}", file.display()))?;
         }
-        let is_unenforced = |it: &&Diagnostic| {
-            [
-                Reason::MisplacedAnnotation,
-                Reason::EmptyAnnotation,
-                Reason::GuardOutranked,
-                Reason::UnenforcedPolicy,
-            ]
-            .contains(&it.reason)
-        };
+
         let unenforced: Vec<_> = examined
             .diagnostics
             .iter()
-            .filter(is_unenforced)
+            .filter(|diagnostic| is_unenforced(diagnostic))
             .cloned()
             .collect();
         let unread = unread::unread(&examined, self.values.as_deref());
         if self.convert.to.is_some() {
-            unenforced.iter().for_each(|it| errln!("warning: {it}"));
+            for diagnostic in &unenforced {
+                errln!("warning: {diagnostic}");
+            }
             return self.convert.run(examined, &unread);
         }
+
         let Installation {
             controller,
             mut differences,
@@ -154,6 +153,7 @@ impl MigrateArgs {
             unenforced,
             peers,
         };
+
         let text = match self.output {
             Output::Text => report.to_text(colors()),
             Output::Markdown => Text::document(&report.to_markdown()),
@@ -173,6 +173,7 @@ impl MigrateArgs {
         let class = self.ingress_class.clone();
         let controller = self.controller_class.clone();
         let installation = Installation::read(&input, values, class, controller).await?;
+
         let policies = match &input {
             Input::Cluster(api) => policies::in_cluster(api).await,
             Input::Folders(_) => Vec::new(),
@@ -181,4 +182,15 @@ impl MigrateArgs {
         examined.diagnostics.extend(policies);
         Ok((installation, examined))
     }
+}
+
+/// Whether the diagnostic is about something that looks like a restriction, but has no effect.
+fn is_unenforced(diagnostic: &Diagnostic) -> bool {
+    matches!(
+        diagnostic.reason,
+        Reason::MisplacedAnnotation
+            | Reason::EmptyAnnotation
+            | Reason::GuardOutranked
+            | Reason::UnenforcedPolicy
+    )
 }

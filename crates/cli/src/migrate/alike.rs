@@ -65,7 +65,7 @@ const INTEGERS: [&str; 5] = [
     "proxy-send-timeout",
 ];
 
-/// `ingress` is the object of the diagnostic, if it is one.
+/// Whether ingress-nginx behaves the same. `ingress` is the object of the diagnostic, if it is one.
 pub(super) fn is_alike(diagnostic: &Diagnostic, ingress: Option<&Ingress>) -> bool {
     let name = short(&diagnostic.field);
     let value = || {
@@ -73,16 +73,17 @@ pub(super) fn is_alike(diagnostic: &Diagnostic, ingress: Option<&Ingress>) -> bo
             .and_then(|ingress| annotation(ingress, name))
             .map(str::trim)
     };
+
     match diagnostic.reason {
         _ if diagnostic.severity == Severity::Info => true,
         // As errors, they close a path or a host.
         Reason::ClientCaMissing | Reason::MissingField => diagnostic.severity == Severity::Warning,
         Reason::ConfigMapNotFound => name == "auth-proxy-set-headers",
         Reason::InvalidAnnotation if INTEGERS.contains(&name) => {
-            value().is_some_and(|it| it.parse::<i64>().is_err())
+            value().is_some_and(|text| text.parse::<i64>().is_err())
         }
         Reason::InvalidAnnotation if name == "proxy-body-size" => {
-            value().is_some_and(|it| !is_size(it))
+            value().is_some_and(|text| !is_size(text))
         }
         // nginx no longer has these modules.
         Reason::UnsupportedAnnotation => {

@@ -21,22 +21,23 @@ pub(super) struct CountedCause {
 pub(super) fn count(ingresses: &[IngressReport]) -> Vec<CountedCause> {
     let mut counts = BTreeMap::<_, usize>::new();
     for ingress in ingresses {
+        // A cause counts once for each Ingress, however many of its differences have it.
         let causes = ingress
             .differences
             .iter()
-            .flat_map(|it| it.causes.iter().map(|cause| (it.verdict, cause)));
-        causes
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .for_each(|key| *counts.entry(key).or_default() += 1);
+            .flat_map(|row| row.causes.iter().map(|cause| (row.verdict, cause)));
+        for key in BTreeSet::from_iter(causes) {
+            *counts.entry(key).or_default() += 1;
+        }
     }
+
     let counted = |((verdict, cause), ingresses): ((_, &Cause), _)| CountedCause {
         verdict,
         cause: cause.clone(),
         ingresses,
     };
     let mut all: Vec<_> = counts.into_iter().map(counted).collect();
-    all.sort_by_key(|it| (it.verdict, Reverse(it.ingresses)));
+    all.sort_by_key(|counted| (counted.verdict, Reverse(counted.ingresses)));
     all
 }
 
@@ -49,7 +50,7 @@ pub(super) fn of_diagnostic(diagnostic: &Diagnostic) -> Vec<Cause> {
             .message
             .split(&start)
             .skip(1)
-            .filter_map(|it| it.split('"').next());
+            .filter_map(|rest| rest.split('"').next());
         subjects.extend(names.map(|name| format!("{kind} {name}")));
     }
     if let Some((_, names)) = diagnostic
@@ -63,6 +64,7 @@ pub(super) fn of_diagnostic(diagnostic: &Diagnostic) -> Vec<Cause> {
                 .map(|name| format!("directive {name}")),
         );
     }
+
     if subjects.is_empty() {
         let parts = short(&diagnostic.field).split(['[', ']']).step_by(2);
         subjects.push(parts.collect());

@@ -92,6 +92,7 @@ const NOT_COPIED: [&str; 16] = [
     "watch-",
 ];
 
+/// The values of a Helm chart, addressed by paths such as `controller.service.type`.
 #[derive(Clone, Default)]
 pub(super) struct Values(Value);
 
@@ -103,6 +104,7 @@ impl Values {
         let Some(document) = documents(&text).next() else {
             return Ok(Self(defaults()));
         };
+
         // This parser never quotes the file in its errors, but does not keep decimal numbers.
         document.content.with_context(context)?;
         match serde_saphyr::from_str_with_options(
@@ -134,15 +136,14 @@ impl Values {
         }
         flags.retain(|_, value| !value.is_empty());
         for (name, value) in strings(self.get("controller.extraArgs")) {
-            flags.insert(
-                name,
-                if value.is_empty() {
-                    "true".into()
-                } else {
-                    value
-                },
-            );
+            let value = if value.is_empty() {
+                "true".into()
+            } else {
+                value
+            };
+            flags.insert(name, value);
         }
+
         let mut config = strings(self.get("controller.config"));
         if self.get("controller.allowSnippetAnnotations") == false {
             config
@@ -161,17 +162,14 @@ impl Values {
     pub fn objects(&self, settings: &mut Settings) -> Vec<Value> {
         let mut objects = Vec::new();
         let class = self.get("controller.ingressClassResource");
-        for name in class["aliases"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .chain(class.get("name"))
-        {
+        let aliases = class["aliases"].as_array().into_iter().flatten();
+        for name in aliases.chain(class.get("name")) {
             objects.push(json!({
                 "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": name},
                 "spec": {"controller": settings.controller_class},
             }));
         }
+
         let image = self.get("defaultBackend.image");
         if self.get("defaultBackend.enabled") == true
             && (is_set(&image["image"]) || is_set(&image["repository"]))
@@ -179,6 +177,8 @@ impl Values {
             settings.default_backend_service =
                 Some(ObjectName::new("chart-values", "default-backend"));
         }
+
+        // The chart turns each of these mappings into a ConfigMap.
         for (path, setting) in [
             ("controller.addHeaders", &mut settings.add_headers),
             (
@@ -200,6 +200,7 @@ impl Values {
         objects
     }
 
+    /// The values that have no effect in our chart, or that a second installation must not copy.
     pub fn differences(&self) -> anyhow::Result<Vec<Diagnostic>> {
         let mut differences = Vec::new();
         unsupported(
@@ -208,6 +209,7 @@ impl Values {
             "",
             &mut differences,
         );
+
         for hook in [
             "controller.lifecycle.postStart",
             "controller.lifecycle.preStop",
@@ -221,6 +223,7 @@ impl Values {
                 ));
             }
         }
+
         differences.extend(self.clone().separate());
         Ok(differences)
     }
@@ -234,6 +237,7 @@ impl Values {
     ) -> anyhow::Result<String> {
         self.separate();
         self.remove("controller.maxmindLicenseKey");
+
         let copied = |entries: &BTreeMap<String, String>| {
             let mut entries = entries.clone();
             entries.retain(|name, _| !NOT_COPIED.iter().any(|start| name.starts_with(start)));
@@ -248,6 +252,35 @@ impl Values {
         }
         self.set("controller.extraArgs", copied(&controller.flags));
         self.set("controller.extraArgs.update-status", json!("false"));
+
+        self.use_existing_class(settings);
+
+        for (path, default) in [
+            (
+                "controller.ingressClassResource.name",
+                json!(settings.ingress_class),
+            ),
+            ("controller.containerPort.http", json!(settings.http_port)),
+            ("controller.containerPort.https", json!(settings.https_port)),
+        ] {
+            if self.get(path).is_null() {
+                self.set(path, default);
+            }
+        }
+
+        if let Some(namespace) = &settings.watch_namespace {
+            self.set(
+                "controller.scope",
+                json!({"enabled": true, "namespace": namespace}),
+            );
+        } else if let Some(selector) = controller.flags.get("watch-namespace-selector") {
+            self.set("controller.scope.namespaceSelector", json!(selector));
+        }
+        Ok(serde_saphyr::to_string(&self.0)?)
+    }
+
+    /// Lets the gateway serve the IngressClass of ingress-nginx, without creating one.
+    fn use_existing_class(&mut self, settings: &Settings) {
         self.set("controller.ingressClass", json!(settings.ingress_class));
         self.set(
             "controller.ingressClassByName",
@@ -262,27 +295,6 @@ impl Values {
             "controller.ingressClassResource.controllerValue",
             json!(settings.controller_class),
         );
-        for (path, default) in [
-            (
-                "controller.ingressClassResource.name",
-                json!(settings.ingress_class),
-            ),
-            ("controller.containerPort.http", json!(settings.http_port)),
-            ("controller.containerPort.https", json!(settings.https_port)),
-        ] {
-            if self.get(path).is_null() {
-                self.set(path, default);
-            }
-        }
-        if let Some(namespace) = &settings.watch_namespace {
-            self.set(
-                "controller.scope",
-                json!({"enabled": true, "namespace": namespace}),
-            );
-        } else if let Some(selector) = controller.flags.get("watch-namespace-selector") {
-            self.set("controller.scope.namespaceSelector", json!(selector));
-        }
-        Ok(serde_saphyr::to_string(&self.0)?)
     }
 
     fn get(&self, path: &str) -> &Value {
@@ -329,6 +341,7 @@ fn add_missing(values: &mut Value, defaults: Value) {
     }
 }
 
+/// Reports each value that is set, and for which `table` names an alternative.
 fn unsupported(values: &Value, table: &Value, prefix: &str, found: &mut Vec<Diagnostic>) {
     for (key, entry) in table.as_object().into_iter().flatten() {
         match entry.as_str() {
@@ -356,9 +369,10 @@ fn loses_commands(command: &Value) -> bool {
         .collect();
     let words = command
         .iter()
-        .flat_map(|it| it.split([' ', '\n', ';', '&']))
-        .filter(|it| !it.is_empty());
+        .flat_map(|argument| argument.split([' ', '\n', ';', '&']))
+        .filter(|word| !word.is_empty());
     let mut words = words.filter_map(|word| word.rsplit('/').next()).peekable();
+
     let waits = |word: &str| {
         word != "nginx" && FOREIGN_PROGRAMS.contains(&word)
             || word == "-c"

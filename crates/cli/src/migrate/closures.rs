@@ -29,45 +29,39 @@ pub(super) enum Closure<'a> {
 }
 
 impl<'a> Closure<'a> {
+    /// Everything that closes a route: in the settings, on its host, and on the route itself.
     pub fn all_of(served: &Served<'a>, snapshot: &'a Snapshot) -> Vec<Self> {
         let Served { host, route, .. } = served;
         let mut all = Vec::new();
         if !route.policy.is_challenge {
-            all.extend(
-                snapshot
-                    .settings
-                    .unenforced_restrictions
-                    .iter()
-                    .map(|key| Self::Setting(key)),
-            );
+            let keys = &snapshot.settings.unenforced_restrictions;
+            all.extend(keys.iter().map(|key| Self::Setting(key)));
         }
-        if route.policy.redirect != HttpsRedirect::Exempt {
-            all.extend(
-                host.client_auth
-                    .iter()
-                    .filter(|it| it.check().is_none())
-                    .map(|_| Self::ClientCertificates),
-            );
+
+        if route.policy.redirect != HttpsRedirect::Exempt
+            && let Some(auth) = &host.client_auth
+            && auth.check().is_none()
+        {
+            all.push(Self::ClientCertificates);
         }
-        all.extend(
-            host.passthrough
-                .as_ref()
-                .and_then(|it| it.closed_by.as_ref())
-                .map(|it| Self::Passthrough(it.cause.name())),
-        );
+        if let Some(passthrough) = &host.passthrough
+            && let Some(closure) = &passthrough.closed_by
+        {
+            all.push(Self::Passthrough(closure.cause.name()));
+        }
+
         match &route.action {
             RouteAction::Refuse(closure) => all.push(match closure.cause {
                 Cause::Setting(key) => Self::Setting(key),
                 cause => Self::Field(cause),
             }),
             RouteAction::Fail => all.push(Self::Field(Cause::Path)),
-            RouteAction::Forward(key)
-                if snapshot
-                    .clusters
-                    .get(key)
-                    .is_some_and(|it| is_denied(snapshot, it)) =>
-            {
-                all.push(Self::Policy);
+            RouteAction::Forward(key) => {
+                if let Some(cluster) = snapshot.clusters.get(key)
+                    && is_denied(snapshot, cluster)
+                {
+                    all.push(Self::Policy);
+                }
             }
             _ => {}
         }
@@ -123,7 +117,7 @@ fn is_denied(snapshot: &Snapshot, cluster: &Cluster) -> bool {
         && cluster
             .endpoints
             .iter()
-            .all(|it| denial(snapshot, cluster, it, None).is_some())
+            .all(|endpoint| denial(snapshot, cluster, endpoint, None).is_some())
 }
 
 /// Whether a diagnostic means that requests fail although their routes exist, or that a rule has no route.
@@ -148,7 +142,11 @@ pub(super) struct ServedPaths<'a>(HashSet<(&'a HostPattern, &'a str)>);
 
 impl<'a> ServedPaths<'a> {
     pub fn new(routes: impl Iterator<Item = &'a Served<'a>>) -> Self {
-        Self(routes.map(|it| (&it.host.pattern, it.path())).collect())
+        Self(
+            routes
+                .map(|served| (&served.host.pattern, served.path()))
+                .collect(),
+        )
     }
 
     /// URLs of the rules for which no Ingress has a route. Diagnostics are limited in number, so they may not tell.
@@ -158,13 +156,11 @@ impl<'a> ServedPaths<'a> {
             let Ok(host) = HostPattern::parse(rule.host.as_deref().unwrap_or_default()) else {
                 continue;
             };
-            for path in rule.paths.iter().map(|it| {
-                if it.path.is_empty() {
-                    "/"
-                } else {
-                    it.path.as_str()
-                }
-            }) {
+            for entry in &rule.paths {
+                let path = match entry.path.as_str() {
+                    "" => "/",
+                    path => path,
+                };
                 let canonical = canonical_path(path).unwrap_or_default();
                 if !self.0.contains(&(&host, path)) && !self.0.contains(&(&host, &*canonical)) {
                     urls.push(url(&host, !ingress.tls.is_empty(), path));

@@ -122,13 +122,13 @@ impl CompareArgs {
 
     fn tls(&self) -> anyhow::Result<ClientTls> {
         let Some(file) = &self.cacert else {
-            let verified = || ClientTls::verified(Roots::Default);
             return Ok(if self.insecure {
                 ClientTls::unverified()
             } else {
-                verified()?
+                ClientTls::verified(Roots::Default)?
             });
         };
+
         let roots = text::read(file).with_context(|| format!("cannot read {}", file.display()))?;
         let unusable = || format!("{}: no certificates in PEM", file.display());
         ClientTls::verified(Roots::Pem(&roots)).with_context(unusable)
@@ -160,32 +160,39 @@ impl CompareArgs {
         Ok((comparison, requests))
     }
 
+    /// Sends each request to both gateways at the configured rate, until the time is up.
     async fn replay(&self, requests: &[SafeRequest], tls: &ClientTls, comparison: &mut Comparison) {
         let fields = COMPARED
             .into_iter()
             .map(HeaderName::from_static)
             .chain(self.headers.iter().cloned());
         let fields: Vec<_> = fields.collect();
+
         let end = Instant::now() + Duration::from_secs(self.time);
         let mut turns = interval(Duration::from_secs(1) / self.rate);
         // Requests are not sent faster after a slow response.
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         for (index, request) in requests.iter().enumerate() {
             turns.tick().await;
             if Instant::now() >= end {
                 comparison.left_out += requests.len() - index;
                 break;
             }
+
             let respond = async |gateway: &Gateway| gateway.respond(request, &fields, tls).await;
             let (old, new) = tokio::join!(respond(&self.old), respond(&self.new));
             comparison.compared += 1;
+
             let mut different = differing(&old, &new);
             if !different.is_empty() && !old.contains_key(NO_RESPONSE) {
-                // Responses with a timestamp or token differ for each request.
+                // Responses with a timestamp or token differ for each request, so parts that the old
+                // gateway does not repeat are ignored.
                 turns.tick().await;
                 let unstable = differing(&old, &respond(&self.old).await);
                 different.retain(|part| !unstable.contains(part));
             }
+
             comparison
                 .differences
                 .extend(different.into_iter().map(|part| Difference {
@@ -219,7 +226,7 @@ fn differing(old: &Parts, new: &Parts) -> BTreeSet<String> {
 }
 
 impl Comparison {
-    fn to_text(&self) -> Text {
+    fn table(&self) -> Table<4> {
         let mut table = Table::new(["REQUEST", "DIFFERS IN", "OLD", "NEW"]);
         let mut previous = "";
         for difference in &self.differences {
@@ -242,12 +249,17 @@ impl Comparison {
                 value(&difference.new),
             ]);
         }
+
+        table
+    }
+
+    fn to_text(&self) -> Text {
         let mut text = Text::default();
         if !self.differences.is_empty() {
-            text = table.render(colors());
+            text = self.table().render(colors());
             text.line("");
         }
-        let differing: BTreeSet<_> = self.differences.iter().map(|it| &it.request).collect();
+        let differing: BTreeSet<_> = self.differences.iter().map(|row| &row.request).collect();
         let compared = plural(self.compared, "request");
         let verb = if differing.len() == 1 {
             "differs"
@@ -255,6 +267,7 @@ impl Comparison {
             "differ"
         };
         text.line(format!("{compared} compared, {} {verb}", differing.len()));
+
         for (count, noun, what) in [
             (
                 self.unsafe_requests,

@@ -34,12 +34,13 @@ pub(super) struct Skipped {
     pub class: String,
 }
 
+/// Decides for each Ingress whether it is refused, differs or stays unchanged.
 pub(super) struct Judge<'a> {
     examined: &'a Examined,
     controller: &'a Controller,
     /// Settings with a different effect.
     settings: &'a [Diagnostic],
-    /// Of each Ingress that has any, also of invalid ones.
+    /// The diagnostics of each Ingress that has any, including invalid Ingresses.
     diagnostics: BTreeMap<ObjectName, Vec<&'a Diagnostic>>,
 }
 
@@ -73,9 +74,10 @@ impl<'a> Judge<'a> {
         let snapshot = &self.examined.compiled.snapshot;
         let served = Served::by_ingress(snapshot);
         let paths = ServedPaths::new(served.values().flatten());
+
         let mut reports = Vec::new();
         let mut skipped = Vec::new();
-        let mut culprits = HashMap::new();
+        let mut host_errors = HashMap::new();
         for ingress in &self.examined.ingresses {
             let name = &ingress.metadata.name;
             let Some(set) = store.routes_of(name) else {
@@ -88,6 +90,7 @@ impl<'a> Judge<'a> {
                 });
                 continue;
             }
+
             let routes = served.get(name).map_or(&[][..], Vec::as_slice);
             let case = Case {
                 ingress,
@@ -97,29 +100,15 @@ impl<'a> Judge<'a> {
                 settings: &snapshot.settings,
                 controller: self.controller,
             };
-            let mut found = self.of_routes(&case, &mut culprits);
-            if !set.is_canary() && found.iter().all(|it| it.verdict != Refused) {
+            let mut found = self.judge_routes(&case, &mut host_errors);
+            if !set.is_canary() && found.iter().all(|row| row.verdict != Refused) {
                 found.extend(without_route(paths.missing(ingress)));
             }
-            found.extend(self.of_settings(routes).chain(of_behavior(&case)));
+            found.extend(self.judge_settings(routes).chain(known_differences(&case)));
             reports.push(self.report(name, found));
         }
-        for (name, diagnostics) in self
-            .diagnostics
-            .iter()
-            .filter(|(name, _)| store.routes_of(name).is_none())
-        {
-            let errors = diagnostics
-                .iter()
-                .filter(|it| it.severity == Severity::Error);
-            let found: Vec<_> = errors
-                .map(|it| ReportedDifference {
-                    verdict: Refused,
-                    ..reported(it)
-                })
-                .collect();
-            reports.extend((!found.is_empty()).then(|| self.report(name, found)));
-        }
+        reports.extend(self.invalid_ingresses());
+
         reports.sort_by(|a, b| {
             (a.compatibility, &a.namespace, &a.name).cmp(&(b.compatibility, &b.namespace, &b.name))
         });
@@ -127,40 +116,69 @@ impl<'a> Judge<'a> {
         (reports, skipped)
     }
 
+    /// Reports for the Ingresses that never reached the store, and are only known by their errors.
+    fn invalid_ingresses(&self) -> Vec<IngressReport> {
+        let mut reports = Vec::new();
+        for (name, diagnostics) in &self.diagnostics {
+            if self.examined.store.routes_of(name).is_some() {
+                continue;
+            }
+            let found: Vec<_> = diagnostics
+                .iter()
+                .filter(|diagnostic| diagnostic.severity == Severity::Error)
+                .map(|error| ReportedDifference {
+                    verdict: Refused,
+                    ..reported(error)
+                })
+                .collect();
+            if !found.is_empty() {
+                reports.push(self.report(name, found));
+            }
+        }
+        reports
+    }
+
     fn report(&self, name: &ObjectName, mut differences: Vec<ReportedDifference>) -> IngressReport {
-        differences.sort_by_key(|it| it.verdict);
+        differences.sort_by_key(|row| row.verdict);
         let file = self
             .examined
             .origins
             .file_of(&ObjectRef::new(Kind::Ingress, name));
         IngressReport {
-            compatibility: differences.first().map_or(Unchanged, |it| it.verdict),
+            compatibility: differences.first().map_or(Unchanged, |row| row.verdict),
             namespace: name.namespace.clone(),
             name: name.name.clone(),
-            file: file
-                .cloned()
-                .or_else(|| self.about(name).iter().find_map(|it| it.file.clone())),
+            file: file.cloned().or_else(|| {
+                self.diagnostics_of(name)
+                    .iter()
+                    .find_map(|diagnostic| diagnostic.file.clone())
+            }),
             differences,
         }
     }
 
-    fn about(&self, ingress: &ObjectName) -> &[&'a Diagnostic] {
+    fn diagnostics_of(&self, ingress: &ObjectName) -> &[&'a Diagnostic] {
         self.diagnostics.get(ingress).map_or(&[], Vec::as_slice)
     }
 
     /// The diagnostics of the Ingress, and the closed routes that they do not explain.
-    fn of_routes(&self, case: &Case<'_>, culprits: &mut Culprits<'a>) -> Vec<ReportedDifference> {
+    fn judge_routes(
+        &self,
+        case: &Case<'_>,
+        host_errors: &mut ErrorsByHost<'a>,
+    ) -> Vec<ReportedDifference> {
         let mut closed = BTreeMap::<_, Vec<_>>::new();
         for route in case.routes {
             for closure in Closure::all_of(route, &self.examined.compiled.snapshot) {
                 closed.entry(closure).or_default().push(route);
             }
         }
-        let own = self.about(case.set.name());
+
+        let own = self.diagnostics_of(case.set.name());
         let different: Vec<_> = own
             .iter()
             .copied()
-            .filter(|it| !is_alike(it, Some(case.ingress)))
+            .filter(|diagnostic| !is_alike(diagnostic, Some(case.ingress)))
             .collect();
         let listed = (MAX_REQUESTS / different.len().max(1)).max(1);
         let mut found = Vec::new();
@@ -172,66 +190,57 @@ impl<'a> Judge<'a> {
                 || closed
                     .keys()
                     .any(|closure| closes_too || closure.is_explained_by(diagnostic));
-            let mut row = ReportedDifference {
+            let row = ReportedDifference {
                 verdict: if refuses { Refused } else { Differs },
                 ..reported(diagnostic)
             };
-            match path_at(case.ingress, &diagnostic.field) {
-                Some((rule, path)) => {
-                    let host = HostPattern::parse(rule.host.as_deref().unwrap_or_default());
-                    row.requests.push(url(
-                        &host.unwrap_or(HostPattern::Any),
-                        !case.ingress.tls.is_empty(),
-                        &path.path,
-                    ));
-                }
-                None if diagnostic.field.starts_with("spec.rules[") && refuses => {}
-                None => row = with_requests(row, case.routes.iter(), listed),
-            }
-            found.push(row);
+            found.push(with_affected_requests(row, &diagnostic.field, case, listed));
         }
+
         for (closure, routes) in closed {
-            if !own.iter().any(|it| closure.is_explained_by(it)) {
-                let row = self.closed_by_other(closure, &routes, culprits);
+            if !own
+                .iter()
+                .any(|diagnostic| closure.is_explained_by(diagnostic))
+            {
+                let row = self.closed_by_other(closure, &routes, host_errors);
                 found.extend(row.map(|row| with_requests(row, routes.into_iter(), MAX_EXAMPLES)));
             }
         }
         found
     }
 
-    /// `None` if ingress-nginx closes the routes for the same reason.
+    /// The row for routes that a setting, a policy or another Ingress of the host closes. `None` if
+    /// ingress-nginx closes them for the same reason.
     fn closed_by_other(
         &self,
         closure: Closure<'_>,
         routes: &[&Served<'_>],
-        culprits: &mut Culprits<'a>,
+        host_errors: &mut ErrorsByHost<'a>,
     ) -> Option<ReportedDifference> {
         let (reason, field, message) = closure.describe();
         let mut row = ReportedDifference::new(Refused, reason, field, message);
-        let hosts: BTreeSet<_> = routes.iter().map(|it| &it.host.pattern).collect();
+        let hosts: BTreeSet<_> = routes.iter().map(|served| &served.host.pattern).collect();
         let mut explaining = Vec::new();
         for host in hosts {
-            let errors = culprits
+            let errors = host_errors
                 .entry(host.clone())
                 .or_insert_with(|| self.errors_on(host));
             explaining.extend(
                 errors
                     .iter()
                     .copied()
-                    .filter(|it| closure.is_explained_by(it)),
+                    .filter(|error| closure.is_explained_by(error)),
             );
         }
-        match explaining.iter().find(|it| !is_alike(it, None)) {
+
+        match explaining.iter().find(|error| !is_alike(error, None)) {
             None if !explaining.is_empty() => return None,
             None => {}
-            Some(culprit) => {
-                row.message.extend(
-                    culprit
-                        .object
-                        .iter()
-                        .map(|object| format!(" The cause is in {object}.")),
-                );
-                row.causes = causes::of_diagnostic(culprit);
+            Some(cause) => {
+                if let Some(object) = &cause.object {
+                    row.message += &format!(" The cause is in {object}.");
+                }
+                row.causes = causes::of_diagnostic(cause);
             }
         }
         Some(row)
@@ -247,17 +256,17 @@ impl<'a> Judge<'a> {
             .chain([host]);
         let all = hosts
             .flat_map(|host| store.routes_for(host))
-            .flat_map(|set| self.about(set.name()));
+            .flat_map(|set| self.diagnostics_of(set.name()));
         all.copied()
-            .filter(|it| it.severity == Severity::Error)
+            .filter(|diagnostic| diagnostic.severity == Severity::Error)
             .collect()
     }
 
-    fn of_settings(&self, routes: &[Served<'_>]) -> impl Iterator<Item = ReportedDifference> {
+    fn judge_settings(&self, routes: &[Served<'_>]) -> impl Iterator<Item = ReportedDifference> {
         self.settings.iter().filter_map(move |setting| {
             let affected: Vec<_> = routes
                 .iter()
-                .filter(|it| settings::affects(setting, self.controller, it))
+                .filter(|route| settings::affects(setting, self.controller, route))
                 .collect();
             let message = format!(
                 "The setting {} has a different effect: see its row.",
@@ -270,7 +279,7 @@ impl<'a> Judge<'a> {
 }
 
 /// Results of [`Judge::errors_on`], which all Ingresses of a host share.
-type Culprits<'a> = HashMap<HostPattern, Vec<&'a Diagnostic>>;
+type ErrorsByHost<'a> = HashMap<HostPattern, Vec<&'a Diagnostic>>;
 
 fn class(set: &RouteSet) -> String {
     match &set.class {
@@ -279,15 +288,15 @@ fn class(set: &RouteSet) -> String {
     }
 }
 
-fn of_behavior(case: &Case<'_>) -> impl Iterator<Item = ReportedDifference> {
-    OF_INGRESSES.iter().filter_map(move |it| {
+fn known_differences(case: &Case<'_>) -> impl Iterator<Item = ReportedDifference> {
+    OF_INGRESSES.iter().filter_map(move |known| {
         Some(ReportedDifference {
-            requests: vec![(it.request)(case)?],
+            requests: vec![(known.request)(case)?],
             causes: vec![Cause {
-                reason: it.reason,
-                subject: it.subject.into(),
+                reason: known.reason,
+                subject: known.subject.into(),
             }],
-            ..ReportedDifference::new(Differs, it.reason, "", it.message.into())
+            ..ReportedDifference::new(Differs, known.reason, "", known.message.into())
         })
     })
 }
@@ -322,6 +331,28 @@ fn reported(diagnostic: &Diagnostic) -> ReportedDifference {
     }
 }
 
+/// Adds the requests that a problem in `field` affects: those of one path, or of all routes.
+fn with_affected_requests(
+    mut row: ReportedDifference,
+    field: &str,
+    case: &Case<'_>,
+    listed: usize,
+) -> ReportedDifference {
+    if let Some((rule, path)) = path_at(case.ingress, field) {
+        let host = HostPattern::parse(rule.host.as_deref().unwrap_or_default())
+            .unwrap_or(HostPattern::Any);
+        let has_tls = !case.ingress.tls.is_empty();
+        row.requests.push(url(&host, has_tls, &path.path));
+        return row;
+    }
+
+    // The refusal of one rule does not affect the routes of the others.
+    if field.starts_with("spec.rules[") && row.verdict == Refused {
+        return row;
+    }
+    with_requests(row, case.routes.iter(), listed)
+}
+
 /// Names at most `listed` of the routes, and counts the others.
 fn with_requests<'a>(
     row: ReportedDifference,
@@ -341,16 +372,16 @@ fn path_at<'a>(ingress: &'a Ingress, field: &str) -> Option<(&'a IngressRule, &'
     let (rule, rest) = field
         .strip_prefix("spec.rules[")?
         .split_once("].http.paths[")?;
-    let (rule, path): (usize, usize) = (rule.parse().ok()?, rest.split_once(']')?.0.parse().ok()?);
-    let rule = ingress.rules.get(
-        ingress
-            .rules
-            .binary_search_by_key(&rule, |it| it.index)
-            .ok()?,
-    )?;
-    Some((
-        rule,
-        rule.paths
-            .get(rule.paths.binary_search_by_key(&path, |it| it.index).ok()?)?,
-    ))
+    let (path, _) = rest.split_once(']')?;
+    let rule_index: usize = rule.parse().ok()?;
+    let path_index: usize = path.parse().ok()?;
+
+    let position = ingress
+        .rules
+        .binary_search_by_key(&rule_index, |rule| rule.index);
+    let rule = ingress.rules.get(position.ok()?)?;
+    let position = rule
+        .paths
+        .binary_search_by_key(&path_index, |path| path.index);
+    Some((rule, rule.paths.get(position.ok()?)?))
 }

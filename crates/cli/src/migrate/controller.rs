@@ -14,7 +14,7 @@ use crate::arguments::CONTROLLER;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Controller {
-    /// Without dashes.
+    /// The flags by their name without dashes.
     pub flags: BTreeMap<String, String>,
     /// `data` of the ConfigMap.
     pub config: BTreeMap<String, String>,
@@ -27,7 +27,7 @@ impl Controller {
     pub fn find(objects: &[Value], class: Option<&str>) -> anyhow::Result<Option<Self>> {
         let all = objects.iter().filter_map(Self::of_workload);
         let found: Vec<_> = all
-            .filter(|it| class.is_none_or(|class| class == it.class()))
+            .filter(|controller| class.is_none_or(|class| class == controller.class()))
             .collect();
         if let [first, others @ ..] = &found[..]
             && let Some(other) = others.iter().find(|other| other.class() != first.class())
@@ -45,38 +45,43 @@ impl Controller {
         let namespace = workload["metadata"]["namespace"]
             .as_str()
             .unwrap_or("default");
-        workload
+        let containers = workload
             .pointer("/spec/template/spec/containers")?
-            .as_array()?
+            .as_array()?;
+        containers
             .iter()
-            .find_map(|container| {
-                let words = ["command", "args"]
-                    .into_iter()
-                    .filter_map(|list| container[list].as_array());
-                let mut words = words.flatten().filter_map(Value::as_str).peekable();
-                words.find(|word| *word == CONTROLLER)?;
-                let mut flags = BTreeMap::new();
-                while let Some(word) = words.next() {
-                    let separate = || {
-                        (
-                            word,
-                            words
-                                .next_if(|next| !next.starts_with('-'))
-                                .unwrap_or("true"),
-                        )
-                    };
-                    let (name, value) = word.split_once('=').unwrap_or_else(separate);
-                    flags.insert(
-                        name.trim_start_matches('-').to_owned(),
-                        value.replace("$(POD_NAMESPACE)", namespace),
-                    );
+            .find_map(|container| Self::of_container(container, namespace))
+    }
+
+    /// `None` if the container does not run ingress-nginx.
+    fn of_container(container: &Value, namespace: &str) -> Option<Self> {
+        let words = ["command", "args"]
+            .into_iter()
+            .filter_map(|list| container[list].as_array());
+        let mut words = words.flatten().filter_map(Value::as_str).peekable();
+        words.find(|word| *word == CONTROLLER)?;
+
+        let mut flags = BTreeMap::new();
+        while let Some(word) = words.next() {
+            // A flag is written as `--name=value`, as `--name value`, or alone as a switch.
+            let (name, value) = match word.split_once('=') {
+                Some(pair) => pair,
+                None => {
+                    let value = words.next_if(|next| !next.starts_with('-'));
+                    (word, value.unwrap_or("true"))
                 }
-                Some(Self {
-                    flags,
-                    config: BTreeMap::new(),
-                    version: container["image"].as_str().and_then(version),
-                })
-            })
+            };
+            flags.insert(
+                name.trim_start_matches('-').to_owned(),
+                value.replace("$(POD_NAMESPACE)", namespace),
+            );
+        }
+
+        Some(Self {
+            flags,
+            config: BTreeMap::new(),
+            version: container["image"].as_str().and_then(version),
+        })
     }
 
     /// Whether the defaults of its version forbid snippet annotations, which the gateway allows by default.
@@ -98,9 +103,8 @@ impl Controller {
         Some(ObjectName::new(namespace, name))
     }
 
-    /// Returns the settings that the gateway would have, the flags and keys that are not part of them, and the notices
-    /// about the others. Removes flags that would prevent its start.
-    pub fn load(&mut self) -> anyhow::Result<(Loaded, Vec<Diagnostic>)> {
+    /// Removes the flags that would prevent the gateway's start, and reports each.
+    fn remove_invalid_flags(&mut self) -> Vec<Diagnostic> {
         let mut differences = Vec::new();
         self.flags.retain(|name, value| {
             let Err(error) = parse([(name, &*value)]) else {
@@ -117,7 +121,14 @@ impl Controller {
             ));
             false
         });
+        differences
+    }
+
+    /// Returns the settings that the gateway would have, and the flags and keys that were left out.
+    pub fn load(&mut self) -> anyhow::Result<(Loaded, Vec<Diagnostic>)> {
+        let mut differences = self.remove_invalid_flags();
         let mut inputs = parse(&self.flags)?.inputs([]);
+
         let name = self
             .object("configmap")
             .unwrap_or_else(|| ObjectName::new("", "controller.config"));
@@ -132,6 +143,7 @@ impl Controller {
                 .into_keys()
                 .map(|key| difference(key, Reason::TemplateNotExpanded, message.into())),
         );
+
         if self.flags.contains_key("publish-status-address") {
             let message = "has the addresses of ingress-nginx, so --write-values leaves it out";
             differences.push(difference(
@@ -140,6 +152,7 @@ impl Controller {
                 message.into(),
             ));
         }
+
         inputs.config_map = Some(ConfigMapSettings { name, data });
         Ok((inputs.load()?, differences))
     }
@@ -147,8 +160,10 @@ impl Controller {
 
 fn version(image: &str) -> Option<(u32, u32)> {
     let (_, tag) = image.split('@').next()?.rsplit_once(":v")?;
-    let mut numbers = tag.split('.').map(|it| it.parse().ok());
-    numbers.next()?.zip(numbers.next()?)
+    let mut numbers = tag.split('.').map(|number| number.parse().ok());
+    let major = numbers.next()??;
+    let minor = numbers.next()??;
+    Some((major, minor))
 }
 
 fn parse<'a>(

@@ -8,8 +8,9 @@ mod conditions;
 pub(super) use conditions::Case;
 use serde::Serialize;
 
+/// A difference that affects only some Ingresses.
 pub(super) struct Difference {
-    /// For scripts.
+    /// A stable name for scripts.
     pub reason: &'static str,
     /// What the affected Ingresses have.
     pub subject: &'static str,

@@ -58,12 +58,15 @@ impl ConvertArgs {
     /// Prints the objects to standard output and problems to standard error.
     pub fn run(self, examined: Examined, unread: &[Diagnostic]) -> anyhow::Result<ExitCode> {
         // An unreadable file or Ingress may contain paths of any host.
-        if let Some(unread) = unread
-            .iter()
-            .find(|it| it.object.as_ref().is_none_or(|it| it.kind == Kind::Ingress))
-        {
+        if let Some(unread) = unread.iter().find(|error| {
+            error
+                .object
+                .as_ref()
+                .is_none_or(|object| object.kind == Kind::Ingress)
+        }) {
             anyhow::bail!("{unread}");
         }
+
         let snapshot = &examined.compiled.snapshot;
         let hosts = sorted_hosts(snapshot);
         let class = &snapshot.settings.ingress_class;
@@ -78,10 +81,9 @@ impl ConvertArgs {
         for host in hosts {
             match converter.convert(host) {
                 Ok(converted) => {
-                    converted
-                        .warnings
-                        .iter()
-                        .for_each(|it| errln!("warning: host {}: {it}", host.pattern));
+                    for warning in &converted.warnings {
+                        errln!("warning: host {}: {warning}", host.pattern);
+                    }
                     documents.add(&host.pattern, converted)?;
                 }
                 Err(reason) => {
@@ -92,14 +94,19 @@ impl ConvertArgs {
         }
         let yaml = documents.into_yaml()?;
         Text::document(&yaml).print()?;
+
         // An error of the input, such as a missing Service, is one of the output too.
         let was_valid = examined
             .diagnostics
             .iter()
-            .all(|it| it.severity < Severity::Error);
+            .all(|found| found.severity < Severity::Error);
         let problems = self_check::problems(examined, &yaml, &self.gateway_class);
         self_check::print(&problems);
-        if was_valid && problems.iter().any(|it| it.severity == Severity::Error) {
+        if was_valid
+            && problems
+                .iter()
+                .any(|found| found.severity == Severity::Error)
+        {
             code = ExitCode::FAILURE;
         }
         Ok(code)

@@ -93,7 +93,11 @@ impl Input {
 pub(super) fn decode(text: &str) -> (Vec<Object>, Vec<Diagnostic>) {
     let content = decode_manifest(text.as_bytes(), &RandomState::new());
     (
-        content.objects.into_iter().map(|it| it.object).collect(),
+        content
+            .objects
+            .into_iter()
+            .map(|decoded| decoded.object)
+            .collect(),
         content.diagnostics,
     )
 }
@@ -110,7 +114,7 @@ async fn workloads(api: &Api) -> anyhow::Result<Vec<Value>> {
             workloads.extend(
                 page.objects
                     .iter()
-                    .filter_map(|it| serde_json::to_value(&it.document).ok()),
+                    .filter_map(|object| serde_json::to_value(&object.document).ok()),
             );
             if page.completes.is_some() {
                 break;
@@ -120,6 +124,7 @@ async fn workloads(api: &Api) -> anyhow::Result<Vec<Value>> {
     Ok(workloads)
 }
 
+/// Runs the gateway's own source until it has listed every kind once.
 async fn list_once(api: Api, settings: &Settings) -> anyhow::Result<Batch> {
     let (_settings, settings) = watch::channel(Arc::new(settings.clone()));
     let (sender, mut batches) = mpsc::channel(16);
@@ -131,24 +136,25 @@ async fn list_once(api: Api, settings: &Settings) -> anyhow::Result<Batch> {
         }
         .run(sender),
     );
+
     let mut all = Batch::default();
     let mut errors = BTreeMap::new();
     while !all.synced {
         let listed = async {
             while !all.synced {
                 let batch = batches.recv().await?;
-                errors.extend(
-                    batch
-                        .states
-                        .into_iter()
-                        .map(|it| (it.name, it.last_error.filter(|_| !it.synced))),
-                );
+                for state in batch.states {
+                    let error = if state.synced { None } else { state.last_error };
+                    errors.insert(state.name, error);
+                }
                 all.events.extend(batch.events);
                 all.object_diagnostics.extend(batch.object_diagnostics);
                 all.synced = batch.synced;
             }
             Some(())
         };
+
+        // A list that is only slow gets more time.
         if let Ok(listed) = timeout(RETRY_TIME, listed).await {
             listed.context("cannot read the objects of the cluster")?;
         } else if let Some((name, Some(error))) = errors.iter().find(|(_, error)| error.is_some()) {

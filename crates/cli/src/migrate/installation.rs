@@ -13,6 +13,7 @@ use super::input::{Input, decode};
 use super::settings::is_difference;
 use crate::examine::{Examined, examine_batch};
 
+/// What is known about ingress-nginx, and the settings of a gateway that replaces it.
 pub(super) struct Installation {
     pub controller: Controller,
     values: Values,
@@ -25,6 +26,8 @@ pub(super) struct Installation {
 }
 
 impl Installation {
+    /// A Deployment in the input takes precedence over `values`, and the classes that the user gave
+    /// over both.
     pub async fn read(
         input: &Input,
         values: Option<Values>,
@@ -42,53 +45,31 @@ impl Installation {
         let is_known = found.is_some();
         let mut controller = found.unwrap_or_default();
         let mut values = values.unwrap_or_default();
-        controller
-            .flags
-            .extend(ingress_class.map(|class| ("ingress-class".into(), class)));
-        controller
-            .flags
-            .extend(controller_class.map(|class| ("controller-class".into(), class)));
+        if let Some(class) = ingress_class {
+            controller.flags.insert("ingress-class".into(), class);
+        }
+        if let Some(class) = controller_class {
+            controller.flags.insert("controller-class".into(), class);
+        }
 
         let mut differences = values.differences()?;
-        for flag in [
-            "configmap",
-            "tcp-services-configmap",
-            "udp-services-configmap",
-        ] {
-            let Some(name) = controller.object(flag) else {
-                continue;
-            };
-            match (input.config_map(&name).await?, flag.split_once('-')) {
-                (Some(data), None) => controller.config = data,
-                (Some(data), Some((protocol, _))) => values.set(protocol, json!(data)),
-                (None, _) => {
-                    let message = format!(
-                        "ConfigMap {name} was not found, so its keys are not part of this report"
-                    );
-                    differences.push(difference(
-                        format!("--{flag}"),
-                        Reason::ConfigMapNotFound,
-                        message,
-                    ));
-                }
-            }
-        }
-        let (
-            Loaded {
-                mut settings,
-                notices,
-            },
-            left_out,
-        ) = controller.load()?;
+        differences.extend(read_config_maps(input, &mut controller, &mut values).await?);
+
+        let (loaded, left_out) = controller.load()?;
+        let Loaded {
+            mut settings,
+            notices,
+        } = loaded;
         differences.extend(left_out);
         let notices = notices
             .iter()
-            .filter(|it| is_difference(it, &controller))
+            .filter(|notice| is_difference(notice, &controller))
             .map(Notice::diagnostic);
-        differences.extend(notices.map(|it| Diagnostic {
-            severity: it.severity.max(Severity::Warning),
-            ..it
+        differences.extend(notices.map(|notice| Diagnostic {
+            severity: notice.severity.max(Severity::Warning),
+            ..notice
         }));
+
         if !is_known {
             // The flags are unknown, so report as much as possible.
             settings.enable_ssl_passthrough = true;
@@ -114,15 +95,16 @@ impl Installation {
                 settings.source = Source::Directory;
             }
         }
+
         let mut batch = input.objects(&settings).await?;
         // An object that cannot be read is reported as such, not as its stand-in.
         batch
             .events
             .retain(|event| !matches!(event, Event::Close(_)));
-        // First, so that objects of the input replace them.
+        // The chart's objects come first, so that those of the input replace them.
         let of_chart = of_chart
             .iter()
-            .flat_map(|it| decode(&it.to_string()).0)
+            .flat_map(|object| decode(&object.to_string()).0)
             .map(Event::Apply);
         batch.events = of_chart.chain(batch.events).collect();
         examine_batch(batch, settings)
@@ -142,4 +124,40 @@ impl Installation {
         }
         values.for_portcullis(&self.controller, &settings)
     }
+}
+
+/// Reads the ConfigMaps that the controller's flags name, and reports those that are missing.
+async fn read_config_maps(
+    input: &Input,
+    controller: &mut Controller,
+    values: &mut Values,
+) -> anyhow::Result<Vec<Diagnostic>> {
+    let mut differences = Vec::new();
+
+    // Each flag names a ConfigMap, whose data are the settings or else a chart value.
+    for (flag, chart_value) in [
+        ("configmap", None),
+        ("tcp-services-configmap", Some("tcp")),
+        ("udp-services-configmap", Some("udp")),
+    ] {
+        let Some(name) = controller.object(flag) else {
+            continue;
+        };
+        match (input.config_map(&name).await?, chart_value) {
+            (Some(data), None) => controller.config = data,
+            (Some(data), Some(path)) => values.set(path, json!(data)),
+            (None, _) => {
+                let message = format!(
+                    "ConfigMap {name} was not found, so its keys are not part of this report"
+                );
+                differences.push(difference(
+                    format!("--{flag}"),
+                    Reason::ConfigMapNotFound,
+                    message,
+                ));
+            }
+        }
+    }
+
+    Ok(differences)
 }

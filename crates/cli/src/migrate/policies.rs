@@ -58,7 +58,7 @@ async fn list(
         found.extend(
             page.objects
                 .iter()
-                .filter_map(|it| unenforced(page.api_version, kind, &it.document)),
+                .filter_map(|object| unenforced(page.api_version, kind, &object.document)),
         );
         if page.completes.is_some() {
             return Ok(());

@@ -2,8 +2,6 @@
 
 mod text;
 
-use std::fmt::Write as _;
-
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::text::is_unprintable;
 use serde::Serialize;
@@ -41,13 +39,13 @@ impl Report {
                 .settings
                 .iter()
                 .chain(&self.peers)
-                .any(|it| it.severity == Severity::Error)
+                .any(|diagnostic| diagnostic.severity == Severity::Error)
     }
 
     fn of(&self, compatibility: Compatibility) -> impl Iterator<Item = &IngressReport> {
         self.ingresses
             .iter()
-            .filter(move |it| it.compatibility == compatibility)
+            .filter(move |ingress| ingress.compatibility == compatibility)
     }
 
     /// The lists of diagnostics that are not empty, with their titles in text and in Markdown.
@@ -76,8 +74,11 @@ impl Report {
     /// A sentence for each class of skipped Ingresses.
     fn skipped_classes(&self) -> Vec<String> {
         let describe = |same: &[Skipped]| {
-            let names: Vec<_> = same.iter().map(|it| it.name.to_string()).collect();
-            match same.first().map_or("", |it| it.class.as_str()) {
+            let names: Vec<_> = same
+                .iter()
+                .map(|skipped| skipped.name.to_string())
+                .collect();
+            match same.first().map_or("", |skipped| skipped.class.as_str()) {
                 "" => format!("without a class: {}", names.join(", ")),
                 class => format!("class {class} (see --ingress-class): {}", names.join(", ")),
             }
@@ -89,67 +90,75 @@ impl Report {
     }
 
     pub fn to_markdown(&self) -> String {
-        // Writing to a string cannot fail.
         let mut out = format!(
             "# From ingress-nginx to Portcullis\n\n{}.\n",
             self.summary()
         );
-        if !self.causes.is_empty() {
-            out += "\n## Causes\n\n";
-        }
-        for it in &self.causes {
-            let verdict = if it.verdict == Compatibility::Refused {
-                "refused"
-            } else {
-                "different"
+
+        let causes = self.causes.iter().map(|counted| {
+            let verdict = match counted.verdict {
+                Compatibility::Refused => "refused",
+                _ => "different",
             };
-            let _ = writeln!(
-                out,
-                "- {} {verdict}: {}",
-                it.ingresses,
-                escaped(&it.cause.title())
-            );
-        }
+            format!(
+                "{} {verdict}: {}",
+                counted.ingresses,
+                escaped(&counted.cause.title())
+            )
+        });
+        section(&mut out, "Causes", causes);
+
         for (compatibility, title) in [
             (Compatibility::Refused, "Refused"),
             (Compatibility::Differs, "Different"),
             (Compatibility::Unchanged, "Unchanged"),
         ] {
-            let mut title = Some(title);
-            for ingress in self.of(compatibility) {
-                if let Some(title) = title.take() {
-                    let _ = writeln!(out, "\n## {title}\n");
-                }
-                let _ = writeln!(out, "- {}", code(&ingress.name()));
-                for it in &ingress.differences {
-                    let _ = writeln!(out, "  - {}: {}", code(&it.request()), escaped(&it.text()));
-                }
-            }
+            section(&mut out, title, self.of(compatibility).map(ingress_item));
         }
-        if !self.settings.is_empty() {
-            out += "\n## Settings\n\n";
-            self.settings.iter().for_each(|it| {
-                _ = writeln!(out, "- {}: {}", code(&it.field), escaped(&it.message))
-            });
-        }
-        if !self.skipped.is_empty() {
-            out += "\n## Skipped\n\n";
-            self.skipped_classes()
-                .iter()
-                .for_each(|it| _ = writeln!(out, "- {}", escaped(it)));
-        }
-        out += "\n## For every Ingress\n\n";
-        for it in self.general {
-            let _ = writeln!(out, "- {}: {}", it.request, it.message);
-        }
+
+        let settings = self
+            .settings
+            .iter()
+            .map(|setting| format!("{}: {}", code(&setting.field), escaped(&setting.message)));
+        section(&mut out, "Settings", settings);
+
+        let skipped = self.skipped_classes();
+        section(
+            &mut out,
+            "Skipped",
+            skipped.iter().map(|line| escaped(line)),
+        );
+
+        let general = self
+            .general
+            .iter()
+            .map(|general| format!("{}: {}", general.request, general.message));
+        section(&mut out, "For every Ingress", general);
+
         for ([_, title], diagnostics) in self.notes() {
-            let _ = writeln!(out, "\n## {title}\n");
-            diagnostics
-                .iter()
-                .for_each(|it| _ = writeln!(out, "- {}", escaped(&it.to_string())));
+            let notes = diagnostics.iter().map(|note| escaped(&note.to_string()));
+            section(&mut out, title, notes);
         }
         out
     }
+}
+
+/// Appends a heading and a list, unless the list is empty.
+fn section(out: &mut String, title: &str, items: impl Iterator<Item = String>) {
+    let mut items = items.peekable();
+    if items.peek().is_some() {
+        *out += &format!("\n## {title}\n\n");
+    }
+    out.extend(items.map(|item| format!("- {item}\n")));
+}
+
+/// The name of an Ingress, with its differences as a nested list.
+fn ingress_item(ingress: &IngressReport) -> String {
+    let mut item = code(&ingress.name());
+    for row in &ingress.differences {
+        item += &format!("\n  - {}: {}", code(&row.request()), escaped(&row.text()));
+    }
+    item
 }
 
 fn verdict_of(setting: &Diagnostic) -> Compatibility {

@@ -8,6 +8,7 @@ use portcullis_snapshot::routing::hosts::{Host, Route};
 use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_store::objects::{Ingress, ObjectName};
 
+/// A compiled route with its host.
 pub struct Served<'a> {
     pub host: &'a Host,
     pub kind: PathMatch,
@@ -61,7 +62,7 @@ pub(super) fn url(host: &HostPattern, has_tls: bool, path: &str) -> String {
 pub(super) fn short(field: &str) -> &str {
     let annotation = field
         .strip_prefix("metadata.annotations[")
-        .map(|it| it.trim_matches(['"', ']']));
+        .map(|key| key.trim_matches(['"', ']']));
     annotation.map_or(field, |key| {
         key.split_once('/').map_or(key, |(_, name)| name)
     })
@@ -74,6 +75,6 @@ pub(super) fn annotation<'a>(ingress: &'a Ingress, name: &str) -> Option<&'a str
         .annotations
         .iter()
         .filter(|(_, value)| !value.is_empty());
-    all.find(|(key, _)| key.split_once('/').is_some_and(|(_, it)| it == name))
+    all.find(|(key, _)| key.split_once('/').is_some_and(|(_, bare)| bare == name))
         .map(|(_, value)| &**value)
 }

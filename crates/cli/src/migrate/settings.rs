@@ -29,11 +29,12 @@ const ACTIVE_DIRECTIVES: [&str; 8] = [
     "_timeout",
 ];
 
+/// Whether a notice about a setting means that the gateway behaves differently from ingress-nginx.
 pub(super) fn is_difference(notice: &Notice, controller: &Controller) -> bool {
     let value = controller
         .config
         .get(&notice.key)
-        .map_or("", |it| it.trim());
+        .map_or("", |value| value.trim());
     match notice.reason {
         // ingress-nginx ignores unknown keys too.
         Reason::UnknownSetting => false,
@@ -54,28 +55,31 @@ pub(super) fn of_objects(examined: &Examined) -> impl Iterator<Item = Diagnostic
         &settings.tcp_services_configmap,
         &settings.udp_services_configmap,
     ];
-    let is_about_settings = move |it: &&Diagnostic| match &it.object {
-        None => it.file.is_none(),
+    let is_about_settings = move |diagnostic: &&Diagnostic| match &diagnostic.object {
+        None => diagnostic.file.is_none(),
         Some(object) => {
             let mut names = streams.into_iter().flatten();
-            object.kind == Kind::ConfigMap && names.any(|it| *it == object.id)
+            object.kind == Kind::ConfigMap && names.any(|name| *name == object.id)
         }
     };
+
     examined
         .diagnostics
         .iter()
         .filter(is_about_settings)
-        .filter(|it| !is_alike(it, None))
-        .map(|it| {
+        .filter(|diagnostic| !is_alike(diagnostic, None))
+        .map(|diagnostic| {
             // Routes are served without these fields.
-            let severity = if it.field.ends_with("-headers") && !it.field.starts_with("global-") {
+            let severity = if diagnostic.field.ends_with("-headers")
+                && !diagnostic.field.starts_with("global-")
+            {
                 Severity::Warning
             } else {
-                it.severity
+                diagnostic.severity
             };
             Diagnostic {
                 severity,
-                ..it.clone()
+                ..diagnostic.clone()
             }
         })
 }
@@ -90,9 +94,11 @@ pub(super) fn affects(setting: &Diagnostic, controller: &Controller, route: &Ser
         }
         "add-headers" | "proxy-set-headers" => true,
         "limit-conn-zone-variable" => route.route.policy.limits.is_some(),
-        "http-snippet" => {
-            value.is_some_and(|text| ACTIVE_DIRECTIVES.iter().any(|it| text.contains(it)))
-        }
+        "http-snippet" => value.is_some_and(|text| {
+            ACTIVE_DIRECTIVES
+                .iter()
+                .any(|directive| text.contains(directive))
+        }),
         _ => value.is_some() && !BESIDE_ROUTES.split(' ').any(|start| key.starts_with(start)),
     }
 }

@@ -25,12 +25,10 @@ pub(super) struct TlsArgs {
 impl TlsArgs {
     /// Empty without these flags.
     pub async fn run(&self, snapshot: &Snapshot) -> anyhow::Result<Vec<Diagnostic>> {
-        let mut found = self
-            .access_log
-            .as_deref()
-            .map(clients::count)
-            .transpose()?
-            .unwrap_or_default();
+        let mut found = Vec::new();
+        if let Some(path) = &self.access_log {
+            found.extend(clients::count(path)?);
+        }
         if self.try_backends {
             found.extend(backends::try_all(snapshot).await);
         }

@@ -87,10 +87,8 @@ impl ReportedDifference {
 
     /// The first request and the number of others. The field if there is no request.
     pub fn request(&self) -> String {
-        match (
-            self.requests.first(),
-            self.requests.len() + self.more_requests,
-        ) {
+        let count = self.requests.len() + self.more_requests;
+        match (self.requests.first(), count) {
             (None, _) => self.field.clone(),
             (Some(one), 1) => one.clone(),
             (Some(first), all) => format!("{first} and {} more", all - 1),

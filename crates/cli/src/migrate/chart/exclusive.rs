@@ -74,26 +74,38 @@ impl Values {
     /// Removes or replaces these values, and returns a difference for each.
     pub(super) fn separate(&mut self) -> Vec<Diagnostic> {
         let mut found = self.replace_selectors();
-        let mut left_out = |field, why: &str| {
-            let message = format!("{why}, so --write-values leaves it out");
-            found.push(difference(field, Reason::ExclusiveValue, message));
-        };
+        self.remove_exclusive(&mut found);
+        self.remove_annotations(&mut found);
+        self.remove_labels(&mut found);
+        found
+    }
+
+    fn remove_exclusive(&mut self, found: &mut Vec<Diagnostic>) {
+        // These fields are set aside, so that they are neither reported nor removed with the image.
         let image = self
             .get_mut("controller.image")
             .and_then(Value::as_object_mut);
         let kept = image.map(|image| OF_ANY_IMAGE.map(|field| image.remove_entry(field)));
+
         let addresses = SERVICES
             .iter()
             .flat_map(|service| ADDRESSES.map(|field| format!("{service}.{field}")));
         for path in EXCLUSIVE.map(String::from).into_iter().chain(addresses) {
             if is_set(self.get(&path)) {
-                left_out(path.clone(), "belongs to the installation of ingress-nginx");
+                found.push(left_out(
+                    path.clone(),
+                    "belongs to the installation of ingress-nginx",
+                ));
             }
             self.remove(&path);
         }
+
         for (field, value) in kept.into_iter().flatten().flatten() {
             self.set(&format!("controller.image.{field}"), value);
         }
+    }
+
+    fn remove_annotations(&mut self, found: &mut Vec<Diagnostic>) {
         for path in ANNOTATIONS {
             let of_pods = path.ends_with("podAnnotations");
             let claims = |key: &str, value: &str| {
@@ -104,23 +116,22 @@ impl Values {
                 }
             };
             for field in self.remove_entries(path, claims) {
-                left_out(
-                    field,
-                    "would take a DNS name, an address or the load balancer from ingress-nginx",
-                );
+                let why =
+                    "would take a DNS name, an address or the load balancer from ingress-nginx";
+                found.push(left_out(field, why));
             }
         }
+    }
+
+    fn remove_labels(&mut self, found: &mut Vec<Diagnostic>) {
         let identifies =
             |key: &str, value: &str| SELECTOR_LABELS.contains(&key) || value.contains("nginx");
         for path in ["commonLabels", "controller.labels", "controller.podLabels"] {
             for field in self.remove_entries(path, identifies) {
-                left_out(
-                    field,
-                    "would let a Service of ingress-nginx select the new pods",
-                );
+                let why = "would let a Service of ingress-nginx select the new pods";
+                found.push(left_out(field, why));
             }
         }
-        found
     }
 
     /// Returns the fields of the removed entries of a mapping.
@@ -133,7 +144,9 @@ impl Values {
         if let Some(Value::Object(entries)) = self.get_mut(path) {
             entries.retain(|key, value| {
                 let is_removed = is_removed(key, &string(value));
-                fields.extend(is_removed.then(|| format!("{path}[{}]", quoted(key))));
+                if is_removed {
+                    fields.push(format!("{path}[{}]", quoted(key)));
+                }
                 !is_removed
             });
         }
@@ -150,11 +163,12 @@ impl Values {
             "controller.topologySpreadConstraints",
         ] {
             let mut selectors = Vec::new();
-            self.get_mut(path)
-                .into_iter()
-                .for_each(|value| find_selectors(value, &mut selectors));
-            selectors
-                .retain(|it| selects_controller(it, &name, &labels, path.ends_with("Constraints")));
+            if let Some(value) = self.get_mut(path) {
+                find_selectors(value, &mut selectors);
+            }
+            let spreads = path.ends_with("Constraints");
+            selectors.retain(|selector| selects_controller(selector, &name, &labels, spreads));
+
             if !selectors.is_empty() {
                 let message = "selects the pods of ingress-nginx, so --write-values selects the new ones instead";
                 found.push(difference(
@@ -174,30 +188,43 @@ impl Values {
     }
 }
 
+fn left_out(field: String, why: &str) -> Diagnostic {
+    let message = format!("{why}, so --write-values leaves it out");
+    difference(field, Reason::ExclusiveValue, message)
+}
+
+/// Whether an annotation of a Service claims a DNS name, an address or a load balancer.
+///
 /// Providers have no common names for these annotations, so the words of the key and the value decide.
 fn claims_identity(key: &str, value: &str) -> bool {
     if key.starts_with("external-dns.") {
         return true;
     }
+
     let name = key.rsplit('/').next().unwrap_or(key).to_ascii_lowercase();
     let words: Vec<_> = name
         .split(|char: char| !char.is_ascii_alphanumeric())
         .collect();
-    let is_in = |list: &str, word: &str| list.split(' ').any(|it| it == word);
+    let is_in = |list: &str, word: &str| list.split(' ').any(|listed| listed == word);
     let is_switch = ["", "true", "false"].contains(&value) && !name.contains("shared-ip");
-    !is_switch
-        && !words.iter().any(|word| is_in(SHARED, word))
-        && (words.last().is_some_and(|word| is_in(IDENTITIES, word))
-            || value
-                .split(',')
-                .all(|it| it.trim().parse::<IpAddr>().is_ok()))
+    if is_switch || words.iter().any(|word| is_in(SHARED, word)) {
+        return false;
+    }
+
+    let names_identity = words.last().is_some_and(|word| is_in(IDENTITIES, word));
+    names_identity
+        || value
+            .split(',')
+            .all(|item| item.trim().parse::<IpAddr>().is_ok())
 }
 
 fn find_selectors<'a>(value: &'a mut Value, found: &mut Vec<&'a mut Value>) {
     match value {
-        Value::Array(items) => items
-            .iter_mut()
-            .for_each(|item| find_selectors(item, found)),
+        Value::Array(items) => {
+            for item in items {
+                find_selectors(item, found);
+            }
+        }
         Value::Object(entries) => {
             for (key, entry) in entries {
                 if key == "labelSelector" {
@@ -211,36 +238,53 @@ fn find_selectors<'a>(value: &'a mut Value, found: &mut Vec<&'a mut Value>) {
     }
 }
 
-/// `name` is `nameOverride`. A selector that spreads pods is about the controller itself, whatever its labels.
-fn selects_controller(selector: &Value, name: &str, pod_labels: &Value, spreads: bool) -> bool {
+/// The labels, with their values, that a selector matches with `matchLabels` or the operator `In`.
+fn selected_labels(selector: &Value) -> Vec<(String, String)> {
     let labels = selector["matchLabels"].as_object().into_iter().flatten();
     let expressions = selector["matchExpressions"]
         .as_array()
         .into_iter()
         .flatten();
     let of_expressions = expressions
-        .filter(|it| it["operator"] == "In")
-        .flat_map(|it| {
-            it["values"]
+        .filter(|expression| expression["operator"] == "In")
+        .flat_map(|expression| {
+            expression["values"]
                 .as_array()
                 .into_iter()
                 .flatten()
-                .map(|value| (string(&it["key"]), string(value)))
+                .map(|value| (string(&expression["key"]), string(value)))
         });
-    let all: Vec<_> = labels
+    labels
         .map(|(key, value)| (key.clone(), string(value)))
         .chain(of_expressions)
-        .collect();
+        .collect()
+}
+
+/// Whether `selector` means the pods of ingress-nginx. `name` is `nameOverride`.
+fn selects_controller(selector: &Value, name: &str, pod_labels: &Value, spreads: bool) -> bool {
+    let all = selected_labels(selector);
+
     let is_old = |(key, value): &(String, String)| {
         let is_own = value.contains("nginx") || value == name || pod_labels[key] == *value;
         is_own && !is_template(value)
     };
+    if all.iter().any(is_old) {
+        return true;
+    }
+
+    if all.is_empty() || all.iter().any(|(_, value)| is_template(value)) {
+        return false;
+    }
+    // A selector that spreads pods is about the controller itself, whatever its labels.
+    if spreads {
+        return true;
+    }
+
     let is_controller = all
         .iter()
         .any(|(key, value)| key.ends_with("/component") && value == "controller");
-    let is_other_chart = !spreads && all.iter().any(|(key, _)| key.ends_with("/name"));
-    let is_literal = !all.is_empty() && !all.iter().any(|(_, value)| is_template(value));
-    all.iter().any(is_old) || is_literal && (spreads || is_controller && !is_other_chart)
+    let is_other_chart = all.iter().any(|(key, _)| key.ends_with("/name"));
+    is_controller && !is_other_chart
 }
 
 #[cfg(test)]

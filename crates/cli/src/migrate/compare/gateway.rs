@@ -25,13 +25,14 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of compared bytes of a body.
 const MAX_BODY: usize = 16 * 1024 * 1024;
 
+/// The address of a gateway, from `--old` or `--new`.
 #[derive(Clone, Debug)]
 pub struct Gateway {
     has_tls: bool,
     authority: Authority,
 }
 
-/// Compared parts of a response, by name.
+/// The compared parts of a response, by name.
 pub type Parts = BTreeMap<String, String>;
 
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +60,7 @@ impl Gateway {
             Some("https") => true,
             _ => return Err(expected()),
         };
+
         match uri.authority() {
             Some(authority)
                 if uri.path() == "/"
@@ -100,6 +102,7 @@ impl Gateway {
             .unwrap_or(if self.has_tls { 443 } else { 80 });
         let address = (self.authority.host().trim_matches(['[', ']']), port);
         let tcp = connect_directly(address).await.map_err(connect)?;
+
         let host: Authority = match &request.host {
             Some(host) => host.parse().map_err(|_| NoResponse::Host)?,
             None => self.authority.clone(),
@@ -107,16 +110,12 @@ impl Gateway {
         if !self.has_tls {
             return exchange(tcp, request, &host, fields).await;
         }
+
         let peer = tcp.peer_addr().map_err(connect)?.ip();
         let name = host.host().trim_matches(['[', ']']);
         let stream = tls.connect(tcp, name, peer, Alpn::Http1).await;
-        exchange(
-            stream.map_err(|error| NoResponse::Tls(error.to_string()))?,
-            request,
-            &host,
-            fields,
-        )
-        .await
+        let stream = stream.map_err(|error| NoResponse::Tls(error.to_string()))?;
+        exchange(stream, request, &host, fields).await
     }
 }
 
@@ -146,6 +145,7 @@ where
         .header(CONNECTION, "close")
         .body(Empty::<Bytes>::new())
         .map_err(|_| NoResponse::Host)?;
+
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
         .await
         .map_err(|_| NoResponse::Http)?;

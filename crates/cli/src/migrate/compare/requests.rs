@@ -5,6 +5,7 @@ use std::fmt;
 use http::Uri;
 use serde_json::Value;
 
+/// A GET or HEAD request, which can be sent again without changing anything.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SafeRequest {
     /// GET instead of HEAD.
@@ -15,6 +16,7 @@ pub struct SafeRequest {
     pub target: String,
 }
 
+/// What one line of the input turned out to be.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Line {
     Request(SafeRequest),
@@ -33,18 +35,16 @@ impl Line {
         if line.is_empty() || line.starts_with('#') {
             return Self::Empty;
         }
+
         let parsed = if line.starts_with('{') {
             serde_json::from_str(line)
                 .ok()
                 .and_then(|entry| from_json(&entry))
         } else if line.contains('"') {
             // Every second part is in quotes.
-            line.split('"')
-                .skip(1)
-                .step_by(2)
-                .find_map(|quoted| request_line(quoted, true))
+            line.split('"').skip(1).step_by(2).find_map(request_line)
         } else {
-            request_line(line, false)
+            list_entry(line)
         };
         parsed.unwrap_or(Self::Unreadable)
     }
@@ -54,8 +54,9 @@ impl Line {
 fn from_json(entry: &Value) -> Option<Line> {
     let text = |names: &[&str]| names.iter().find_map(|name| entry.get(name)?.as_str());
     if let Some(request) = text(&["request"]) {
-        return request_line(request, true);
+        return request_line(request);
     }
+
     let mut target = text(&["request_uri", "uri", "path"])?.to_owned();
     if let Some(query) = text(&["request_query", "args"]).filter(|query| !query.is_empty())
         && !target.contains('?')
@@ -69,14 +70,22 @@ fn from_json(entry: &Value) -> Option<Line> {
     )
 }
 
-/// Parses `GET /path HTTP/1.1`. In lists, the method and version are optional.
-fn request_line(text: &str, is_log: bool) -> Option<Line> {
+/// Parses `GET /path HTTP/1.1`.
+fn request_line(text: &str) -> Option<Line> {
     let words: Vec<_> = text.split_ascii_whitespace().collect();
     match words[..] {
         [method, target, version] if version.starts_with("HTTP/") => request(method, target, None),
-        [method, target] if !is_log => request(method, target, None),
-        [target] if !is_log => request("GET", target, None),
         _ => None,
+    }
+}
+
+/// Parses a request line whose method and version are optional.
+fn list_entry(text: &str) -> Option<Line> {
+    let words: Vec<_> = text.split_ascii_whitespace().collect();
+    match words[..] {
+        [target] => request("GET", target, None),
+        [method, target] => request(method, target, None),
+        _ => request_line(text),
     }
 }
 
@@ -85,6 +94,7 @@ fn request(method: &str, target: &str, host: Option<&str>) -> Option<Line> {
         let is_method = !method.is_empty() && method.bytes().all(|byte| byte.is_ascii_uppercase());
         return is_method.then_some(Line::Unsafe);
     }
+
     let uri: Uri = target.parse().ok()?;
     // `example.com` is parsed as an authority, but only paths and URLs are valid.
     let path = uri

@@ -1,4 +1,6 @@
 //! The conditions under which a known difference affects an Ingress. Each returns a request that shows it.
+//!
+//! Each function is named after its row in `OF_INGRESSES`, whose message explains the difference.
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
@@ -33,25 +35,26 @@ pub struct Case<'a> {
 }
 
 impl Case<'_> {
+    /// The URL of the first route that is affected.
     fn find(&self, is_affected: impl Fn(&Served<'_>) -> bool) -> Option<String> {
         self.routes
             .iter()
-            .find(|it| is_affected(it))
+            .find(|served| is_affected(served))
             .map(Served::own_url)
     }
 
-    /// Any request for the Ingress. A canary has no routes of its own.
+    /// Any request for the Ingress, if it `is_affected`.
     fn when(&self, is_affected: bool) -> Option<String> {
-        let of_rules = || {
-            Some(url(
-                &self.set.hosts.first()?.host,
-                !self.set.tls.is_empty(),
-                "/",
-            ))
-        };
-        self.find(|_| true)
-            .or_else(of_rules)
-            .filter(|_| is_affected)
+        if !is_affected {
+            return None;
+        }
+        if let Some(served) = self.routes.first() {
+            return Some(served.own_url());
+        }
+
+        // A canary has no routes of its own.
+        let rules = self.set.hosts.first()?;
+        Some(url(&rules.host, !self.set.tls.is_empty(), "/"))
     }
 
     fn annotation(&self, name: &str) -> Option<&str> {
@@ -65,13 +68,13 @@ impl Case<'_> {
             .metadata
             .annotations
             .values()
-            .map(|it| it.to_ascii_lowercase());
+            .map(|value| value.to_ascii_lowercase());
         values.any(|value| texts.iter().any(|text| value.contains(text)))
     }
 
     /// A route on a host whose served Ingresses, the oldest first, satisfy `are_affected`.
     fn on_host(&self, are_affected: impl Fn(&[&Arc<RouteSet>]) -> bool) -> Option<String> {
-        self.find_host(|it| are_affected(&self.sets_of(&it.host.pattern)))
+        self.find_host(|served| are_affected(&self.sets_of(&served.host.pattern)))
     }
 
     /// Like [`find`](Self::find), among the first routes of the hosts.
@@ -80,7 +83,9 @@ impl Case<'_> {
             .routes
             .chunk_by(|a, b| a.host.pattern == b.host.pattern)
             .filter_map(<[_]>::first);
-        hosts.find(|it| is_affected(it)).map(Served::own_url)
+        hosts
+            .find(|served| is_affected(served))
+            .map(Served::own_url)
     }
 
     fn sets_of(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
@@ -93,14 +98,14 @@ impl Case<'_> {
 pub fn alternatives_from_start(case: &Case<'_>) -> Option<String> {
     let has_alternatives =
         |pattern: &str| matches!(Parser::new().parse(pattern), Ok(Ast::Alternation(_)));
-    case.find(|it| it.kind == PathMatch::Pattern && has_alternatives(it.path()))
+    case.find(|served| served.kind == PathMatch::Pattern && has_alternatives(served.path()))
 }
 
 pub fn pattern_of_escapes(case: &Case<'_>) -> Option<String> {
     let has_escape = |pattern: &str| {
         pattern.contains([' ', '%']) || pattern.contains("\\s") || !pattern.is_ascii()
     };
-    case.find(|it| it.kind == PathMatch::Pattern && has_escape(it.path()))
+    case.find(|served| served.kind == PathMatch::Pattern && has_escape(served.path()))
 }
 
 pub fn password_without_type(case: &Case<'_>) -> Option<String> {
@@ -112,14 +117,15 @@ pub fn password_without_type(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn certificate_over_http(case: &Case<'_>) -> Option<String> {
-    let is_plain = |it: &Served<'_>| {
-        let redirect = it.route.policy.redirect;
-        it.host
+    let is_plain = |served: &Served<'_>| {
+        let redirect = served.route.policy.redirect;
+        served
+            .host
             .client_auth
             .as_ref()
             .is_some_and(|auth| auth.requires_tls())
             && (redirect == HttpsRedirect::Never
-                || redirect == HttpsRedirect::IfTls && !it.host.has_tls)
+                || redirect == HttpsRedirect::IfTls && !served.host.has_tls)
     };
     case.find(is_plain)
         .map(|url| url.replace("https://", "http://"))
@@ -128,32 +134,33 @@ pub fn certificate_over_http(case: &Case<'_>) -> Option<String> {
 pub fn secret_without_namespace(case: &Case<'_>) -> Option<String> {
     let mut names = ["auth-tls-secret", "proxy-ssl-secret"]
         .into_iter()
-        .filter_map(|it| case.annotation(it));
+        .filter_map(|name| case.annotation(name));
     case.when(names.any(|name| !name.contains('/')))
 }
 
 pub fn cors_by_gateway(case: &Case<'_>) -> Option<String> {
-    case.find(|it| it.route.policy.cors.is_some())
+    case.find(|served| served.route.policy.cors.is_some())
         .map(|url| format!("OPTIONS {url} without Origin"))
 }
 
 pub fn prefix_without_rewrite(case: &Case<'_>) -> Option<String> {
-    case.find(|it| {
-        it.route
-            .rewrite
-            .as_ref()
-            .is_some_and(|it| it.prefix.is_some() && it.target.is_none())
+    case.find(|served| {
+        let rewrite = served.route.rewrite.as_ref();
+        rewrite.is_some_and(|rewrite| rewrite.prefix.is_some() && rewrite.target.is_none())
     })
 }
 
 pub fn canary_of_own_paths(case: &Case<'_>) -> Option<String> {
-    let with_canary = case.routes.iter().filter(|it| it.route.canary.is_some());
+    let with_canary = case
+        .routes
+        .iter()
+        .filter(|served| served.route.canary.is_some());
     let backends: BTreeSet<_> = with_canary
-        .filter_map(|it| it.route.backends().first().copied())
+        .filter_map(|served| served.route.backends().first().copied())
         .collect();
-    case.find(|it| {
-        it.route.canary.is_none()
-            && matches!(&it.route.action, RouteAction::Forward(key) if backends.contains(&**key))
+    case.find(|served| {
+        served.route.canary.is_none()
+            && matches!(&served.route.action, RouteAction::Forward(key) if backends.contains(&**key))
     })
 }
 
@@ -167,31 +174,37 @@ pub fn canary_balanced_like_main(case: &Case<'_>) -> Option<String> {
 
 pub fn session_starts_again(case: &Case<'_>) -> Option<String> {
     let own = &case.set.effects;
-    let is_unlike = own.hash_by.as_ref().is_some_and(|it| it.subset > 1);
-    let conflicts = |other: &Arc<RouteSet>| {
-        let cookies = own.affinity.as_ref().zip(other.effects.affinity.as_ref());
-        let hashes = own.hash_by.as_ref().zip(other.effects.hash_by.as_ref());
-        cookies.is_some_and(|(a, b)| (&a.cookie.name, a.mode) != (&b.cookie.name, b.mode))
-            || hashes.is_some_and(|(a, b)| a != b)
-    };
-    case.when(own.affinity.is_some() || own.hash_by.is_some())?;
-    case.find(|it| {
-        is_unlike
-            || it
-                .route
-                .backends()
-                .iter()
-                .any(|key| case.store.routes_to(&key.reached(false)).any(conflicts))
+    if own.affinity.is_none() && own.hash_by.is_none() {
+        return None;
+    }
+
+    let has_subsets = own.hash_by.as_ref().is_some_and(|hash| hash.subset > 1);
+    case.find(|served| {
+        has_subsets
+            || served.route.backends().iter().any(|key| {
+                case.store
+                    .routes_to(&key.reached(false))
+                    .any(|other| sessions_conflict(case.set, other))
+            })
     })
 }
 
+/// Whether both Ingresses configure the same kind of session affinity, but differently.
+fn sessions_conflict(own: &RouteSet, other: &RouteSet) -> bool {
+    if let (Some(a), Some(b)) = (&own.effects.affinity, &other.effects.affinity)
+        && (a.cookie.name != b.cookie.name || a.mode != b.mode)
+    {
+        return true;
+    }
+    matches!((&own.effects.hash_by, &other.effects.hash_by), (Some(a), Some(b)) if a != b)
+}
+
 pub fn cookie_of_root(case: &Case<'_>) -> Option<String> {
-    case.set
-        .effects
-        .affinity
-        .as_ref()
-        .filter(|affinity| affinity.cookie.path.is_none())?;
-    case.find(|it| it.kind == PathMatch::Pattern)
+    let affinity = case.set.effects.affinity.as_ref()?;
+    if affinity.cookie.path.is_some() {
+        return None;
+    }
+    case.find(|served| served.kind == PathMatch::Pattern)
 }
 
 pub fn scheme_of_balancer(case: &Case<'_>) -> Option<String> {
@@ -207,7 +220,7 @@ pub fn scheme_of_balancer(case: &Case<'_>) -> Option<String> {
 
 pub fn https_before_app_root(case: &Case<'_>) -> Option<String> {
     case.set.host_effects.app_root.as_ref()?;
-    case.find(|it| it.path() == "/" && is_redirected(it))
+    case.find(|served| served.path() == "/" && is_redirected(served))
         .map(|url| url.replace("https://", "http://"))
 }
 
@@ -217,9 +230,12 @@ fn is_redirected(served: &Served<'_>) -> bool {
 }
 
 pub fn service_upstream_of_own_paths(case: &Case<'_>) -> Option<String> {
-    case.store.has_service_upstream().then_some(())?;
-    case.find(|it| {
-        let RouteAction::Forward(key) = &it.route.action else {
+    if !case.store.has_service_upstream() {
+        return None;
+    }
+
+    case.find(|served| {
+        let RouteAction::Forward(key) = &served.route.action else {
             return false;
         };
         let filed = key.reached(false);
@@ -258,7 +274,7 @@ pub fn alias_of_one_label(case: &Case<'_>) -> Option<String> {
         .host_effects
         .aliases
         .iter()
-        .find(|it| matches!(it, HostPattern::Wildcard(_)))?;
+        .find(|alias| matches!(alias, HostPattern::Wildcard(_)))?;
     Some(format!("http://{}/", alias.to_string().replace('*', "a.b")))
 }
 
@@ -277,16 +293,19 @@ pub fn served_where_nginx_fails(case: &Case<'_>) -> Option<String> {
     let has_invalid_size = sizes
         .into_iter()
         .filter_map(|name| case.annotation(name))
-        .any(|it| !is_size(it.trim()));
+        .any(|size| !is_size(size.trim()));
+
     let has_unlisted_fields = case.set.effects.policy.response_fields.is_some()
         && case.settings.global_allowed_response_headers.is_empty();
+
     let mut services = case
         .set
         .backends()
         .filter_map(|backend| case.store.service(&backend.service));
     let has_address = services.any(
-        |it| matches!(&it.kind, ServiceKind::ExternalName(name) if name.parse::<IpAddr>().is_ok()),
+        |service| matches!(&service.kind, ServiceKind::ExternalName(name) if name.parse::<IpAddr>().is_ok()),
     );
+
     case.when(has_invalid_size || has_unlisted_fields || has_address)
 }
 
@@ -312,9 +331,9 @@ pub fn variables_of_client(case: &Case<'_>) -> Option<String> {
     let texts = names.into_iter().filter_map(|name| case.annotation(name));
     let mut variables = texts
         .flat_map(|text| text.split('$').skip(1))
-        .map(|it| it.trim_start_matches('{'));
+        .map(|variable| variable.trim_start_matches('{'));
     let starts = ["uri", "document_uri", "arg", "is_args", "query_string"];
-    case.when(variables.any(|it| starts.iter().any(|start| it.starts_with(start))))
+    case.when(variables.any(|variable| starts.iter().any(|start| variable.starts_with(start))))
 }
 
 pub fn custom_header_variables(case: &Case<'_>) -> Option<String> {
@@ -328,9 +347,11 @@ pub fn custom_header_variables(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn cipher_groups(case: &Case<'_>) -> Option<String> {
-    let of_backend = case
-        .annotation("proxy-ssl-ciphers")
-        .filter(|_| has_backend_tls(case.set));
+    let of_backend = if has_backend_tls(case.set) {
+        case.annotation("proxy-ssl-ciphers")
+    } else {
+        None
+    };
     let mut lists = case.annotation("ssl-ciphers").into_iter().chain(of_backend);
     case.when(lists.any(|list| !portcullis_settings::openssl::lacking_in_groups(list).is_empty()))
 }
@@ -340,7 +361,8 @@ pub fn rate_rules_add_up(case: &Case<'_>) -> Option<String> {
         case.settings.server_snippet.snippet(),
         case.settings.location_snippet.snippet(),
     ];
-    let [server, location] = of_settings.map(|it| it.is_some_and(|it| !it.rates.rules.is_empty()));
+    let [server, location] =
+        of_settings.map(|snippet| snippet.is_some_and(|snippet| !snippet.rates.rules.is_empty()));
     case.when(
         server && case.mentions(&["limit_req "])
             || (server || location) && case.mentions(&["limit_req_dry_run on"]),
@@ -359,7 +381,7 @@ pub fn backend_tls_of_own_paths(case: &Case<'_>) -> Option<String> {
             .backend
             .tls
             .as_ref()
-            .is_some_and(|it| it.secret.is_some())
+            .is_some_and(|tls| tls.secret.is_some())
     };
     if !has_backend_tls(case.set) || has_secret(case.set) {
         return None;
@@ -375,18 +397,16 @@ fn has_backend_tls(set: &RouteSet) -> bool {
 }
 
 pub fn error_without_page(case: &Case<'_>) -> Option<String> {
-    case.find(|it| {
-        it.route
-            .policy
-            .error_pages
-            .as_ref()
-            .is_some_and(|it| it.default_backend.is_none())
+    case.find(|served| {
+        let pages = served.route.policy.error_pages.as_ref();
+        pages.is_some_and(|pages| pages.default_backend.is_none())
     })
 }
 
 pub fn global_rate_limit(case: &Case<'_>) -> Option<String> {
-    case.find(|it| {
-        it.route
+    case.find(|served| {
+        served
+            .route
             .policy
             .limits
             .as_ref()
@@ -395,12 +415,12 @@ pub fn global_rate_limit(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn rules_for_passthrough(case: &Case<'_>) -> Option<String> {
-    let is_affected = |it: &Served<'_>| {
-        it.host.passthrough.as_ref().is_some_and(|passthrough| {
+    let is_affected = |served: &Served<'_>| {
+        served.host.passthrough.as_ref().is_some_and(|passthrough| {
             let policy = &passthrough.route.policy;
             policy.sources.is_some()
                 || policy.limits.is_some()
-                || matches!(it.host.pattern, HostPattern::Wildcard(_))
+                || matches!(served.host.pattern, HostPattern::Wildcard(_))
         })
     };
     case.find(is_affected)
@@ -414,21 +434,21 @@ pub fn passthrough_backend_tls(case: &Case<'_>) -> Option<String> {
         .unwrap_or_default()
         .trim()
         .to_ascii_uppercase();
-    let is_affected = |it: &Served<'_>| {
-        let policy = &it.route.policy;
-        let host = it.host;
+    let is_affected = |served: &Served<'_>| {
+        let policy = &served.route.policy;
+        let host = served.host;
         matches!(
             policy.protocol,
             BackendProtocol::Https | BackendProtocol::Grpcs
         ) && !matches!(&*stated, "HTTPS" | "GRPCS")
             && !policy.backend_mtls
-            && (host.passthrough.is_none() || !is_redirected(it))
+            && (host.passthrough.is_none() || !is_redirected(served))
     };
     case.find(is_affected)
 }
 
 pub fn all_server_snippets(case: &Case<'_>) -> Option<String> {
-    case.find(|it| it.host.snippet.is_some())?;
+    case.find(|served| served.host.snippet.is_some())?;
     case.on_host(|sets| {
         let mut snippets = sets
             .iter()
@@ -442,13 +462,16 @@ pub fn all_server_snippets(case: &Case<'_>) -> Option<String> {
 pub fn server_header_rules(case: &Case<'_>) -> Option<String> {
     let adds = |rules: &HeaderRules| rules.response.iter().any(ResponseRule::is_added);
     let effects = &case.set.effects;
-    let hides =
-        effects.login.is_some() || effects.snippet.as_ref().is_some_and(|it| adds(&it.headers));
-    case.find(|it| {
-        it.host
+    let hides = effects.login.is_some()
+        || effects
             .snippet
             .as_ref()
-            .is_some_and(|it| !it.headers.request.is_empty() || hides && adds(&it.headers))
+            .is_some_and(|snippet| adds(&snippet.headers));
+    case.find(|served| {
+        let snippet = served.host.snippet.as_ref();
+        snippet.is_some_and(|snippet| {
+            !snippet.headers.request.is_empty() || hides && adds(&snippet.headers)
+        })
     })
 }
 
@@ -457,47 +480,52 @@ pub fn field_lists_add_up(case: &Case<'_>) -> Option<String> {
         .settings
         .hide_headers
         .iter()
-        .filter_map(|it| it.parse().ok())
+        .filter_map(|name| name.parse().ok())
         .collect();
+    // In nginx an inner list replaces the outer one, which drops the names that it does not repeat.
     let drops = |outer: &[HeaderName], inner: &[HeaderName]| {
         let inner: HashSet<_> = inner.iter().collect();
         !inner.is_empty() && outer.iter().any(|name| !inner.contains(name))
     };
     let ignores = case
         .annotation("configuration-snippet")
-        .is_some_and(|it| it.contains("proxy_ignore_headers"));
+        .is_some_and(|text| text.contains("proxy_ignore_headers"));
     let none = HeaderRules::default();
+
     // The routes of an Ingress on one host have the same rules.
-    case.find_host(|it| {
-        let host = it
+    case.find_host(|served| {
+        let host = served
             .host
             .snippet
             .as_ref()
             .map_or(&none, |snippet| &snippet.headers);
-        let route = it.route.policy.headers.as_deref().unwrap_or(&none);
-        drops(
-            &of_settings,
-            if route.hidden.is_empty() {
-                &host.hidden
-            } else {
-                &route.hidden
-            },
-        ) || drops(&host.hidden, &route.hidden)
+        let route = served.route.policy.headers.as_deref().unwrap_or(&none);
+        let innermost = if route.hidden.is_empty() {
+            &host.hidden
+        } else {
+            &route.hidden
+        };
+        drops(&of_settings, innermost)
+            || drops(&host.hidden, &route.hidden)
             || drops(&host.passed_accel, &route.passed_accel)
             || ignores && host.ignores_accel_redirect && !route.ignores_accel_redirect
     })
 }
 
 pub fn fields_before_replacement(case: &Case<'_>) -> Option<String> {
-    case.when(case.mentions(&[
+    let variables = [
         "upstream_http_location",
         "upstream_http_refresh",
         "upstream_http_set_cookie",
-    ]))?;
+    ];
+    if !case.mentions(&variables) {
+        return None;
+    }
+
     let replaces = |rules: &HeaderRules| !rules.replacements.is_empty();
-    case.find(|it| {
-        it.route.policy.headers.as_deref().is_some_and(replaces)
-            || it
+    case.find(|served| {
+        served.route.policy.headers.as_deref().is_some_and(replaces)
+            || served
                 .host
                 .snippet
                 .as_ref()
@@ -505,88 +533,95 @@ pub fn fields_before_replacement(case: &Case<'_>) -> Option<String> {
     })
 }
 
+fn has_patterns(snippet: &Snippet) -> bool {
+    let mut has_any = false;
+    snippet.visit_patterns(&mut |_| has_any = true);
+    has_any
+}
+
+/// Finds a route whose snippets rely on the `server-snippet` of another namespace, which owns the
+/// host: they assign one of its variables, or read a group of its regular expressions.
 pub fn variables_of_owner(case: &Case<'_>) -> Option<String> {
-    let has_patterns = |snippet: &Snippet| {
-        let mut has_any = false;
-        snippet.visit_patterns(&mut |_| has_any = true);
-        has_any
-    };
     let snippets = ["server-snippet", "configuration-snippet", "auth-snippet"]
         .map(|name| case.annotation(name));
     let texts = snippets.into_iter().flatten();
+
     let lower = |name: &str| name.to_ascii_lowercase();
     let mut assigned: HashSet<_> = texts
         .clone()
         .flat_map(Snippet::variables_in)
-        .map(|it| lower(&it))
+        .map(|name| lower(&name))
         .collect();
-    case.settings
-        .snippet_variables()
-        .iter()
-        .for_each(|name| _ = assigned.remove(&lower(name)));
+    for name in case.settings.snippet_variables().iter() {
+        assigned.remove(&lower(name));
+    }
+
+    // Without a regular expression of its own, `$1` can only mean a group of the owner.
     let mut variables = texts.flat_map(|text| text.split('$').skip(1));
-    let lacks_groups = variables.any(|it| it.starts_with(|first: char| first.is_ascii_digit()))
-        && !case
-            .set
-            .effects
-            .snippet
-            .as_deref()
-            .is_some_and(has_patterns);
-    case.when(lacks_groups || !assigned.is_empty())?;
-    case.find(|it| {
-        let Some(host) = it
-            .host
-            .snippet
-            .as_ref()
-            .filter(|_| it.host.is_guest(it.route))
-        else {
+    let reads_groups = variables.any(|name| name.starts_with(|first: char| first.is_ascii_digit()));
+    let own_snippet = case.set.effects.snippet.as_deref();
+    let lacks_groups = reads_groups && !own_snippet.is_some_and(has_patterns);
+    if !lacks_groups && assigned.is_empty() {
+        return None;
+    }
+
+    case.find(|&Served { host, route, .. }| {
+        let Some(of_owner) = &host.snippet else {
             return false;
         };
-        let common = it
-            .host
+        if !host.is_guest(route) {
+            return false;
+        }
+        if lacks_groups && has_patterns(of_owner) {
+            return true;
+        }
+
+        let common = host
             .owner
             .as_ref()
-            .and_then(|owner| owner.common_snippets.get(&it.route.owner.namespace));
+            .and_then(|owner| owner.common_snippets.get(&route.owner.namespace));
         let is_shared = |name| {
             common
                 .into_iter()
                 .flatten()
                 .any(|snippet| snippet.variables.contains(name))
         };
-        lacks_groups && has_patterns(host)
-            || host
-                .variables
-                .iter()
-                .any(|name| assigned.contains(&lower(name)) && !is_shared(name))
+        of_owner
+            .variables
+            .iter()
+            .any(|name| assigned.contains(&lower(name)) && !is_shared(name))
     })
 }
 
+/// Finds a route that would redirect, respond or set fields for clients that the owner of its host
+/// refuses first.
 pub fn owner_refuses_first(case: &Case<'_>) -> Option<String> {
     let effects = &case.set.effects;
     let sets_fields = effects.policy.response_fields.is_some()
         || effects
             .snippet
             .as_ref()
-            .is_some_and(|it| !it.headers.response.is_empty());
+            .is_some_and(|snippet| !snippet.headers.response.is_empty());
+
     case.find(|&Served { host, route, .. }| {
         let redirects = matches!(route.action, RouteAction::Redirect(_))
             || route
                 .rewrite
                 .as_ref()
-                .is_some_and(|it| it.redirect.is_some());
+                .is_some_and(|rewrite| rewrite.redirect.is_some());
         let denies = host.binds(route)
             && host
                 .snippet
                 .as_ref()
-                .is_some_and(|it| !it.access.is_empty());
+                .is_some_and(|snippet| !snippet.access.is_empty());
         let requires_tls = host.is_guest(route)
             && host
                 .client_auth
                 .as_ref()
-                .is_some_and(|it| it.requires_tls());
-        denies && (redirects || sets_fields)
-            || (denies || requires_tls)
-                && (route.policy.cors.is_some() || route.policy.snippet.is_some())
+                .is_some_and(|auth| auth.requires_tls());
+
+        let may_respond = route.policy.cors.is_some() || route.policy.snippet.is_some();
+        (denies && (redirects || sets_fields)) || ((denies || requires_tls) && may_respond)
     })
 }
 
@@ -597,17 +632,17 @@ pub fn locations_of_snippets(case: &Case<'_>) -> Option<String> {
         .snippet
         .iter()
         .chain(&case.set.effects.snippet);
-    case.when(snippets.any(|it| !it.services.is_empty() && !it.locations.is_empty()))
+    case.when(snippets.any(|snippet| !snippet.services.is_empty() && !snippet.locations.is_empty()))
 }
 
 pub fn forbidden_instead_of_close(case: &Case<'_>) -> Option<String> {
     let mut snippets = ["server-snippet", "configuration-snippet"]
         .into_iter()
-        .filter_map(|it| case.annotation(it));
+        .filter_map(|name| case.annotation(name));
     case.when(snippets.any(|text| {
         text.split("return")
             .skip(1)
-            .any(|it| it.trim_start().starts_with("444"))
+            .any(|rest| rest.trim_start().starts_with("444"))
     }))
 }
 
@@ -621,15 +656,19 @@ pub fn temporal_redirect_code(case: &Case<'_>) -> Option<String> {
 pub fn www_beside_rules(case: &Case<'_>) -> Option<String> {
     let redirected = &case.set.host_effects.redirected;
     let has_rules = |host: &HostPattern| case.sets_of(host).iter().any(|set| !set.index.is_solver);
-    case.find(|it| redirected.contains(&it.host.pattern) && has_rules(&it.host.pattern))
+    case.find(|served| redirected.contains(&served.host.pattern) && has_rules(&served.host.pattern))
 }
 
 pub fn blocked_despite_list(case: &Case<'_>) -> Option<String> {
-    case.find(|it| it.route.policy.sources.is_some() && !case.settings.block_cidrs.is_empty())
+    case.find(|served| {
+        served.route.policy.sources.is_some() && !case.settings.block_cidrs.is_empty()
+    })
 }
 
 pub fn rate_without_buffering(case: &Case<'_>) -> Option<String> {
-    case.find(|it| it.route.policy.download_rate.is_some() && !it.route.policy.buffers_response)
+    case.find(|served| {
+        served.route.policy.download_rate.is_some() && !served.route.policy.buffers_response
+    })
 }
 
 pub fn snippet_was_forbidden(case: &Case<'_>) -> Option<String> {
@@ -639,16 +678,17 @@ pub fn snippet_was_forbidden(case: &Case<'_>) -> Option<String> {
 }
 
 pub fn no_redirect_by_wildcard(case: &Case<'_>) -> Option<String> {
-    case.find(|it| it.route.policy.redirect == HttpsRedirect::IfTls && !it.host.has_tls)?;
+    case.find(|served| {
+        served.route.policy.redirect == HttpsRedirect::IfTls && !served.host.has_tls
+    })?;
     let has_certificate =
         |host: &HostPattern| case.sets_of(host).iter().any(|set| !set.tls.is_empty());
-    case.find_host(|it| {
-        !it.host.has_tls
-            && it
-                .host
+    case.find_host(|&Served { host, .. }| {
+        !host.has_tls
+            && host
                 .pattern
                 .wildcard()
-                .is_some_and(|it| has_certificate(&it))
+                .is_some_and(|wildcard| has_certificate(&wildcard))
     })
 }
 

@@ -9,6 +9,7 @@ use portcullis_store::Store;
 
 use crate::migrate::served::sorted_hosts;
 
+/// `spec.validation` of a BackendTLSPolicy.
 #[derive(Clone, PartialEq)]
 pub(super) struct Validation {
     pub hostname: Box<str>,
@@ -36,6 +37,7 @@ pub(super) fn by_service(store: &Store, snapshot: &Snapshot) -> BTreeMap<ObjectN
             }
         }
     }
+
     services
         .into_iter()
         .filter_map(|(service, validation)| Some((service, validation?)))
@@ -44,13 +46,10 @@ pub(super) fn by_service(store: &Store, snapshot: &Snapshot) -> BTreeMap<ObjectN
 
 /// `None` if the route uses an option that a policy does not have.
 fn validation(store: &Store, route: &Route) -> Option<Validation> {
-    let hostname = route
-        .policy
-        .backend_tls
-        .as_ref()
-        .filter(|_| route.canary.is_none())?
-        .name
-        .clone()?;
+    if route.canary.is_some() {
+        return None;
+    }
+    let hostname = route.policy.backend_tls.as_ref()?.name.clone()?;
     let tls = store
         .routes_of(&route.owner)?
         .effects
@@ -65,12 +64,14 @@ fn validation(store: &Store, route: &Route) -> Option<Validation> {
     {
         return None;
     }
+
     let Some(name) = &tls.secret else {
         return Some(Validation {
             hostname,
             authorities: None,
         });
     };
+    // A policy has no field for a client certificate.
     let secret = store
         .secret(name.as_ref().ok()?)
         .filter(|secret| secret.pair.is_none())?;

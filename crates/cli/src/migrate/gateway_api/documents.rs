@@ -15,11 +15,12 @@ use super::hosts::{Annotations, ConvertedHost, TlsListener};
 /// Limit of the API for one ListenerSet.
 const MAX_LISTENERS: usize = 64;
 
+/// The output: one Gateway, and the objects of all converted hosts.
 pub(super) struct Documents {
     gateway: ObjectName,
-    /// Null for `routes`.
+    /// All objects by name. A route only reserves its name here, with a null.
     objects: BTreeMap<ObjectKey, Value>,
-    /// As YAML, which takes a tenth of the memory.
+    /// The routes as YAML, which takes a tenth of the memory.
     routes: BTreeMap<ObjectKey, String>,
     /// The number at which the search for a free name continues.
     numbers: BTreeMap<ObjectKey, usize>,
@@ -48,7 +49,10 @@ impl Documents {
             tls_policies,
             ..
         } = converted;
-        let secure = listener.map(|listener| {
+
+        // Each parent is paired with the kind of route that attaches to it.
+        let mut parents = vec![(Kind::HttpRoute, json!(self.gateway))];
+        if let Some(listener) = listener {
             let is_shared = routes
                 .iter()
                 .any(|route| route.ingress.namespace != listener.set.namespace);
@@ -57,15 +61,16 @@ impl Documents {
             } else {
                 Kind::HttpRoute
             };
-            (kind, self.add_listener(host, &listener, is_shared))
-        });
-        let plain = (Kind::HttpRoute, json!(self.gateway));
+            parents.push((kind, self.add_listener(host, &listener, is_shared)));
+        }
+
         for route in routes {
-            let parents = [&plain]
-                .into_iter()
-                .chain(&secure)
-                .filter(|(kind, _)| *kind == route.kind);
-            let mut spec = json!({ "parentRefs": parents.map(|(_, it)| it).collect::<Vec<_>>(), "rules": route.rules });
+            let parent_refs: Vec<_> = parents
+                .iter()
+                .filter(|(kind, _)| *kind == route.kind)
+                .map(|(_, parent)| parent)
+                .collect();
+            let mut spec = json!({ "parentRefs": parent_refs, "rules": route.rules });
             if *host != HostPattern::Any {
                 spec["hostnames"] = json!([host.to_string()]);
             }
@@ -74,13 +79,15 @@ impl Documents {
             object["spec"] = spec;
             self.routes.insert((route.kind, name), document(&object)?);
         }
-        tls_policies
-            .iter()
-            .for_each(|(service, validation)| self.add_tls_policy(service, validation));
+
+        for (service, validation) in &tls_policies {
+            self.add_tls_policy(service, validation);
+        }
         Ok(())
     }
 
-    /// Returns the reference for routes.
+    /// Adds the listener to a ListenerSet, and returns the `parentRef` for its routes. `is_shared`
+    /// allows routes of other namespaces.
     fn add_listener(
         &mut self,
         host: &HostPattern,
@@ -105,6 +112,7 @@ impl Documents {
         if is_shared {
             entry["allowedRoutes"] = all_namespaces();
         }
+
         let has_room = |set: &Value| set["spec"]["listeners"].get(MAX_LISTENERS - 1).is_none();
         let name = self.free_name(Kind::ListenerSet, &listener.set, has_room);
         let parent = json!(self.gateway);
@@ -113,17 +121,15 @@ impl Documents {
             Some(Value::Array(listeners)) => listeners.push(entry),
             _ => *spec = json!({ "parentRef": parent, "listeners": [entry] }),
         }
+
         json!({ "kind": "ListenerSet", "namespace": name.namespace, "name": name.name, "sectionName": section })
     }
 
-    fn add_tls_policy(
-        &mut self,
-        service: &ObjectName,
-        Validation {
+    fn add_tls_policy(&mut self, service: &ObjectName, policy: &Validation) {
+        let Validation {
             hostname,
             authorities,
-        }: &Validation,
-    ) {
+        } = policy;
         let reference = |kind: Kind, name: &ObjectName| json!([{ "group": "", "kind": kind, "name": name.name }]);
         let mut validation = json!({ "hostname": hostname });
         if let Some(pem) = authorities {
@@ -137,6 +143,7 @@ impl Documents {
         } else {
             validation["wellKnownCACertificates"] = "System".into();
         }
+
         self.object(Kind::BackendTlsPolicy, service, &Annotations::new())["spec"] =
             json!({ "targetRefs": reference(Kind::Service, service), "validation": validation });
     }

@@ -11,7 +11,7 @@ use portcullis_compile::is_served;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::closure::Cause;
-use portcullis_snapshot::routing::hosts::{Host, HttpsRedirect, Route, RouteAction};
+use portcullis_snapshot::routing::hosts::{Host, HttpsRedirect, Passthrough, Route, RouteAction};
 use portcullis_store::Store;
 use portcullis_store::annotations::{self, OWN_PREFIX};
 use portcullis_store::routes::RouteSet;
@@ -77,11 +77,12 @@ pub(super) struct ConvertedRoute {
     pub rules: Vec<Value>,
 }
 
+/// Converts hosts, with the annotations of all Ingresses at hand.
 pub(super) struct Converter<'a> {
     store: &'a Store,
     snapshot: &'a Snapshot,
     diagnostics: &'a [Diagnostic],
-    /// By Ingress: those that routes can have, by their name without the prefix.
+    /// The annotations of each Ingress that routes can have, by their name without the prefix.
     supported: HashMap<&'a ObjectName, BTreeMap<&'a str, &'a String>>,
     /// Ingresses beyond [`MAX_REPEATED`].
     oversized: HashSet<&'a ObjectName>,
@@ -97,27 +98,26 @@ impl<'a> Converter<'a> {
         let annotations: HashMap<_, _> = examined
             .ingresses
             .iter()
-            .map(|it| (&it.metadata.name, &it.metadata.annotations))
+            .map(|ingress| (&ingress.metadata.name, &ingress.metadata.annotations))
             .collect();
         let prefix = &snapshot.settings.annotations_prefix;
         let supported = annotations
             .iter()
             .map(|(name, all)| (*name, supported(all, prefix)))
             .collect();
+
         let is_oversized = |(name, routes): &(&ObjectName, Vec<Served<'_>>)| {
             let all = annotations.get(name).copied().into_iter().flatten();
             let copied = all.filter(|(key, _)| !key.ends_with("/server-alias"));
-            routes.len()
-                * copied
-                    .map(|(key, value)| key.len() + value.len())
-                    .sum::<usize>()
-                > MAX_REPEATED
+            let bytes: usize = copied.map(|(key, value)| key.len() + value.len()).sum();
+            routes.len() * bytes > MAX_REPEATED
         };
         let oversized = Served::by_ingress(snapshot)
             .into_iter()
             .filter(is_oversized)
             .map(|(name, _)| name)
             .collect();
+
         Self {
             store,
             snapshot,
@@ -130,90 +130,118 @@ impl<'a> Converter<'a> {
         }
     }
 
+    /// Converts all of a host, or says why that is not possible.
     pub fn convert(&self, host: &Host) -> Result<ConvertedHost, String> {
         self.check_host_annotations(host)?;
         let mut converted = ConvertedHost {
             listener: self.listener(host)?,
             ..ConvertedHost::default()
         };
+
         let siblings = rules::Siblings::of(host);
         for (kind, _, route) in host.routes.entries() {
-            if self.oversized.contains(&route.owner) {
-                return Err(format!(
-                    "the paths of Ingress {} would repeat more than {} MiB of annotations: write its routes by hand",
-                    route.owner,
-                    MAX_REPEATED >> 20
-                ));
-            }
-            if let Some(cause) = route.action.cause() {
-                return Err(self.refusal(route, cause));
-            }
+            self.check_route(route)?;
             let rules = rules::convert(self.store, &siblings, kind, route)?;
-            let mut annotations = self.route_annotations(host, route);
-            if self
-                .value(&route.owner, "issue-certificate")
-                .is_some_and(|it| it != "false")
-            {
-                converted
-                    .warnings
-                    .insert("issue-certificate renews the Secret only while the Ingress exists");
-            }
-            if self.snapshot.traces.contains_key(&route.owner) {
-                converted
-                    .warnings
-                    .insert("tracing annotations have no effect on routes: use the settings");
-            }
-            if let RouteAction::Forward(key) = &route.action
-                && let Some(policy) = self.tls_policies.get(&key.service)
-            {
-                annotations.retain(|key, _| !key.contains("/proxy-ssl-"));
-                converted
-                    .tls_policies
-                    .insert(key.service.clone(), policy.clone());
-                let warning = "the CA of proxy-ssl-secret is copied to a ConfigMap, which must be renewed separately";
-                converted
-                    .warnings
-                    .extend(policy.authorities.is_some().then_some(warning));
-            }
-            converted.add(ConvertedRoute {
-                kind: Kind::HttpRoute,
-                ingress: route.owner.clone(),
-                annotations,
-                rules,
-            });
+            self.add_http_route(&mut converted, host, route, rules);
         }
         if let Some(passthrough) = &host.passthrough {
-            if let Some(annotation) = passthrough.closed_by.as_ref().map(|it| it.cause.name()) {
-                return Err(format!(
-                    "{annotation} cannot be enforced with ssl-passthrough: remove one of them"
-                ));
-            }
-            let route = &passthrough.route;
-            let rules = vec![json!({ "backendRefs": [rules::backend(self.store, route)?] })];
-            let mut annotations = self.route_annotations(host, route);
-            annotations.retain(|key, _| ON_CONNECTIONS.iter().any(|part| key.contains(part)));
-            converted.add(ConvertedRoute {
-                kind: Kind::TlsRoute,
-                ingress: route.owner.clone(),
-                annotations,
-                rules,
-            });
+            converted.add(self.tls_route(host, passthrough)?);
         }
+
         if !matches!(host.pattern, HostPattern::Exact(_)) {
-            converted.warnings.insert(
-                "the routes also match deeper subdomains, and unmatched paths of other routes' hosts",
-            );
+            converted.warnings.insert("the routes also match deeper subdomains, and unmatched paths of other routes' hosts");
         }
         Ok(converted)
+    }
+
+    fn check_route(&self, route: &Route) -> Result<(), String> {
+        if self.oversized.contains(&route.owner) {
+            return Err(format!(
+                "the paths of Ingress {} would repeat more than {} MiB of annotations: write its routes by hand",
+                route.owner,
+                MAX_REPEATED >> 20
+            ));
+        }
+        if let Some(cause) = route.action.cause() {
+            return Err(self.refusal(route, cause));
+        }
+        Ok(())
+    }
+
+    fn add_http_route(
+        &self,
+        converted: &mut ConvertedHost,
+        host: &Host,
+        route: &Route,
+        rules: Vec<Value>,
+    ) {
+        if self
+            .value(&route.owner, "issue-certificate")
+            .is_some_and(|value| value != "false")
+        {
+            converted
+                .warnings
+                .insert("issue-certificate renews the Secret only while the Ingress exists");
+        }
+        if self.snapshot.traces.contains_key(&route.owner) {
+            converted
+                .warnings
+                .insert("tracing annotations have no effect on routes: use the settings");
+        }
+
+        // A BackendTLSPolicy takes the place of the `proxy-ssl-*` annotations.
+        let mut annotations = self.route_annotations(host, route);
+        if let RouteAction::Forward(key) = &route.action
+            && let Some(policy) = self.tls_policies.get(&key.service)
+        {
+            annotations.retain(|key, _| !key.contains("/proxy-ssl-"));
+            converted
+                .tls_policies
+                .insert(key.service.clone(), policy.clone());
+            let warning = "the CA of proxy-ssl-secret is copied to a ConfigMap, which must be renewed separately";
+            if policy.authorities.is_some() {
+                converted.warnings.insert(warning);
+            }
+        }
+
+        converted.add(ConvertedRoute {
+            kind: Kind::HttpRoute,
+            ingress: route.owner.clone(),
+            annotations,
+            rules,
+        });
+    }
+
+    fn tls_route(&self, host: &Host, passthrough: &Passthrough) -> Result<ConvertedRoute, String> {
+        if let Some(closure) = &passthrough.closed_by {
+            let annotation = closure.cause.name();
+            return Err(format!(
+                "{annotation} cannot be enforced with ssl-passthrough: remove one of them"
+            ));
+        }
+
+        let route = &passthrough.route;
+        let rules = vec![json!({ "backendRefs": [rules::backend(self.store, route)?] })];
+        let mut annotations = self.route_annotations(host, route);
+        annotations.retain(|key, _| ON_CONNECTIONS.iter().any(|part| key.contains(part)));
+        Ok(ConvertedRoute {
+            kind: Kind::TlsRoute,
+            ingress: route.owner.clone(),
+            annotations,
+            rules,
+        })
     }
 
     fn refusal(&self, route: &Route, cause: Cause) -> String {
         let object = Some(ObjectRef::new(Kind::Ingress, &route.owner));
         let name = cause.name();
-        let mut own = self.diagnostics.iter().filter(|it| it.object == object);
+        let mut own = self
+            .diagnostics
+            .iter()
+            .filter(|diagnostic| diagnostic.object == object);
         let why = own
-            .find(|it| Closure::Field(cause).is_explained_by(it))
-            .map(|it| it.message.as_str());
+            .find(|diagnostic| Closure::Field(cause).is_explained_by(diagnostic))
+            .map(|diagnostic| diagnostic.message.as_str());
         let why = why.unwrap_or("run without --to for details");
         format!(
             "{name} of Ingress {} closes the path {}: {why}",
@@ -229,6 +257,7 @@ impl<'a> Converter<'a> {
             .flat_map(|set| set.named_hosts())
             .chain([&host.pattern]);
         let sets = names.flat_map(|name| self.store.routes_for(name));
+
         let mut first = None;
         for set in sets
             .filter(|set| !set.is_canary() && is_served(self.store, &self.snapshot.settings, set))
@@ -242,13 +271,14 @@ impl<'a> Converter<'a> {
                 && host
                     .routes
                     .iter()
-                    .any(|it| it.owner.namespace != name.namespace)
+                    .any(|route| route.owner.namespace != name.namespace)
             {
                 return Err(format!(
                     "server-snippet, ssl-ciphers or spec.tls of Ingress {name} depends on the namespace that owns the \
                      host: write the routes by hand, and create those of the owner first"
                 ));
             }
+
             let verifies = *certificates != ClientCertificates::default();
             if verifies && *first.get_or_insert(certificates) != certificates {
                 return Err(format!(
@@ -256,7 +286,7 @@ impl<'a> Converter<'a> {
                 ));
             }
             if (verifies || set.host_effects.snippet.is_some())
-                && host.routes.iter().all(|it| it.owner != *name)
+                && host.routes.iter().all(|route| route.owner != *name)
             {
                 return Err(format!(
                     "Ingress {name} has no path: move its annotations to an Ingress that has one"
@@ -266,6 +296,7 @@ impl<'a> Converter<'a> {
         Ok(())
     }
 
+    /// The TLS listener of a host. Plain HTTP needs none, because it uses that of the Gateway.
     fn listener(&self, host: &Host) -> Result<Option<TlsListener>, String> {
         if let Some(passthrough) = &host.passthrough {
             let set = passthrough.route.owner.clone();
@@ -277,6 +308,7 @@ impl<'a> Converter<'a> {
         if !host.has_tls && host.client_auth.is_none() {
             return Ok(None);
         }
+
         let secrets = self.secrets(&host.pattern);
         let Some(&(ingress, set)) = secrets.first() else {
             if host.pattern == HostPattern::Any {
@@ -287,10 +319,11 @@ impl<'a> Converter<'a> {
                 .map(|route| ObjectName::new(route.owner.namespace.clone(), "default-certificate"));
             return Ok(set.map(TlsListener::without_secrets));
         };
+
         let secrets = secrets
             .iter()
-            .map(|(_, it)| (*it).clone())
-            .filter(|it| it.namespace == set.namespace)
+            .map(|(_, secret)| (*secret).clone())
+            .filter(|secret| secret.namespace == set.namespace)
             .collect();
         Ok(Some(TlsListener {
             set: set.clone(),
@@ -305,9 +338,15 @@ impl<'a> Converter<'a> {
         if let Some(bindings) = self.snapshot.certificates.get(host) {
             return bindings
                 .iter()
-                .filter_map(|it| it.ingress.as_ref().zip(it.certificate.secret.as_ref()))
+                .filter_map(|binding| {
+                    Some((
+                        binding.ingress.as_ref()?,
+                        binding.certificate.secret.as_ref()?,
+                    ))
+                })
                 .collect();
         }
+
         let sets = [
             self.store.routes_for(host),
             self.store.routes_with_alias(host),
@@ -317,12 +356,14 @@ impl<'a> Converter<'a> {
             .into_iter()
             .flatten()
             .filter(|set| is_served(self.store, &self.snapshot.settings, set));
+
         let names = [Some(host.clone()), host.wildcard(), Some(HostPattern::Any)];
         let first = |set: &'a Arc<RouteSet>| {
-            let entries = names
-                .iter()
-                .flatten()
-                .filter_map(|name| set.tls.naming(name).find(|it| it.secret.name().is_some()));
+            let entries = names.iter().flatten().filter_map(|name| {
+                set.tls
+                    .naming(name)
+                    .find(|entry| entry.secret.name().is_some())
+            });
             Some((
                 set.name(),
                 entries.min_by_key(|entry| entry.index)?.secret.name()?,
@@ -347,12 +388,13 @@ impl<'a> Converter<'a> {
             "rewrite-target" => route
                 .rewrite
                 .as_ref()
-                .is_some_and(|it| it.target.is_some() || it.redirect.is_some()),
+                .is_some_and(|rewrite| rewrite.target.is_some() || rewrite.redirect.is_some()),
             "server-snippet" => host.snippet.is_some(),
             "temporal-redirect" | "relative-redirects" => generated.is_none(),
             name if name.starts_with("auth-tls-") => host.client_auth.is_some(),
             name => alternative_to(name).is_none(),
         };
+
         let mut result = self.copied(&route.owner, "external-dns.");
         result.extend(self.defaults.clone());
         let supported = self.supported.get(&route.owner).into_iter().flatten();
@@ -361,6 +403,7 @@ impl<'a> Converter<'a> {
                 .filter(|(name, _)| applies(name))
                 .map(|(name, value)| (own(name), (*value).clone())),
         );
+
         if route.policy.redirect == HttpsRedirect::IfTls && host.has_tls {
             result.insert(own("ssl-redirect"), "true".into());
         }
@@ -383,20 +426,23 @@ impl<'a> Converter<'a> {
             return None;
         };
         let set = self.store.routes_of(&route.owner)?;
-        let is = |other: &Option<Arc<_>>| {
+        let comes_from = |other: &Option<Arc<_>>| {
             other
                 .as_ref()
                 .is_some_and(|other| Arc::ptr_eq(other, redirect))
         };
+
         let location = match &host.pattern {
-            _ if is(&set.effects.redirect) => return None,
-            _ if is(&set.host_effects.app_root) => self.value(&route.owner, "app-root")?.clone(),
+            _ if comes_from(&set.effects.redirect) => return None,
+            _ if comes_from(&set.host_effects.app_root) => {
+                self.value(&route.owner, "app-root")?.clone()
+            }
             HostPattern::Exact(name)
                 if self
                     .store
                     .routes_redirecting(&host.pattern)
                     .iter()
-                    .any(|it| Arc::ptr_eq(it, set)) =>
+                    .any(|other| Arc::ptr_eq(other, set)) =>
             {
                 format!(
                     "$scheme://{}$request_uri",
@@ -424,7 +470,7 @@ impl ConvertedHost {
     }
 }
 
-/// Those with the prefix of Portcullis take precedence.
+/// The known annotations by their bare name. Those with the prefix of Portcullis take precedence.
 fn supported<'a>(all: &'a Annotations, prefix: &str) -> BTreeMap<&'a str, &'a String> {
     let under = |prefix| {
         all.iter().filter_map(move |(key, value)| {
@@ -438,16 +484,20 @@ fn supported<'a>(all: &'a Annotations, prefix: &str) -> BTreeMap<&'a str, &'a St
 
 /// Annotations for changed settings that apply only to Ingresses.
 fn defaults(settings: &Settings) -> Annotations {
-    let values = |it: &Settings| {
+    // Each setting has an annotation of the same name.
+    let values = |settings: &Settings| {
         [
-            ("force-ssl-redirect", it.force_ssl_redirect.to_string()),
-            ("limit-rate", it.limit_rate.to_string()),
-            ("limit-rate-after", it.limit_rate_after.to_string()),
+            (
+                "force-ssl-redirect",
+                settings.force_ssl_redirect.to_string(),
+            ),
+            ("limit-rate", settings.limit_rate.to_string()),
+            ("limit-rate-after", settings.limit_rate_after.to_string()),
             (
                 "proxy-body-size",
-                it.proxy_body_size.unwrap_or(0).to_string(),
+                settings.proxy_body_size.unwrap_or(0).to_string(),
             ),
-            ("service-upstream", it.service_upstream.to_string()),
+            ("service-upstream", settings.service_upstream.to_string()),
         ]
     };
     let unchanged = values(&Settings::default());

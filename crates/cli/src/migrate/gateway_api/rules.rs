@@ -32,6 +32,7 @@ impl<'a> Siblings<'a> {
     }
 }
 
+/// One rule for the path. With a canary, rules for its header and cookie precede the weighted one.
 pub(super) fn convert(
     store: &Store,
     siblings: &Siblings<'_>,
@@ -47,18 +48,21 @@ pub(super) fn convert(
     let Some(canary) = &route.canary else {
         return Ok(vec![json!({ "matches": matches, "backendRefs": [main] })]);
     };
+
     let mut other = backend(store, &canary.route)?;
-    let by_header = |(header, is_canary): (Value, bool)| {
+    let mut rules = Vec::new();
+    for (header, target) in canary_headers(&canary.rules) {
         let matches: Value = paths
             .iter()
             .map(|path| json!({ "path": path, "headers": [header] }))
             .collect();
-        json!({ "matches": matches, "backendRefs": [if is_canary { &other } else { &main }] })
-    };
-    let mut rules: Vec<_> = canary_headers(&canary.rules)
-        .into_iter()
-        .map(by_header)
-        .collect();
+        let backend = match target {
+            Target::Main => &main,
+            Target::Canary => &other,
+        };
+        rules.push(json!({ "matches": matches, "backendRefs": [backend] }));
+    }
+
     main["weight"] = canary
         .rules
         .total
@@ -91,34 +95,42 @@ fn paths(siblings: &Siblings<'_>, kind: PathMatch, path: &str) -> Vec<Value> {
     }
 }
 
-/// Header matches in order of precedence, and whether each selects the canary.
-fn canary_headers(rules: &CanaryRules) -> Vec<(Value, bool)> {
-    const WORDS: [(&str, bool); 2] = [("always", true), ("never", false)];
+#[derive(Clone, Copy)]
+enum Target {
+    Main,
+    Canary,
+}
+
+/// Header matches in order of precedence, each with the backend that it selects.
+fn canary_headers(rules: &CanaryRules) -> Vec<(Value, Target)> {
+    const WORDS: [(&str, Target); 2] = [("always", Target::Canary), ("never", Target::Main)];
     let exact = |name: &str, value: &str| json!({ "name": name, "value": value });
     let pattern = |name: &str, value: String| json!({ "type": "RegularExpression", "name": name, "value": value });
-    let mut headers = match rules
-        .header
-        .as_ref()
-        .map(|rule| (rule.name.as_str(), &rule.values))
-    {
-        None => Vec::new(),
-        Some((name, HeaderValues::Words)) => WORDS.map(|(word, to)| (exact(name, word), to)).into(),
-        Some((name, HeaderValues::Exactly(value))) => vec![(exact(name, value), true)],
-        Some((name, HeaderValues::Matching(it))) => {
-            vec![(pattern(name, format!(".*(?:{}).*", it.as_str())), true)]
+
+    let mut headers = Vec::new();
+    if let Some(rule) = &rules.header {
+        let name = rule.name.as_str();
+        match &rule.values {
+            HeaderValues::Words => {
+                headers.extend(WORDS.map(|(word, target)| (exact(name, word), target)))
+            }
+            HeaderValues::Exactly(value) => headers.push((exact(name, value), Target::Canary)),
+            HeaderValues::Matching(regex) => {
+                let anywhere = format!(".*(?:{}).*", regex.as_str());
+                headers.push((pattern(name, anywhere), Target::Canary));
+            }
         }
-    };
+    }
     if let Some(name) = rules.cookie.as_deref().map(escape) {
-        headers.extend(WORDS.map(|(word, to)| {
-            (
-                pattern("cookie", format!("(.*; *)?{name}={word}(;.*)?")),
-                to,
-            )
-        }));
+        for (word, target) in WORDS {
+            let cookie = format!("(.*; *)?{name}={word}(;.*)?");
+            headers.push((pattern("cookie", cookie), target));
+        }
     }
     headers
 }
 
+/// The `backendRef` for a route, which must name the Service's port by its number.
 pub(super) fn backend(store: &Store, route: &Route) -> Result<Value, String> {
     let ingress = &route.owner;
     let path = &route.path;
@@ -130,6 +142,7 @@ pub(super) fn backend(store: &Store, route: &Route) -> Result<Value, String> {
             ));
         }
     };
+
     // An Ingress can also refer to the name of a port, or to its target port.
     let ports = store
         .service(&key.service)
@@ -141,14 +154,12 @@ pub(super) fn backend(store: &Store, route: &Route) -> Result<Value, String> {
         ServicePortRef::Number(number) => (None, Some(*number)),
         ServicePortRef::First => (None, None),
     };
-    let direct = ports.clone().find(|it| {
-        Some(it.port) == number || name.is_some_and(|name| it.name.as_deref() == Some(name))
+    let direct = ports.clone().find(|port| {
+        Some(port.port) == number || name.is_some_and(|name| port.name.as_deref() == Some(name))
     });
-    match direct
-        .or_else(|| ports.find(|it| it.target.as_ref() == Some(&key.port)))
-        .map(|it| it.port)
-        .or(number)
-    {
+    let found = direct.or_else(|| ports.find(|port| port.target.as_ref() == Some(&key.port)));
+
+    match found.map(|port| port.port).or(number) {
         Some(port) => Ok(json!({ "name": key.service.name, "port": port })),
         None => Err(format!(
             "the number of port {key} is unknown: add the Service to the input"

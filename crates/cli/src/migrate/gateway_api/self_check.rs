@@ -37,25 +37,27 @@ pub(super) fn problems(examined: Examined, yaml: &str, class: &str) -> Vec<Diagn
     let (objects, mut found) = decode(yaml);
     let converted: HashSet<_> = objects
         .iter()
-        .map(|it| ObjectRef::new(it.kind(), &it.metadata().name))
+        .map(|object| ObjectRef::new(object.kind(), &object.metadata().name))
         .collect();
-    ingresses
-        .into_iter()
-        .for_each(|it| store.apply(Event::Delete(Kind::Ingress, it.metadata.name)));
-    decode(&class.to_string())
-        .0
-        .into_iter()
-        .chain(objects)
-        .for_each(|it| store.apply(Event::Apply(it)));
+
+    for ingress in ingresses {
+        store.apply(Event::Delete(Kind::Ingress, ingress.metadata.name));
+    }
+    let (class, _) = decode(&class.to_string());
+    for object in class.into_iter().chain(objects) {
+        store.apply(Event::Apply(object));
+    }
     let changes = store.take_changes();
     let after = compile(&store, &changes, settings, &compiled, clock::now());
-    let is_converted = |it: &&Diagnostic| {
-        it.object
+
+    let is_converted = |diagnostic: &&Diagnostic| {
+        diagnostic
+            .object
             .as_ref()
             .is_some_and(|object| converted.contains(object))
     };
     found.extend(after.report.all().filter(is_converted).cloned());
-    found.retain(|it| it.severity > Severity::Info);
+    found.retain(|diagnostic| diagnostic.severity > Severity::Info);
     found
 }
 
@@ -73,6 +75,7 @@ pub(super) fn print(problems: &[Diagnostic]) {
             errln!("{severity}: in the output: {problem}");
         }
     }
+
     for (reason, count) in counts
         .into_iter()
         .filter(|(_, count)| *count > MAX_REPEATED)

@@ -17,35 +17,38 @@ impl Report {
             text: Text::default(),
             colors,
         };
-        page.section("VERDICT", "INGRESSES  CAUSE", &self.causes, |page, it| {
+
+        page.section("VERDICT", "INGRESSES  CAUSE", &self.causes, |page, row| {
             page.row(
-                it.verdict.label(),
-                &format!("{:<MARGIN$}", it.ingresses),
-                &it.cause.title(),
+                row.verdict.label(),
+                &format!("{:<MARGIN$}", row.ingresses),
+                &row.cause.title(),
             );
         });
         for ([title, _], diagnostics) in self.notes() {
-            page.section(title, "", diagnostics, |page, it| {
-                page.item(&it.to_string())
+            page.section(title, "", diagnostics, |page, note| {
+                page.item(&note.to_string())
             });
         }
-        page.section("VERDICT", "SETTING", &self.settings, |page, it| {
-            page.row(verdict_of(it).label(), "", &it.field);
-            page.detail(&it.message);
+
+        page.section("VERDICT", "SETTING", &self.settings, |page, setting| {
+            page.row(verdict_of(setting).label(), "", &setting.field);
+            page.detail(&setting.message);
         });
         page.section("VERDICT", "INGRESS", &self.ingresses, |page, ingress| {
             page.row(ingress.compatibility.label(), "", &ingress.name());
-            ingress
-                .differences
-                .iter()
-                .for_each(|it| page.detail(&format!("{}: {}", it.request(), it.text())));
+            for row in &ingress.differences {
+                page.detail(&format!("{}: {}", row.request(), row.text()));
+            }
         });
-        page.section("SKIPPED", "", &self.skipped_classes(), |page, it| {
-            page.item(it)
+
+        page.section("SKIPPED", "", &self.skipped_classes(), |page, line| {
+            page.item(line)
         });
-        page.section("FOR EVERY INGRESS", "", self.general, |page, it| {
-            page.item(&format!("{}: {}", it.request, it.message));
+        page.section("FOR EVERY INGRESS", "", self.general, |page, general| {
+            page.item(&format!("{}: {}", general.request, general.message));
         });
+
         let unread = match self.unread.len() {
             0 => String::new(),
             count => format!("; the input has {}", plural(count, "error")),
@@ -71,7 +74,7 @@ struct Page {
 }
 
 impl Page {
-    /// Omitted without items.
+    /// Writes two column titles and then each item. A section without items is omitted.
     fn section<T>(
         &mut self,
         first: &str,
@@ -84,7 +87,9 @@ impl Page {
             self.text
                 .push_colored(head.trim_end(), Tone::Faint, self.colors);
             self.text.line("");
-            items.iter().for_each(|item| write(self, item));
+            for item in items {
+                write(self, item);
+            }
             self.text.line("");
         }
     }
@@ -110,7 +115,9 @@ impl Page {
     fn paragraph(&mut self, indent: usize, text: &str) {
         let mut lines = wrap(text, WIDTH.saturating_sub(indent)).into_iter();
         self.text.line(lines.next().unwrap_or_default());
-        lines.for_each(|line| self.text.line(format!("{:indent$}{line}", "")));
+        for line in lines {
+            self.text.line(format!("{:indent$}{line}", ""));
+        }
     }
 }
 

@@ -34,6 +34,7 @@ struct Backend<'a> {
 pub async fn try_all(snapshot: &Snapshot) -> Vec<Diagnostic> {
     let mut ingresses: Vec<_> = Served::by_ingress(snapshot).into_iter().collect();
     ingresses.sort_by_key(|(name, _)| *name);
+
     let mut seen = HashSet::new();
     let unverified = ClientTls::unverified();
     let routes = ingresses
@@ -44,6 +45,7 @@ pub async fn try_all(snapshot: &Snapshot) -> Vec<Diagnostic> {
         seen.insert((ingress, &backend.cluster.key, backend.name.clone()))
             .then_some((ingress, backend))
     });
+
     let attempts = backends.map(async |(ingress, backend)| {
         let (severity, reason, result) = backend.attempt().await;
         let message = format!("{}: {result}", backend.cluster.key);
@@ -69,8 +71,8 @@ pub async fn try_all(snapshot: &Snapshot) -> Vec<Diagnostic> {
 
 impl<'a> Backend<'a> {
     fn of(snapshot: &'a Snapshot, served: &Served<'_>, unverified: &ClientTls) -> Option<Self> {
-        let (RouteAction::Forward(key), policy) = (&served.route.action, &served.route.policy)
-        else {
+        let policy = &served.route.policy;
+        let RouteAction::Forward(key) = &served.route.action else {
             return None;
         };
         let alpn = match policy.protocol {
@@ -79,9 +81,10 @@ impl<'a> Backend<'a> {
             BackendProtocol::Https | BackendProtocol::ClientScheme => Alpn::Http1,
             BackendProtocol::Grpcs => Alpn::Http2,
         };
+
         let options = policy.backend_tls.as_deref();
         let name = match (
-            options.and_then(|it| it.name.as_deref()),
+            options.and_then(|options| options.name.as_deref()),
             &served.host.pattern,
         ) {
             (Some(name), _) => name.to_owned(),
@@ -90,12 +93,13 @@ impl<'a> Backend<'a> {
         };
         Some(Self {
             cluster: snapshot.clusters.get(key)?,
-            tls: options.map_or(unverified, |it| &it.tls).clone(),
+            tls: options.map_or(unverified, |options| &options.tls).clone(),
             name,
             alpn,
         })
     }
 
+    /// Reports the handshake with the first endpoint that accepts a connection.
     async fn attempt(&self) -> (Severity, Reason, String) {
         for endpoint in self.cluster.endpoints.iter().take(MAX_ENDPOINTS) {
             if matches!(**endpoint, Endpoint::Unix(_)) {
@@ -123,6 +127,7 @@ impl<'a> Backend<'a> {
                 ),
             };
         }
+
         let result = "not tried, because no endpoint accepts a connection from here: run this command in the cluster";
         (Severity::Warning, Reason::BackendNotTried, result.into())
     }
@@ -130,6 +135,7 @@ impl<'a> Backend<'a> {
     async fn handshake(&self, tcp: TcpStream) -> Result<(), String> {
         let address = tcp.peer_addr().map_err(|error| error.to_string())?.ip();
         let fault = match self.tls.connect(tcp, &self.name, address, self.alpn).await {
+            // In TLS 1.3 the server can still reject our certificate after the handshake.
             Ok(tls) => match timeout(LATE_ALERT, SecuredStream::new(tls).read_u8()).await {
                 Ok(Err(error)) => fault_in(&error),
                 _ => None,
@@ -137,6 +143,9 @@ impl<'a> Backend<'a> {
             Err(ClientTlsError::Handshake(fault, _)) => Some(fault),
             Err(error) => return Err(format!("With the name \"{}\", {error}.", self.name)),
         };
-        fault.map_or(Ok(()), |fault| Err(format!("{fault} {}", fault.repair())))
+        match fault {
+            Some(fault) => Err(format!("{fault} {}", fault.repair())),
+            None => Ok(()),
+        }
     }
 }

@@ -17,6 +17,7 @@ const MAX_LINE: u64 = 1 << 20;
 const MAX_CLIENTS: usize = 1_000_000;
 const MAX_ROWS: usize = 200;
 const MAX_NAME: usize = 48;
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 #[derive(Default)]
 struct Counts {
@@ -35,27 +36,27 @@ struct Row {
 pub fn count(path: &Path) -> anyhow::Result<Vec<Diagnostic>> {
     let failed = || format!("cannot read {}", path.display());
     let mut file = BufReader::new(File::open(path).with_context(failed)?);
-    let mut line = Vec::new();
-    let mut counts = Counts::default();
     let is_gzip = file
         .fill_buf()
         .with_context(failed)?
-        .starts_with(&[0x1f, 0x8b]);
+        .starts_with(&GZIP_MAGIC);
     ensure!(
         !is_gzip,
         "{0} is compressed: pass --access-log <(zcat {0})",
         path.display()
     );
-    while file
-        .by_ref()
-        .take(MAX_LINE)
-        .read_until(b'\n', &mut line)
-        .with_context(failed)?
-        > 0
-    {
+
+    let mut line = Vec::new();
+    let mut counts = Counts::default();
+    loop {
+        let read = file.by_ref().take(MAX_LINE).read_until(b'\n', &mut line);
+        if read.with_context(failed)? == 0 {
+            break;
+        }
         counts.add(&String::from_utf8_lossy(&line));
         line.clear();
     }
+
     ensure!(
         counts.with_tls > 0,
         "no line of {} has a TLS version and a cipher suite: add $ssl_protocol and $ssl_cipher to log-format-upstream",
@@ -72,15 +73,18 @@ impl Counts {
         let names = || words().flat_map(|word| word.rsplit(':')).rev();
         let version = names()
             .find(|word| OLD_VERSIONS.contains(word) || matches!(*word, "TLSv1.2" | "TLSv1.3"));
-        let Some((version, suite)) = version.zip(names().find(|word| is_suite(word))) else {
+        let suite = names().find(|word| is_suite(word));
+        let (Some(version), Some(suite)) = (version, suite) else {
             return;
         };
+
         self.with_tls += 1;
         let is_supported =
             SUITES.contains(&suite) || suite.starts_with("TLS_") && !suite.contains("CCM");
         if is_supported && !OLD_VERSIONS.contains(&version) {
             return;
         }
+
         let name = format!("{version} {suite}");
         let has_room = self.unsupported.len() < MAX_ROWS || self.unsupported.contains_key(&name);
         let row = self
@@ -88,14 +92,27 @@ impl Counts {
             .entry(if has_room { name } else { "others".into() })
             .or_default();
         row.requests += 1;
-        let client = words()
-            .find_map(|word| word.parse().ok())
-            .filter(|_| self.clients < MAX_CLIENTS);
-        self.clients += usize::from(client.is_some_and(|client| row.clients.insert(client)));
+        if self.clients < MAX_CLIENTS
+            && let Some(client) = words().find_map(|word| word.parse().ok())
+            && row.clients.insert(client)
+        {
+            self.clients += 1;
+        }
     }
 
     fn report(&self) -> Vec<Diagnostic> {
         let all = self.with_tls;
+        if self.unsupported.is_empty() {
+            let message =
+                format!("all {all} requests with TLS used a supported version and cipher suite");
+            return vec![Diagnostic::general(
+                Severity::Info,
+                "--access-log",
+                Reason::ClientsSupported,
+                message,
+            )];
+        }
+
         let of_row = |(name, Row { requests, clients }): (&String, &Row)| {
             let example = clients
                 .iter()
@@ -114,19 +131,7 @@ impl Counts {
                 message,
             )
         };
-        let message =
-            format!("all {all} requests with TLS used a supported version and cipher suite");
-        let none = Diagnostic::general(
-            Severity::Info,
-            "--access-log",
-            Reason::ClientsSupported,
-            message,
-        );
-        self.unsupported
-            .iter()
-            .map(of_row)
-            .chain(self.unsupported.is_empty().then_some(none))
-            .collect()
+        self.unsupported.iter().map(of_row).collect()
     }
 }
 
