@@ -164,38 +164,42 @@ impl CaArgs {
 }
 
 fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
-    let runtime = runtime::current_thread()?;
-    runtime.block_on(async {
-        if let Command::Serve(serve) = &*args.command {
-            serve.unsupported.check()?;
-        }
-        let mut context = Context::new(args.common).await?;
-        let manages_root = matches!(
-            *args.command,
-            Command::Init
-                | Command::Show(_)
-                | Command::Rotate(_)
-                | Command::RotateKey(_)
-                | Command::Trust(_)
-        );
-        if manages_root && context.ca_source == CaSource::Store {
-            context.root = roots::locate(&context.store, &context.root).await?;
-        }
-        match *args.command {
-            Command::Init => root::init(&context, output).await,
-            Command::CreateNamespace => namespace::create(&context).await,
-            Command::Show(args) => root::show(&context, args, output).await,
-            Command::Rotate(args) => root::rotate(&context, args, output).await,
-            Command::RotateKey(args) => root::rotate_key(&context, args, output).await,
-            Command::Trust(args) => root::trust(&context, args, output).await,
-            Command::Issue(args) => issue::issue(&context, args, output).await,
-            Command::Csr(args) => csr::csr(&context, args, output).await,
-            Command::Verify(args) => verify::verify(&context, args, output).await,
-            Command::Serve(args) => serve::serve(context, *args).await,
-        }
-    })
+    runtime::current_thread()?.block_on(dispatch(args, output))
 }
 
+async fn dispatch(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
+    if let Command::Serve(serve) = &*args.command {
+        serve.unsupported.check()?;
+    }
+
+    let mut context = Context::new(args.common).await?;
+    let manages_root = matches!(
+        *args.command,
+        Command::Init
+            | Command::Show(_)
+            | Command::Rotate(_)
+            | Command::RotateKey(_)
+            | Command::Trust(_)
+    );
+    if manages_root && context.ca_source == CaSource::Store {
+        context.root = roots::locate(&context.store, &context.root).await?;
+    }
+
+    match *args.command {
+        Command::Init => root::init(&context, output).await,
+        Command::CreateNamespace => namespace::create(&context).await,
+        Command::Show(args) => root::show(&context, args, output).await,
+        Command::Rotate(args) => root::rotate(&context, args, output).await,
+        Command::RotateKey(args) => root::rotate_key(&context, args, output).await,
+        Command::Trust(args) => root::trust(&context, args, output).await,
+        Command::Issue(args) => issue::issue(&context, args, output).await,
+        Command::Csr(args) => csr::csr(&context, args, output).await,
+        Command::Verify(args) => verify::verify(&context, args, output).await,
+        Command::Serve(args) => serve::serve(context, *args).await,
+    }
+}
+
+/// What all `ca` commands share: the store, and the options of the root.
 struct Context {
     store: AnyStore,
     kubeconfig: Option<PathBuf>,
@@ -213,12 +217,10 @@ impl Context {
                 .as_deref()
                 .unwrap_or(identity::DEFAULT_TRUST_DOMAIN),
         )?;
-        let extra_roots = common
-            .root_cert
-            .as_deref()
-            .map(read_roots)
-            .transpose()?
-            .unwrap_or_default();
+        let extra_roots = match &common.root_cert {
+            Some(path) => read_roots(path)?,
+            None => RootBundle::default(),
+        };
         let root = RootOptions {
             storage_namespace: common.storage_namespace,
             trust_domain: trust_domain.clone(),
@@ -232,6 +234,7 @@ impl Context {
             replaced_root: common.replace_root,
             ..RootOptions::default()
         };
+
         let store = match common.source {
             Source::Directory => {
                 AnyStore::Directory(DirectoryStore::new(common.state_dir, common.manifests))
@@ -279,7 +282,7 @@ impl Context {
         }
     }
 
-    /// From `--ca-dir`, or from the Secret `cacerts`.
+    /// The CA from `--ca-dir` or from the Secret `cacerts`, if there is one.
     async fn plugged(&self) -> anyhow::Result<Option<Authority>> {
         let published = self.published().await?;
         let found =

@@ -14,7 +14,7 @@ use super::{Context, Switch as _, duration};
 
 const PROGRAM: &str = "istio_ca";
 
-/// Later flags override these.
+/// The command with the defaults of Citadel. The user's flags follow, and override these.
 const COMMAND: [&str; 11] = [
     "ca",
     "serve",
@@ -35,6 +35,7 @@ pub fn translated(mut arguments: Vec<OsString>, namespace: Option<String>) -> Ve
     let Some((program, rest)) = arguments.split_first() else {
         return arguments;
     };
+
     let starts = |argument: &OsString, prefix: &str| {
         argument.as_encoded_bytes().starts_with(prefix.as_bytes())
     };
@@ -46,6 +47,7 @@ pub fn translated(mut arguments: Vec<OsString>, namespace: Option<String>) -> Ve
     if !has_flags && !Path::new(program).ends_with(PROGRAM) {
         return arguments;
     }
+
     if rest.first().is_some_and(|first| first == "version") {
         return vec![program.clone(), "--version".into()];
     }
@@ -113,32 +115,36 @@ pub(super) struct CitadelArgs {
 }
 
 impl CitadelArgs {
+    /// Selects the signing CA. `--self-signed-ca=true` takes precedence over any files.
     pub fn ca_source(&self, context: &Context) -> anyhow::Result<CaSource> {
-        let files = (
-            self.signing_cert.clone(),
-            self.signing_key.clone(),
-            context.root_cert.clone(),
-        );
-        Ok(match (self.self_signed_ca, files) {
-            (Some(true), _) | (None, (None, None, _)) if self.read_signing_cert_only => {
-                CaSource::ExistingRoot
-            }
-            (Some(true), _) => CaSource::SelfSigned,
-            (_, (Some(certificate), Some(key), Some(roots))) => CaSource::Paths(CaPaths {
-                certificate,
-                key,
-                roots,
+        let names_files = self.signing_cert.is_some() || self.signing_key.is_some();
+        let uses_own_root = self.self_signed_ca.unwrap_or(!names_files);
+        if uses_own_root && self.read_signing_cert_only {
+            return Ok(CaSource::ExistingRoot);
+        }
+        if self.self_signed_ca == Some(true) {
+            return Ok(CaSource::SelfSigned);
+        }
+
+        if let (Some(certificate), Some(key), Some(roots)) =
+            (&self.signing_cert, &self.signing_key, &context.root_cert)
+        {
+            return Ok(CaSource::Paths(CaPaths {
+                certificate: certificate.clone(),
+                key: key.clone(),
+                roots: roots.clone(),
                 chain: self.cert_chain.clone(),
-            }),
-            (choice, (None, None, _))
-                if choice.is_none() || context.ca_source != CaSource::Store =>
-            {
-                context.ca_source.clone()
-            }
-            _ => anyhow::bail!(
-                "a plugged-in CA requires --signing-cert, --signing-key and --root-cert; or use --self-signed-ca"
-            ),
-        })
+            }));
+        }
+
+        // `--self-signed-ca=false` requires files, which `--ca-dir` can provide too.
+        let has_ca_dir = context.ca_source != CaSource::Store;
+        if !names_files && (self.self_signed_ca.is_none() || has_ca_dir) {
+            return Ok(context.ca_source.clone());
+        }
+        anyhow::bail!(
+            "a plugged-in CA requires --signing-cert, --signing-key and --root-cert; or use --self-signed-ca"
+        )
     }
 
     pub fn namespaces(&self) -> Vec<String> {
@@ -165,10 +171,10 @@ impl CitadelArgs {
 
 /// A negative interval means the same as zero.
 fn interval(text: &str) -> Result<Duration, &'static str> {
-    text.strip_prefix('-').map_or_else(
-        || duration(text),
-        |rest| duration(rest).map(|_| Duration::ZERO),
-    )
+    match text.strip_prefix('-') {
+        Some(rest) => duration(rest).map(|_| Duration::ZERO),
+        None => duration(text),
+    }
 }
 
 /// Parses `LEVEL` or `SCOPE:LEVEL,…`.

@@ -61,6 +61,7 @@ pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::R
     };
     let key = PrivateKey::generate(args.key)?;
     let request = request(&args, &key)?;
+
     let anchors = roots.iter().map(Certificate::der);
     let sender = client::connect(
         &args.address,
@@ -82,6 +83,8 @@ pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::R
                 status.code()
             )
         })?;
+
+    // The service sends the leaf first and the root last.
     let chain = answer.into_inner().cert_chain;
     let (root_cert, chain) = chain
         .split_last()
@@ -92,6 +95,7 @@ pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::R
         leaf.public_key_info == key.public_key_info(),
         "the CSR service returned a certificate for another key"
     );
+
     let bundle = IssuedBundle {
         certificate: CertificateView::new(&leaf, now()),
         cert_chain,
@@ -122,6 +126,7 @@ fn request(
         validity_duration: seconds,
         metadata,
     };
+
     let mut request = tonic::Request::new(message);
     if let Some(path) = &args.token {
         let token = String::from_utf8(read(path)?)

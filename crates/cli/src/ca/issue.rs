@@ -38,6 +38,7 @@ pub struct IssueArgs {
     out: Option<PathBuf>,
 }
 
+/// A new certificate with its key, chain and roots, all in PEM.
 #[derive(Serialize)]
 pub struct IssuedBundle {
     pub certificate: CertificateView,
@@ -60,12 +61,14 @@ pub async fn issue(
             context.root.trust_domain
         );
     }
+
     let names = WorkloadNames::new(id, args.dns)?;
     let seconds = i64::try_from(args.ttl.as_secs()).unwrap_or(i64::MAX);
     let ttl = TtlPolicy::default().resolve(seconds)?;
     let key = PrivateKey::generate(args.key)?;
     let issued = authority.issue(&PublicKey::from_own_key(&key), &names, ttl, now())?;
     let leaf = Certificate::from_der(issued.leaf)?;
+
     let bundle = IssuedBundle {
         certificate: CertificateView::new(&leaf, now()),
         cert_chain: authority.chain_pem(leaf.der()),
@@ -84,22 +87,19 @@ pub fn write_bundle(
 ) -> anyhow::Result<()> {
     let Some(folder) = folder else {
         return output.print(&bundle, |bundle| {
-            Text::document(
-                &[
-                    &*bundle.cert_chain,
-                    bundle.key.as_deref().unwrap_or_default(),
-                    &*bundle.root_cert,
-                ]
-                .concat(),
-            )
+            let key = bundle.key.as_deref().unwrap_or_default();
+            Text::document(&[&*bundle.cert_chain, key, &*bundle.root_cert].concat())
         });
     };
+
     std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     write(&folder.join("cert-chain.pem"), &bundle.cert_chain, 0o644)?;
+    // The key is taken out of the bundle, so that JSON output does not print it.
     if let Some(key) = bundle.key.take() {
         write(&folder.join("key.pem"), &key, 0o600)?;
     }
     write(&folder.join("root-cert.pem"), &bundle.root_cert, 0o644)?;
+
     let place = folder.display().to_string();
     output.print(&bundle, |bundle| {
         Text::from_iter([

@@ -39,6 +39,7 @@ pub async fn serve(
         max_connections: CONNECTIONS,
         stop,
     };
+
     port.serve(|stream, stop| {
         let registry = Arc::clone(&registry);
         let is_ready = Arc::clone(&is_ready);
@@ -83,6 +84,7 @@ fn answer(
             "method not allowed: use GET or HEAD\n".to_owned(),
         ),
     };
+
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
     let text = HeaderValue::from_static(metrics::CONTENT_TYPE);

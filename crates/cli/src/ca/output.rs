@@ -10,6 +10,7 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::output::{Format, Text};
 
+/// Prints results and errors in the format of `--output`.
 #[derive(Clone, Copy)]
 pub struct Printer(pub Format);
 
@@ -32,6 +33,7 @@ impl Printer {
     }
 }
 
+/// The fields of a certificate that the commands print.
 #[derive(Serialize)]
 pub struct CertificateView {
     pub subject: String,

@@ -90,23 +90,23 @@ struct RolloverView {
     waiting_for: Vec<String>,
 }
 
+/// Creates the self-signed root if there is none, and publishes it.
 pub async fn init(context: &Context, output: Printer) -> anyhow::Result<ExitCode> {
     let published = context.published().await?;
     let replaced = published
         .is_replaced(&context.root)
         .then(|| published.roots());
+
     if let Some(authority) = context.plugged().await? {
         published.admit(&authority, None, &context.root, now())?;
+        // For a plugged-in CA, the command only has work to do with `--replace-root`.
         let needless =
             "the CA is plugged in and has its own root certificate: `ca init` is not needed";
-        distribute(
-            context,
-            &authority,
-            replaced.ok_or(anyhow::anyhow!(needless))?,
-        )
-        .await?;
+        let previous = replaced.ok_or(anyhow::anyhow!(needless))?;
+        distribute(context, &authority, previous).await?;
         return print(context, output, &authority, None, Readiness::default());
     }
+
     let root = signing_ca::self_signed(
         &context.store,
         &CaSource::Store,
@@ -115,21 +115,13 @@ pub async fn init(context: &Context, output: Printer) -> anyhow::Result<ExitCode
         now(),
     )
     .await?;
-    distribute(
-        context,
-        &root.authority,
-        replaced.unwrap_or(&root.material.roots),
-    )
-    .await?;
-    print(
-        context,
-        output,
-        &root.authority,
-        Some(&root),
-        Readiness::default(),
-    )
+
+    let previous = replaced.unwrap_or(&root.material.roots);
+    distribute(context, &root.authority, previous).await?;
+    print_root(context, output, &root)
 }
 
+/// Prints the CA, with a warning for each stored certificate that it refuses to sign with.
 pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow::Result<ExitCode> {
     let published = context.published().await?;
     let refusal = |authority: &Authority| {
@@ -141,6 +133,7 @@ pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow:
             authority.signer().subject_text
         ))
     };
+
     if let Some(stored) = context.plugged().await? {
         let found = Readiness {
             warnings: Vec::from_iter(refusal(&stored)),
@@ -154,23 +147,24 @@ pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow:
         );
         return print(context, output, &authority, None, found);
     }
+
     let root = match roots::load(&context.store, &context.root, now()).await {
         Err(error @ RootError::Missing(_)) => {
+            // If a root is already published, that error says more than "missing".
             published.admit_new_root(&context.root, now())?;
             return Err(error.into());
         }
         other => other?,
     };
+
     let mut found = readiness(context, args.settle.resolve(&root)).await?;
-    let early =
+    // A plugged-in CA can be stored without being selected yet.
+    let stored =
         PluggedInCa::load_secret(&context.store, &context.root.storage_namespace, now()).await?;
-    found.warnings.extend(
-        early
-            .iter()
-            .map(|(_, it)| it)
-            .chain([&*root.authority])
-            .filter_map(refusal),
-    );
+    if let Some((_, authority)) = &stored {
+        found.warnings.extend(refusal(authority));
+    }
+    found.warnings.extend(refusal(&root.authority));
     print(context, output, &root.authority, Some(&root), found)
 }
 
@@ -184,13 +178,7 @@ pub async fn rotate(
         root = roots::rotate(&context.store, &context.root, now()).await?;
     }
     distribute(context, &root.authority, &root.material.roots).await?;
-    print(
-        context,
-        output,
-        &root.authority,
-        Some(&root),
-        Readiness::default(),
-    )
+    print_root(context, output, &root)
 }
 
 pub async fn rotate_key(
@@ -209,6 +197,7 @@ pub async fn rotate_key(
         now(),
     )
     .await;
+
     let root = advanced?;
     distribute(context, &root.authority, &before.material.roots).await?;
     let waiting = readiness(context, settle).await?;
@@ -224,35 +213,30 @@ pub async fn trust(
     let named = read_roots(&args.file)?;
     let none = RootBundle::default();
     let file = args.file.display();
-    if let Some(other) = named
-        .iter()
-        .find(|it| !args.remove && (!it.permissions.is_ca || !it.is_valid_at(now())))
-    {
-        anyhow::bail!(
-            "{file}: {} is no CA certificate, or is not valid now",
-            other.subject_text
-        );
-    }
-    let signs = |it| named.has_key_of(it);
-    let has_next = matches!(&before.rollover, RolloverState::Trust { next, .. } if signs(next));
-    anyhow::ensure!(
-        !args.remove || !(signs(before.authority.signer()) || has_next),
-        "{file} has a root of this CA: use `ca rotate-key` to replace it"
-    );
+
     let change = if args.remove {
+        let has_signer = named.has_key_of(before.authority.signer());
+        let has_next =
+            matches!(&before.rollover, RolloverState::Trust { next, .. } if named.has_key_of(next));
+        anyhow::ensure!(
+            !has_signer && !has_next,
+            "{file} has a root of this CA: use `ca rotate-key` to replace it"
+        );
         (&none, &named)
     } else {
+        for root in named.iter() {
+            anyhow::ensure!(
+                root.permissions.is_ca && root.is_valid_at(now()),
+                "{file}: {} is no CA certificate, or is not valid now",
+                root.subject_text
+            );
+        }
         (&named, &none)
     };
+
     let root = roots::change_trusted(&context.store, &context.root, change, now()).await?;
     distribute(context, &root.authority, &before.material.roots).await?;
-    print(
-        context,
-        output,
-        &root.authority,
-        Some(&root),
-        Readiness::default(),
-    )
+    print_root(context, output, &root)
 }
 
 async fn distribute(
@@ -282,21 +266,38 @@ async fn readiness(context: &Context, settle: Duration) -> anyhow::Result<Readin
     Ok(rollover::readiness(&context.store, &context.root, &context.maps, settle, now()).await?)
 }
 
+fn print_root(
+    context: &Context,
+    output: Printer,
+    root: &SelfSignedRoot,
+) -> anyhow::Result<ExitCode> {
+    print(
+        context,
+        output,
+        &root.authority,
+        Some(root),
+        Readiness::default(),
+    )
+}
+
+/// `root` is `None` for a plugged-in CA.
 fn print(
     context: &Context,
     output: Printer,
     authority: &Authority,
     root: Option<&SelfSignedRoot>,
-    Readiness {
+    readiness: Readiness,
+) -> anyhow::Result<ExitCode> {
+    let Readiness {
         missing,
         mut warnings,
-    }: Readiness,
-) -> anyhow::Result<ExitCode> {
+    } = readiness;
     let now = now();
     let view = |certificate| CertificateView::new(certificate, now);
     let rollover = root
         .map(|root| &root.rollover)
         .and_then(|state| rollover_view(state, missing));
+
     let ends = authority.expires_at();
     if ends - now < EXPIRY_WARNING_PERIOD {
         warnings.push(format!(
@@ -310,6 +311,7 @@ fn print(
             .iter()
             .map(|concern| format!("the CA {concern}")),
     );
+
     let view = RootView {
         mode: if root.is_some() {
             "self-signed"
@@ -338,22 +340,19 @@ fn rollover_view(state: &RolloverState, waiting_for: Vec<String>) -> Option<Roll
 
 fn text(view: &RootView) -> Text {
     let mut lines = vec![format!("CA:       {}", view.mode)];
-    lines.extend(
-        view.secret
-            .iter()
-            .map(|secret| format!("Secret:   {secret}")),
-    );
+    if let Some(secret) = &view.secret {
+        lines.push(format!("Secret:   {secret}"));
+    }
     lines.push(format!("Signing:  {}", view.signing.line()));
     let above = view
         .chain
         .iter()
         .filter(|link| link.serial != view.signing.serial);
     lines.extend(above.map(|link| format!("Chain:    {}", link.line())));
-    lines.extend(
-        view.roots
-            .iter()
-            .map(|root| format!("Trusted:  {}", root.line())),
-    );
+    for root in &view.roots {
+        lines.push(format!("Trusted:  {}", root.line()));
+    }
+
     if let Some(rollover) = &view.rollover {
         let phase = match rollover.phase {
             Phase::Trust => "1 of 3, trust: the next root is being distributed, the old key signs",
@@ -361,21 +360,17 @@ fn text(view: &RootView) -> Text {
             Phase::Steady => "none",
         };
         lines.push(format!("Rollover: phase {phase}; since {}", rollover.since));
-        lines.extend(
-            rollover
-                .waiting_for
-                .iter()
-                .map(|missing| format!("  waits:  {missing}")),
-        );
+        for missing in &rollover.waiting_for {
+            lines.push(format!("  waits:  {missing}"));
+        }
         if rollover.waiting_for.is_empty() {
             lines.push("  ready for the next phase".to_owned());
         }
     }
-    lines.extend(
-        view.warnings
-            .iter()
-            .map(|warning| format!("WARNING:  {warning}")),
-    );
+
+    for warning in &view.warnings {
+        lines.push(format!("WARNING:  {warning}"));
+    }
     lines.iter().collect()
 }
 

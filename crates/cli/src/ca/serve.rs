@@ -130,29 +130,42 @@ pub struct CaServeArgs {
     pub unsupported: UnsupportedFlags,
 }
 
-pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCode> {
+fn log_settings(args: &CaServeArgs) -> Settings {
     let log_level = args.citadel.log_output_level.unwrap_or(args.log_level);
     let log_format = if args.citadel.log_as_json {
         LogFormat::Json
     } else {
         args.log_format
     };
-    let _logging = Logging::start(&Settings {
+    Settings {
         log_level,
         log_format,
         ..Settings::default()
-    })?;
-    args.unsupported.log();
-    let setup = setup(&context, &args)?;
-    let metrics = Metrics::default();
-    let mut registry = Registry::default();
-    metrics.register(&mut registry);
+    }
+}
+
+/// Returns a flag that becomes `true` when the process is asked to terminate.
+fn stop_on_termination() -> anyhow::Result<watch::Receiver<bool>> {
     let termination = termination()?;
     let (stop, stopped) = watch::channel(false);
     tokio::spawn(async move {
         termination.await;
         stop.send_replace(true);
     });
+    Ok(stopped)
+}
+
+/// Starts the CA, which may have to wait for its signing certificate, and runs it until a signal.
+pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCode> {
+    let _logging = Logging::start(&log_settings(&args))?;
+    args.unsupported.log();
+    let setup = instance_options(&context, &args)?;
+    let metrics = Metrics::default();
+    let mut registry = Registry::default();
+    metrics.register(&mut registry);
+    let stopped = stop_on_termination()?;
+
+    // The start reports problems while it waits. It yields `None` if a signal comes first.
     let waits = Notify::new();
     let mut stop_starting = stopped.clone();
     let mut starting = pin!(async {
@@ -165,50 +178,57 @@ pub async fn serve(context: Context, args: CaServeArgs) -> anyhow::Result<ExitCo
             _ = stop_starting.wait_for(|stop| *stop) => Ok(None),
         }
     });
+
     // The admin port opens last, unless it has to show that the CA waits.
     let at_once = tokio::select! {
         started = &mut starting => Some(started?),
         () = waits.notified() => None,
     };
-    let mut admin = None;
     let is_ready = Arc::new(AtomicBool::new(at_once.is_some()));
-    if let Some(listener) = listen(
-        args.admin_address.as_deref(),
-        args.bind_address,
-        args.citadel.monitoring_port,
-    )? {
-        listener.set_nonblocking(true)?;
-        let listener = tokio::net::TcpListener::from_std(listener)?;
+    let admin = admin_listener(&args)?;
+    let mut admin_task = None;
+    if let Some(listener) = admin {
         outln!("serving /metrics on {}", listener.local_addr()?);
-        admin = Some(tokio::spawn(metrics_server::serve(
-            listener,
-            registry,
-            is_ready.clone(),
-            stopped.clone(),
-        )));
+        let server = metrics_server::serve(listener, registry, is_ready.clone(), stopped.clone());
+        admin_task = Some(tokio::spawn(server));
     }
-    let started = if let Some(started) = at_once {
-        started
-    } else {
-        starting.await?
+
+    let started = match at_once {
+        Some(started) => started,
+        None => starting.await?,
     };
     if let Some((instance, listeners)) = started {
         is_ready.store(true, Ordering::Relaxed);
-        if let Some(listener) = &listeners.csr {
-            outln!(
-                "serving istio.v1.auth.IstioCertificateService on {}",
-                listener.local_addr()?
-            );
-        }
-        if let Some(listener) = &listeners.bundle {
-            outln!("serving the SPIFFE bundle on {}", listener.local_addr()?);
-        }
+        print_addresses(&listeners)?;
         instance.run(listeners, stopped, log).await?;
     }
-    if let Some(admin) = admin {
-        admin.await?;
+
+    if let Some(task) = admin_task {
+        task.await?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn admin_listener(args: &CaServeArgs) -> anyhow::Result<Option<tokio::net::TcpListener>> {
+    let address = args.admin_address.as_deref();
+    let Some(listener) = listen(address, args.bind_address, args.citadel.monitoring_port)? else {
+        return Ok(None);
+    };
+    listener.set_nonblocking(true)?;
+    Ok(Some(tokio::net::TcpListener::from_std(listener)?))
+}
+
+fn print_addresses(listeners: &Listeners) -> anyhow::Result<()> {
+    if let Some(listener) = &listeners.csr {
+        outln!(
+            "serving istio.v1.auth.IstioCertificateService on {}",
+            listener.local_addr()?
+        );
+    }
+    if let Some(listener) = &listeners.bundle {
+        outln!("serving the SPIFFE bundle on {}", listener.local_addr()?);
+    }
+    Ok(())
 }
 
 fn log(problems: &[CaProblem]) {
@@ -252,6 +272,7 @@ fn listen(
             .map(Some)
             .with_context(|| format!("cannot listen on {address}"));
     }
+
     let Some(port @ 1..) = port else {
         return Ok(None);
     };
@@ -279,22 +300,23 @@ fn host_identities(context: &Context, args: &CaServeArgs) -> Vec<String> {
     names
 }
 
-fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOptions> {
-    anyhow::ensure!(
-        args.jwt_issuer.len() == args.jwks.len(),
-        "each --jwt-issuer needs its own --jwks, in the same order"
-    );
-    let issuer = |(issuer, keys): (&String, &String)| {
+/// Pairs each `--jwt-issuer` with its `--jwks`.
+fn issuers(args: &CaServeArgs) -> anyhow::Result<Vec<IssuerOptions>> {
+    let mut issuers = Vec::new();
+    for (issuer, keys) in args.jwt_issuer.iter().zip(&args.jwks) {
         let keys =
             KeySource::parse(keys).map_err(|reason| anyhow::anyhow!("--jwks {keys}: {reason}"))?;
-        Ok(IssuerOptions {
+        issuers.push(IssuerOptions {
             issuer: issuer.clone(),
             keys,
-        })
-    };
-    let issuer_roots = args.jwks_roots.as_deref().map(read_roots).transpose()?;
-    let namespaces = args.citadel.namespaces();
-    if !namespaces.is_empty() {
+        });
+    }
+    Ok(issuers)
+}
+
+/// Rejects flags that contradict each other.
+fn check_combinations(context: &Context, args: &CaServeArgs) -> anyhow::Result<()> {
+    if !args.citadel.namespaces().is_empty() {
         anyhow::ensure!(
             matches!(context.store, AnyStore::Kubernetes(_)),
             "--listened-namespaces requires --source kubernetes"
@@ -304,6 +326,7 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
             "--ingress-certificates checks hosts against all namespaces: remove --listened-namespaces"
         );
     }
+
     anyhow::ensure!(
         args.pod_certificate_signer.is_none() || matches!(context.store, AnyStore::Kubernetes(_)),
         "--pod-certificate-signer requires --source kubernetes"
@@ -313,6 +336,17 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
         !args.server_only || has_grpc || args.pod_certificate_signer.is_some(),
         "--server-only requires a --grpc-port other than 0"
     );
+    Ok(())
+}
+
+fn instance_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOptions> {
+    anyhow::ensure!(
+        args.jwt_issuer.len() == args.jwks.len(),
+        "each --jwt-issuer needs its own --jwks, in the same order"
+    );
+    let issuer_roots = args.jwks_roots.as_deref().map(read_roots).transpose()?;
+    check_combinations(context, args)?;
+
     let default_ttl = args
         .workload_cert_ttl
         .unwrap_or(TtlPolicy::default().default);
@@ -320,6 +354,7 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
         default_ttl.as_secs() > 0,
         "--workload-cert-ttl must be at least 1s"
     );
+
     let accounts = account_options(context, args)?;
     let pod_certificates =
         args.pod_certificate_signer
@@ -329,11 +364,12 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
                 accounts: accounts.clone(),
                 kubeconfig: context.kubeconfig.clone(),
             });
+
     Ok(InstanceOptions {
         max_connections: portcullis_net::files::FileLimit::of_process().0 / 4 * 3,
         controller: controller_options(context, args, accounts),
         source: args.citadel.ca_source(context)?,
-        namespaces,
+        namespaces: args.citadel.namespaces(),
         pod_certificates,
         token_review: args.citadel.sds_enabled,
         ttl: TtlPolicy {
@@ -341,12 +377,7 @@ fn setup(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOption
             max: args.max_workload_cert_ttl,
         },
         hosts: host_identities(context, args),
-        issuers: args
-            .jwt_issuer
-            .iter()
-            .zip(&args.jwks)
-            .map(issuer)
-            .collect::<anyhow::Result<_>>()?,
+        issuers: issuers(args)?,
         issuer_roots,
         fetched_keys: FetchedKeys::default(),
         audiences: args.token_audiences.clone(),
@@ -369,10 +400,12 @@ fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Acco
             .is_none_or(|ttl| ttl >= Duration::from_secs(3600)),
         "--secret-cert-ttl must be at least 1h, because certificates are renewed well before they expire"
     );
+
     let citadel = &args.citadel;
     let dns_names = citadel
         .append_dns_names
         .then(|| dns_names.with_webhooks(&context.root.storage_namespace));
+
     let lifetime = args
         .secret_cert_ttl
         .or(args.workload_cert_ttl)
@@ -383,6 +416,7 @@ fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Acco
         ..GracePeriod::default()
     };
     grace.check()?;
+
     Ok(AccountOptions {
         trust_domain: context.root.trust_domain.clone(),
         storage_namespace: context.root.storage_namespace.clone(),
@@ -410,6 +444,7 @@ fn controller_options(
         reserved: host_identities(context, args),
     };
     let hosts = args.ingress_certificates.then_some(hosts);
+
     let root = RootOptions {
         grace_percent: args.citadel.root_grace_percent(),
         max_workload_ttl: Some(args.max_workload_cert_ttl),

@@ -19,6 +19,7 @@ const PROBE: &str = "use an HTTP probe of /healthz on --monitoring-port";
 const LOG: &str = "the log is written to standard error, see --log-level and --log-format";
 const CONTROL: &str = "use /metrics on --monitoring-port, and `portcullis ca show`";
 
+/// The name of a flag, how it is handled, and what to use instead.
 type Flag = (&'static str, Handling, &'static str);
 
 const FLAGS: &[Flag] = &[
@@ -84,7 +85,8 @@ impl FromArgMatches for UnsupportedFlags {
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        Self::from_arg_matches(matches).map(|flags| *self = flags)
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
     }
 }
 

@@ -46,16 +46,19 @@ pub async fn verify(
         Some(path) => authority::trust_in(read_roots(path)?.iter(), &[])?,
         None => context.authority().await?.trust().clone(),
     };
+
     let above: Vec<_> = intermediates
         .iter()
         .map(|link| link.der().clone())
         .collect();
+    // A workload is both a server and a client, so its certificate must be valid for both.
     let usages = [Purpose::Server, Purpose::Client];
     let check = |usage| trust.validate(leaf.der(), &above, usage, clock::seconds());
     let reason = usages
         .into_iter()
         .find_map(|usage| check(usage).err())
         .map(|error| describe(&error));
+
     let verification = Verification {
         valid: reason.is_none(),
         reason,
