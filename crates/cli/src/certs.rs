@@ -47,7 +47,7 @@ enum Command {
 /// The used fields of `/api/v1/certificates`. Missing fields are empty, because the gateway may have another version.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Certificate {
+struct CertificateRow {
     names: Vec<String>,
     secret: Option<String>,
     serial: String,
@@ -104,24 +104,8 @@ impl CertsArgs {
             Some(Command::Wait(args)) => return args.run(),
             None => {}
         }
-        let table = &|answer: &Value| {
-            let now = OffsetDateTime::now_utc();
-            if self.ocsp {
-                staples(answer, colors())
-            } else if self.revocation {
-                verdicts(answer, colors())
-            } else if self.expiry {
-                expiry::table(answer, true, now, colors())
-                    .unwrap_or_else(|| Text::from_line("Nothing expires."))
-            } else {
-                let mut text = table(answer, now, colors());
-                if let Some(others) = expiry::table(answer, false, now, colors()) {
-                    text.line("");
-                    text.append(&others);
-                }
-                text
-            }
-        };
+
+        let table = &|answer: &Value| self.render(answer);
         let report = Report {
             path: "/api/v1/certificates",
             aspect: Aspect::Certificates,
@@ -129,6 +113,28 @@ impl CertsArgs {
             fails: |_| false,
         };
         self.target.print(&report, WatchArgs::default())
+    }
+
+    fn render(&self, answer: &Value) -> Text {
+        if self.ocsp {
+            return staples(answer, colors());
+        }
+        if self.revocation {
+            return verdicts(answer, colors());
+        }
+
+        let now = OffsetDateTime::now_utc();
+        if self.expiry {
+            return expiry::of_all(answer, now, colors())
+                .unwrap_or_else(|| Text::from_line("Nothing expires."));
+        }
+
+        let mut text = table(answer, now, colors());
+        if let Some(others) = expiry::of_others(answer, now, colors()) {
+            text.line("");
+            text.append(&others);
+        }
+        text
     }
 }
 
@@ -142,7 +148,9 @@ fn table(answer: &Value, now: OffsetDateTime, colors: bool) -> Text {
         "OCSP",
         "HOSTS",
     ]);
-    certificates(answer).for_each(|certificate| table.add(cells(&certificate, now)));
+    for certificate in certificates(answer) {
+        table.add(cells(&certificate, now));
+    }
     table.render(colors)
 }
 
@@ -157,7 +165,9 @@ fn staples(answer: &Value, colors: bool) -> Text {
         "LAST ERROR",
     ];
     let mut table = Table::new(head);
-    certificates(answer).for_each(|certificate| table.add(staple_cells(&certificate)));
+    for certificate in certificates(answer) {
+        table.add(staple_cells(&certificate));
+    }
     table.render(colors)
 }
 
@@ -165,7 +175,7 @@ fn verdicts(answer: &Value, colors: bool) -> Text {
     let mut table = Table::new([
         "NAMES", "SECRET", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS",
     ]);
-    for Certificate {
+    for CertificateRow {
         names,
         secret,
         ocsp,
@@ -181,6 +191,8 @@ fn verdicts(answer: &Value, colors: bool) -> Text {
             crl.last_error,
             ari.last_error,
         ];
+        let details: Vec<_> = details.into_iter().flatten().collect();
+
         table.add([
             abbreviated(&names).into(),
             secret.as_deref().unwrap_or("(generated)").into(),
@@ -189,25 +201,20 @@ fn verdicts(answer: &Value, colors: bool) -> Text {
             state(&crl.verdict),
             state(&ari.verdict),
             ari.window_end.unwrap_or_default().into(),
-            details
-                .into_iter()
-                .flatten()
-                .collect::<Vec<_>>()
-                .join("; ")
-                .into(),
+            details.join("; ").into(),
         ]);
     }
     table.render(colors)
 }
 
-fn certificates(answer: &Value) -> impl Iterator<Item = Certificate> {
+fn certificates(answer: &Value) -> impl Iterator<Item = CertificateRow> {
     list(answer, "certificates")
         .iter()
         .map(|row| serde_json::from_value(row.clone()).unwrap_or_default())
 }
 
-fn staple_cells(certificate: &Certificate) -> [Cell; 7] {
-    let Certificate {
+fn staple_cells(certificate: &CertificateRow) -> [Cell; 7] {
+    let CertificateRow {
         names,
         secret,
         ocsp,
@@ -225,8 +232,8 @@ fn staple_cells(certificate: &Certificate) -> [Cell; 7] {
     ]
 }
 
-fn cells(certificate: &Certificate, now: OffsetDateTime) -> [Cell; 7] {
-    let Certificate {
+fn cells(certificate: &CertificateRow, now: OffsetDateTime) -> [Cell; 7] {
+    let CertificateRow {
         names,
         secret,
         serial,
@@ -241,6 +248,7 @@ fn cells(certificate: &Certificate, now: OffsetDateTime) -> [Cell; 7] {
     } else {
         abbreviated(hosts)
     };
+
     [
         abbreviated(names).into(),
         secret.as_deref().unwrap_or("(generated)").into(),
@@ -276,7 +284,8 @@ fn shortened(serial: &str) -> String {
     }
 }
 
-fn expiry(certificate: &Certificate, now: OffsetDateTime) -> Cell {
+/// The date of expiry and the time left, in a color that says how urgent a renewal is.
+fn expiry(certificate: &CertificateRow, now: OffsetDateTime) -> Cell {
     let time = |text: &Option<String>| OffsetDateTime::parse(text.as_ref()?, &Rfc3339).ok();
     let Some(end) = time(&certificate.expires).or_else(|| time(&certificate.not_after)) else {
         return "".into();
@@ -286,6 +295,7 @@ fn expiry(certificate: &Certificate, now: OffsetDateTime) -> Cell {
     if end < now {
         return Cell::new(format!("{date} (expired)"), Tone::Bad);
     }
+
     let start = time(&certificate.not_before).map_or(0, OffsetDateTime::unix_timestamp);
     let period = warning_period(start, end.unix_timestamp());
     let (note, tone) = match certificate.revocation.verdict.as_str() {
@@ -297,6 +307,7 @@ fn expiry(certificate: &Certificate, now: OffsetDateTime) -> Cell {
         _ if left.whole_seconds() <= period => ("", Tone::Warning),
         _ => ("", Tone::Plain),
     };
+
     let left = match left.whole_hours() {
         hours @ ..48 => format!("{hours}h"),
         hours => format!("{}d", hours / 24),
@@ -349,10 +360,10 @@ mod tests {
             Some("2026-12-01T00:00:00Z".into()),
             Some("2026-12-07T00:00:00Z".into()),
         );
-        let certificate = Certificate {
+        let certificate = CertificateRow {
             not_before,
             not_after,
-            ..Certificate::default()
+            ..CertificateRow::default()
         };
         for (now, left, tone) in [
             (datetime!(2026-12-04 00:00 UTC), "3d", Tone::Plain),

@@ -81,7 +81,7 @@ impl ClusterArgs {
             &self.as_user,
             &self.user,
         ];
-        names.iter().any(|it| it.is_some())
+        names.iter().any(|name| name.is_some())
             || self.all_namespaces
             || self.kubeconfig.is_some()
             || self.server.is_some()
@@ -93,17 +93,18 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
         .ok_or("expected a duration such as 30s or 2m")
 }
 
+/// A connection to the API server as the user, and the selection of the gateway's pods.
 pub struct Cluster {
     runtime: Runtime,
     pub api: Api,
-    /// Of the gateway's pods.
+    /// The namespace of the gateway's pods, or `None` for any.
     pub namespace: Option<String>,
     selector: Option<String>,
     timeout: Duration,
 }
 
 /// Why a replica has not answered.
-pub type Silence = String;
+pub type NoAnswer = String;
 
 impl Cluster {
     pub fn connect(args: &ClusterArgs) -> anyhow::Result<Self> {
@@ -122,12 +123,13 @@ impl Cluster {
         };
         let runtime = runtime::current_thread()?;
         let api = runtime.block_on(connect_as_user(overrides))?;
-        // For kubectl, 0 means no limit.
-        let timeout =
-            args.request_timeout.map_or(
-                TIMEOUT,
-                |time| if time.is_zero() { Duration::MAX } else { time },
-            );
+
+        let timeout = match args.request_timeout {
+            None => TIMEOUT,
+            // For kubectl, 0 means no limit.
+            Some(Duration::ZERO) => Duration::MAX,
+            Some(time) => time,
+        };
         Ok(Self {
             runtime,
             api,
@@ -149,10 +151,11 @@ impl Cluster {
         &self,
         replica: &Replica,
         path: &str,
-    ) -> anyhow::Result<Result<Value, Silence>> {
+    ) -> anyhow::Result<Result<Value, NoAnswer>> {
         if let Some(phase) = &replica.not_running {
             return Ok(Err(format!("the pod is {phase}")));
         }
+
         let attempt = async || {
             let (stream, failure) = self
                 .api
@@ -164,29 +167,30 @@ impl Cluster {
                 reply = exchange(stream, "localhost", path) => reply.map_err(Failure::Port),
             }
         };
-        Ok(
-            match timeout(self.timeout, reply_of(Some(&replica.pod.name), attempt)).await {
-                Ok(Ok(Some(reply))) => match reply.json("") {
-                    Ok(answer) => Ok(answer),
-                    Err(AdminError::Answer { problem, .. }) => {
-                        Err(format!("unexpected response: {problem}"))
-                    }
-                    Err(usage) => bail!(usage),
-                },
-                Ok(Ok(None)) => Err("another pod answers on its admin port".into()),
-                Ok(Err(Failure::Api(ApiError::Refused {
-                    code: 403, message, ..
-                }))) => bail!(
-                    "this command requires the verbs get and create on pods/portforward in namespace {}: {message}",
-                    replica.pod.namespace
-                ),
-                Ok(Err(Failure::Api(error))) => Err(error.to_string()),
-                Ok(Err(Failure::Port(error))) => {
-                    Err(format!("port {}: {error}", replica.admin_port))
+        let reply = timeout(self.timeout, reply_of(Some(&replica.pod.name), attempt)).await;
+        let Ok(reply) = reply else {
+            return Ok(Err(format!("no response within {:?}", self.timeout)));
+        };
+
+        let why = match reply {
+            Ok(Some(reply)) => match reply.json("") {
+                Ok(answer) => return Ok(Ok(answer)),
+                Err(AdminError::Answer { problem, .. }) => {
+                    format!("unexpected response: {problem}")
                 }
-                Err(_) => Err(format!("no response within {:?}", self.timeout)),
+                Err(usage) => bail!(usage),
             },
-        )
+            Ok(None) => "another pod answers on its admin port".into(),
+            Err(Failure::Api(ApiError::Refused {
+                code: 403, message, ..
+            })) => bail!(
+                "this command requires the verbs get and create on pods/portforward in namespace {}: {message}",
+                replica.pod.namespace
+            ),
+            Err(Failure::Api(error)) => error.to_string(),
+            Err(Failure::Port(error)) => format!("port {}: {error}", replica.admin_port),
+        };
+        Ok(Err(why))
     }
 }
 

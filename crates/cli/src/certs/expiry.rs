@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use time::OffsetDateTime;
 
-use super::{Certificate, abbreviated, certificates, expiry};
+use super::{CertificateRow, abbreviated, certificates, expiry};
 use crate::fields::list;
 use crate::output::Text;
 use crate::table::Table;
@@ -21,56 +21,52 @@ struct Other {
     expires: Option<String>,
 }
 
-/// `None` without any row. The first to expire comes first.
-pub(super) fn table(
-    answer: &Value,
-    with_served: bool,
-    now: OffsetDateTime,
-    colors: bool,
-) -> Option<Text> {
-    let others = list(answer, "others");
-    let others = others
+fn others(answer: &Value) -> impl Iterator<Item = Other> {
+    list(answer, "others")
         .iter()
-        .map(|row| serde_json::from_value::<Other>(row.clone()).unwrap_or_default());
-    let served = certificates(answer)
-        .filter(|_| with_served)
-        .filter_map(|it| {
-            Some(Other {
-                kind: "server".into(),
-                object: format!("Secret {}", it.secret?),
-                subject: Some(abbreviated(&it.names)),
-                issuer: it.issuer,
-                not_before: it.not_before,
-                expires: it.expires.or(it.not_after),
-            })
-        });
-    let mut all: Vec<_> = others.chain(served).collect();
-    all.sort_by(|a, b| a.expires.cmp(&b.expires));
-    all.first()?;
+        .map(|row| serde_json::from_value(row.clone()).unwrap_or_default())
+}
+
+/// The table of CAs, CRLs and client certificates.
+pub(super) fn of_others(answer: &Value, now: OffsetDateTime, colors: bool) -> Option<Text> {
+    table(others(answer).collect(), now, colors)
+}
+
+/// The same table with the served certificates, except the generated one.
+pub(super) fn of_all(answer: &Value, now: OffsetDateTime, colors: bool) -> Option<Text> {
+    let served = certificates(answer).filter_map(|certificate| {
+        Some(Other {
+            kind: "server".into(),
+            object: format!("Secret {}", certificate.secret?),
+            subject: Some(abbreviated(&certificate.names)),
+            issuer: certificate.issuer,
+            not_before: certificate.not_before,
+            expires: certificate.expires.or(certificate.not_after),
+        })
+    });
+    table(others(answer).chain(served).collect(), now, colors)
+}
+
+/// The first to expire comes first. Without rows there is no table.
+fn table(mut rows: Vec<Other>, now: OffsetDateTime, colors: bool) -> Option<Text> {
+    if rows.is_empty() {
+        return None;
+    }
+    rows.sort_by(|a, b| a.expires.cmp(&b.expires));
+
     let mut table = Table::new(["EXPIRES", "KIND", "SUBJECT", "ISSUER", "OBJECT"]);
-    for Other {
-        kind,
-        object,
-        subject,
-        issuer,
-        not_before,
-        expires,
-    } in all
-    {
-        let left = expiry(
-            &Certificate {
-                not_before,
-                expires,
-                ..Certificate::default()
-            },
-            now,
-        );
+    for row in rows {
+        let dates = CertificateRow {
+            not_before: row.not_before,
+            expires: row.expires,
+            ..CertificateRow::default()
+        };
         table.add([
-            left,
-            kind.into(),
-            subject.unwrap_or_default().into(),
-            issuer.into(),
-            object.into(),
+            expiry(&dates, now),
+            row.kind.into(),
+            row.subject.unwrap_or_default().into(),
+            row.issuer.into(),
+            row.object.into(),
         ]);
     }
     Some(table.render(colors))

@@ -55,35 +55,33 @@ impl RenewArgs {
         Ok(ExitCode::SUCCESS)
     }
 
-    async fn renew(&self) -> anyhow::Result<()> {
-        let own = if self.state_dir.is_none() && self.acme_secret.is_none() {
-            own_settings().await?
-        } else {
-            None
-        };
-        let Settings {
-            state_dir,
-            acme_secret,
-            ..
-        } = own.unwrap_or_else(|| Settings {
+    /// Where the ACME state is: as the flags say, or else as the gateway of this container has it.
+    async fn storage_settings(&self) -> anyhow::Result<Settings> {
+        let mut settings = Settings {
             state_dir: self.state_dir.clone(),
             acme_secret: self.acme_secret.clone(),
             ..Settings::default()
-        });
-        let api = if acme_secret.is_some() {
+        };
+        if self.state_dir.is_none()
+            && self.acme_secret.is_none()
+            && let Some(own) = own_settings().await?
+        {
+            settings.state_dir = own.state_dir;
+            settings.acme_secret = own.acme_secret;
+        }
+        Ok(settings)
+    }
+
+    async fn renew(&self) -> anyhow::Result<()> {
+        let settings = self.storage_settings().await?;
+        let api = if settings.acme_secret.is_some() {
             Some(portcullis_kube::connect(self.kubeconfig.as_deref()).await?)
         } else {
-            check_owner(&state_files::folder(state_dir.as_deref())?.join("acme"))?;
+            check_owner(&state_files::folder(settings.state_dir.as_deref())?.join("acme"))?;
             None
         };
-        let storage = Storage::new(
-            &Settings {
-                state_dir,
-                acme_secret,
-                ..Settings::default()
-            },
-            api.as_ref(),
-        )?;
+        let storage = Storage::new(&settings, api.as_ref())?;
+
         match acme::renew(&storage, &self.host, Duration::from_secs(self.timeout)).await? {
             Some(pair) => {
                 outln!(
@@ -103,15 +101,15 @@ impl RenewArgs {
     }
 }
 
-/// Those of the gateway in this container, with its ConfigMap.
+/// The settings of the gateway in this container, including those in its ConfigMap.
 async fn own_settings() -> anyhow::Result<Option<Settings>> {
     let Some(mut inputs) = own_container::gateway_inputs() else {
         return Ok(None);
     };
+
     let settings = inputs.load()?.settings;
-    if let Some(name) = settings
-        .configmap
-        .filter(|_| settings.source.capabilities().api_server)
+    if let Some(name) = settings.configmap
+        && settings.source.capabilities().api_server
     {
         // The gateway may list it, but not get it.
         let path = Collection::new(&["v1"], "configmaps")

@@ -41,31 +41,36 @@ pub struct WaitArgs {
     cluster: ClusterArgs,
 }
 
+/// How far one replica is with the new certificate.
 #[derive(Debug, PartialEq, Eq)]
 enum Progress {
-    /// With the serial number.
+    /// It serves the certificate, which has this serial number.
     Serves(String),
+    /// It may still catch up.
     Behind(String),
+    /// It does not answer, or will not serve the certificate.
     Failed(String),
 }
 
 struct Wanted {
     secret: ObjectName,
-    /// Of all certificates in the Secret, because the gateway sorts a chain.
+    /// The fingerprints of all certificates in the Secret, because the gateway sorts a chain.
     fingerprints: Vec<String>,
 }
 
 impl WaitArgs {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let mut cluster = Cluster::connect(&self.cluster)?;
-        let name = self
-            .secret
-            .strip_prefix("secret/")
-            .filter(|_| cluster.namespace.is_some())
-            .unwrap_or(&self.secret);
+
+        // With `-n`, `secret/NAME` is the notation of kubectl, and names no namespace.
+        let name = match self.secret.strip_prefix("secret/") {
+            Some(name) if cluster.namespace.is_some() => name,
+            _ => &self.secret,
+        };
         let full = if name.contains('/') {
             name.to_owned()
         } else {
+            // `-n` is then the namespace of the Secret, and the gateway may be in any.
             let namespace = cluster.namespace.take();
             format!(
                 "{}/{name}",
@@ -74,37 +79,28 @@ impl WaitArgs {
                     .unwrap_or(cluster.api.client().default_namespace())
             )
         };
+
         let secret =
             secret_name(&full).map_err(|why| anyhow::anyhow!("invalid Secret {full}: {why}"))?;
         cluster.run(self.wait(&cluster, secret))
     }
 
+    /// Polls until all replicas serve the certificate, one fails for too long, or the time is up.
     async fn wait(&self, cluster: &Cluster, secret: ObjectName) -> anyhow::Result<ExitCode> {
         let started = Instant::now();
         let mut failing = BTreeMap::new();
         loop {
             // The Secret may change again.
             let wanted = Wanted::read(cluster, &secret).await?;
-            let ready = cluster
-                .replicas()
-                .await?
-                .into_iter()
-                .filter(|replica| replica.is_ready);
-            let all = stream::iter(ready).map(async |it| {
-                wanted
-                    .progress(cluster, &it)
-                    .await
-                    .map(|found| (it.pod, found))
-            });
-            let all: BTreeMap<_, _> = all.buffered(CONCURRENT).try_collect().await?;
-            let serving = all
-                .values()
-                .filter(|it| matches!(it, Progress::Serves(_)))
-                .count();
+            let all = wanted.progress_of_all(cluster).await?;
+            let serving = count_serving(&all);
             let Some(first) = all.values().next() else {
                 bail!("no replica is ready: see kubectl portcullis status")
             };
-            if let (Progress::Serves(serial), true) = (first, serving == all.len()) {
+
+            if let Progress::Serves(serial) = first
+                && serving == all.len()
+            {
                 let replicas = if serving == 1 {
                     "The ready replica serves".into()
                 } else {
@@ -113,36 +109,45 @@ impl WaitArgs {
                 outln!("{replicas} certificate {serial} of Secret {secret}.");
                 return Ok(ExitCode::SUCCESS);
             }
-            let failed = all
-                .iter()
-                .filter(|(_, it)| matches!(it, Progress::Failed(_)))
-                .map(|(pod, _)| pod);
-            failing = failed
-                .map(|pod| {
-                    (
-                        pod.clone(),
-                        failing.get(pod).copied().unwrap_or_else(Instant::now),
-                    )
-                })
-                .collect();
+
+            // A replica that recovers loses its entry, so its grace period starts again.
+            failing.retain(|pod, _| matches!(all.get(pod), Some(Progress::Failed(_))));
+            for (pod, progress) in &all {
+                if let Progress::Failed(_) = progress {
+                    failing.entry(pod.clone()).or_insert_with(Instant::now);
+                }
+            }
             if started.elapsed() >= self.timeout
                 || failing.values().any(|since| since.elapsed() >= GRACE)
             {
-                let mut text = Text::from_line(format!(
-                    "error: {serving} of {} ready replicas serve the certificate of Secret {secret}",
-                    all.len()
-                ));
-                for (pod, progress) in &all {
-                    if let Progress::Behind(why) | Progress::Failed(why) = progress {
-                        text.line(format_args!("  {pod} {why}"));
-                    }
-                }
-                text.print_to_stderr();
+                describe_failure(&all, &secret).print_to_stderr();
                 return Ok(ExitCode::FAILURE);
             }
             sleep(INTERVAL).await;
         }
     }
+}
+
+type ProgressByPod = BTreeMap<ObjectName, Progress>;
+
+fn count_serving(all: &ProgressByPod) -> usize {
+    all.values()
+        .filter(|progress| matches!(progress, Progress::Serves(_)))
+        .count()
+}
+
+fn describe_failure(all: &ProgressByPod, secret: &ObjectName) -> Text {
+    let mut text = Text::from_line(format!(
+        "error: {} of {} ready replicas serve the certificate of Secret {secret}",
+        count_serving(all),
+        all.len()
+    ));
+    for (pod, progress) in all {
+        if let Progress::Behind(why) | Progress::Failed(why) = progress {
+            text.line(format_args!("  {pod} {why}"));
+        }
+    }
+    text
 }
 
 impl Wanted {
@@ -164,24 +169,37 @@ impl Wanted {
             }
             text => text?,
         };
+
         let object = ApiObject::parse(&text)?;
         let chain = object
             .document
             .text_at(["data", "tls.crt"])
-            .and_then(|it| BASE64.decode(it.as_bytes()).ok());
+            .and_then(|text| BASE64.decode(text.as_bytes()).ok());
         let chain = chain
-            .and_then(|it| pem::certificates(&it).ok())
-            .filter(|it| !it.is_empty());
+            .and_then(|text| pem::certificates(&text).ok())
+            .filter(|chain| !chain.is_empty());
         let chain = chain
             .with_context(|| format!("tls.crt of Secret {secret} has no certificate in PEM"))?;
+
         let fingerprints = chain
             .iter()
-            .map(|it| HEXLOWER.encode(digest(&SHA256, it).as_ref()))
+            .map(|der| HEXLOWER.encode(digest(&SHA256, der).as_ref()))
             .collect();
         Ok(Self {
             secret: secret.clone(),
             fingerprints,
         })
+    }
+
+    /// Asks every ready replica.
+    async fn progress_of_all(&self, cluster: &Cluster) -> anyhow::Result<ProgressByPod> {
+        let replicas = cluster.replicas().await?;
+        let ready = replicas.into_iter().filter(|replica| replica.is_ready);
+        let all = stream::iter(ready).map(async |replica| {
+            let progress = self.progress(cluster, &replica).await?;
+            Ok((replica.pod, progress))
+        });
+        all.buffered(CONCURRENT).try_collect().await
     }
 
     async fn progress(&self, cluster: &Cluster, replica: &Replica) -> anyhow::Result<Progress> {
@@ -193,63 +211,67 @@ impl Wanted {
         let [certificates, diagnostics] = paths.each_ref().map(|path| cluster.get(replica, path));
         Ok(match tokio::try_join!(certificates, diagnostics)? {
             (Ok(certificates), Ok(diagnostics)) => self.judge(&certificates, &diagnostics),
-            (Err(silence), _) | (_, Err(silence)) => {
-                Progress::Failed(format!("is silent: {silence}"))
-            }
+            (Err(why), _) | (_, Err(why)) => Progress::Failed(format!("is silent: {why}")),
         })
     }
 
+    /// Derives the progress of a replica from its lists of certificates and diagnostics.
     fn judge(&self, certificates: &Value, diagnostics: &Value) -> Progress {
         let name = self.secret.to_string();
         let served: Vec<_> = list(certificates, "certificates")
             .iter()
-            .filter(|it| it["secret"] == name)
+            .filter(|row| row["secret"] == name)
             .collect();
-        let is_new = |it: &&Value| {
+        let is_new = |row: &&Value| {
             self.fingerprints
                 .iter()
-                .any(|new| it["fingerprint"] == **new)
+                .any(|new| row["fingerprint"] == **new)
         };
-        let names_secret = |it: &&Value| {
-            let mut words = string(it, "message").split_whitespace();
+        let names_secret = |diagnostic: &&Value| {
+            let mut words = string(diagnostic, "message").split_whitespace();
             words.any(|word| word.trim_end_matches([':', ';', ',', '.']) == name)
         };
         let mut about = list(diagnostics, "diagnostics").iter().filter(names_secret);
-        let old = served.iter().copied().find(|it| !is_new(it));
-        if !served.is_empty() && served.iter().all(|it| it["passed_through"] == true) {
+
+        if !served.is_empty() && served.iter().all(|row| row["passed_through"] == true) {
             return Progress::Failed(
                 "passes TLS through to the backends of its hosts: rotate the certificate there"
                     .into(),
             );
         }
-        if let Some(reason) = served.iter().find_map(|it| it["held"].as_str()) {
+
+        if let Some(reason) = served.iter().find_map(|row| row["held"].as_str()) {
+            // The diagnostic with the reason of the hold is preferred to any other about the Secret.
             let details = about
-                .min_by_key(|it| it["reason"] != reason)
-                .map(|it| format!(": {}", string(it, "message")));
+                .min_by_key(|diagnostic| diagnostic["reason"] != reason)
+                .map(|diagnostic| format!(": {}", string(diagnostic, "message")));
             return Progress::Failed(format!(
                 "holds it back ({reason}){}",
                 details.unwrap_or_default()
             ));
         }
-        match (
-            served.first(),
-            old,
-            about.find(|it| it["severity"] == "error" && it["reason"] != "SecretNotFound"),
-        ) {
-            (Some(new), None, _) => Progress::Serves(string(new, "serial").into()),
-            (.., Some(error)) => Progress::Failed(format!(
+
+        let old = served.iter().copied().find(|row| !is_new(row));
+        if old.is_none()
+            && let Some(new) = served.first()
+        {
+            return Progress::Serves(string(new, "serial").into());
+        }
+
+        // The Secret exists, so a replica that misses it is only behind.
+        let error =
+            about.find(|found| found["severity"] == "error" && found["reason"] != "SecretNotFound");
+        if let Some(error) = error {
+            return Progress::Failed(format!(
                 "does not use it ({}): {}",
                 string(error, "reason"),
                 string(error, "message")
-            )),
-            (_, Some(old), None) => Progress::Behind(format!(
-                "still serves certificate {}",
-                string(old, "serial")
-            )),
-            (None, None, None) => Progress::Behind(
-                "serves it for no host: check that an Ingress or Gateway names it".into(),
-            ),
+            ));
         }
+        Progress::Behind(match old {
+            Some(old) => format!("still serves certificate {}", string(old, "serial")),
+            None => "serves it for no host: check that an Ingress or Gateway names it".into(),
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::fields::{list, number, string};
 use crate::output::counted;
 
+/// The kind of answer that is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Aspect {
     Certificates,
@@ -35,145 +36,143 @@ impl Aspect {
     }
 
     pub fn add_facts(self, answer: &Value, facts: &mut Facts) {
-        let mut add = |subject: String, statement: String| {
-            _ = facts.entry(subject).or_default().insert(statement)
-        };
         match self {
-            Self::Certificates => {
-                for it in list(answer, "certificates") {
-                    let Some(secret) = it["secret"].as_str() else {
-                        continue;
-                    };
-                    let held = it["held"]
-                        .as_str()
-                        .map(|reason| format!(" (renewal held: {reason})"));
-                    let serial = string(it, "serial");
-                    let digest = string(it, "fingerprint").get(..8).unwrap_or("");
-                    let text = format!(
-                        "serial {serial} [{digest}] for {}",
-                        counted(list(it, "hosts").len(), "host")
-                    );
-                    add(format!("Secret {secret}"), text + &held.unwrap_or_default());
-                }
-            }
-            Self::Hosts => {
-                for it in list(answer, "hosts") {
-                    let [ready, all] = ["ready", "all"].map(|key| number(&it["endpoints"], key));
-                    add(
-                        string(it, "host").into(),
-                        format!("{} with {ready}/{all} endpoints", string(it, "state")),
-                    );
-                }
-            }
-            Self::Routes => {
-                for (host, route) in list(answer, "hosts")
-                    .iter()
-                    .flat_map(|it| list(it, "routes").iter().map(move |route| (it, route)))
-                {
-                    let parts = ["backend", "weight", "status", "access"].map(|key| &route[key]);
-                    let parts: Vec<_> = parts
-                        .into_iter()
-                        .filter(|it| !it.is_null())
-                        .map(plain)
-                        .collect();
-                    add(
-                        format!("{} {}", string(host, "host"), string(route, "path")),
-                        parts.join(" "),
-                    );
-                }
-            }
-            Self::Problems => {
-                let diagnostics = list(answer, "diagnostics")
-                    .iter()
-                    .filter(|it| !is_of_leader(it));
-                for it in list(answer, "problems").iter().chain(diagnostics) {
-                    let [kind, namespace, name] =
-                        ["kind", "namespace", "name"].map(|key| string(&it["object"], key));
-                    let subject = if name.is_empty() {
-                        "the gateway".into()
-                    } else {
-                        format!("{kind} {namespace}/{name}")
-                    };
-                    add(
-                        format!("problems of {subject}"),
-                        string(it, "reason").into(),
-                    );
-                }
-            }
-            Self::Status => {
-                for key in [
-                    "ready",
-                    "version",
-                    "commit",
-                    "hosts",
-                    "routes",
-                    "certificates",
-                    "endpoints",
-                ] {
-                    add(key.into(), plain(&answer[key]));
-                }
-            }
-            Self::Steps => {
-                for it in list(answer, "steps") {
-                    add(
-                        string(it, "stage").into(),
-                        format!("{} {}", string(it, "state"), string(it, "text")),
-                    );
-                }
-            }
+            Self::Certificates => certificate_facts(answer, facts),
+            Self::Hosts => host_facts(answer, facts),
+            Self::Routes => route_facts(answer, facts),
+            Self::Problems => problem_facts(answer, facts),
+            Self::Status => status_facts(answer, facts),
+            Self::Steps => step_facts(answer, facts),
         }
     }
 
     /// Adds to `answer` what only `other` has: problems and traffic.
     pub fn merge(self, answer: &mut Value, other: &Value) {
         match self {
-            Self::Problems => {
-                for key in ["problems", "diagnostics"] {
-                    let Some(known) = answer.get_mut(key).and_then(Value::as_array_mut) else {
-                        continue;
-                    };
-                    let identity =
-                        |it: &Value| ["reason", "object", "field"].map(|key| it[key].to_string());
-                    let had: BTreeSet<_> = known.iter().map(identity).collect();
-                    known.extend(
-                        list(other, key)
-                            .iter()
-                            .filter(|it| !had.contains(&identity(it)))
-                            .cloned(),
-                    );
-                }
-            }
-            Self::Hosts => {
-                let others: BTreeMap<_, _> = list(other, "hosts")
-                    .iter()
-                    .map(|it| (string(it, "host"), it))
-                    .collect();
-                for host in answer
-                    .get_mut("hosts")
-                    .and_then(Value::as_array_mut)
-                    .into_iter()
-                    .flatten()
-                {
-                    let Some(other) = others
-                        .get(string(host, "host"))
-                        .filter(|_| host.is_object())
-                    else {
-                        continue;
-                    };
-                    let traffic = |it: &Value| {
-                        ["rate", "error_rate"].map(|key| it[key].as_f64().unwrap_or_default())
-                    };
-                    let ([rate, errors], [other_rate, other_errors]) =
-                        (traffic(host), traffic(other));
-                    if other_rate > 0.0 {
-                        host["rate"] = (rate + other_rate).into();
-                        host["error_rate"] = ((rate * errors + other_rate * other_errors)
-                            / (rate + other_rate))
-                            .into();
-                    }
-                }
-            }
+            Self::Problems => merge_problems(answer, other),
+            Self::Hosts => merge_traffic(answer, other),
             Self::Certificates | Self::Routes | Self::Status | Self::Steps => {}
+        }
+    }
+}
+
+fn add(facts: &mut Facts, subject: impl Into<String>, statement: String) {
+    facts.entry(subject.into()).or_default().insert(statement);
+}
+
+fn certificate_facts(answer: &Value, facts: &mut Facts) {
+    for certificate in list(answer, "certificates") {
+        let Some(secret) = certificate["secret"].as_str() else {
+            continue;
+        };
+
+        let serial = string(certificate, "serial");
+        let digest = string(certificate, "fingerprint").get(..8).unwrap_or("");
+        let hosts = counted(list(certificate, "hosts").len(), "host");
+        let mut statement = format!("serial {serial} [{digest}] for {hosts}");
+        if let Some(reason) = certificate["held"].as_str() {
+            statement += &format!(" (renewal held: {reason})");
+        }
+        add(facts, format!("Secret {secret}"), statement);
+    }
+}
+
+fn host_facts(answer: &Value, facts: &mut Facts) {
+    for host in list(answer, "hosts") {
+        let [ready, all] = ["ready", "all"].map(|key| number(&host["endpoints"], key));
+        let statement = format!("{} with {ready}/{all} endpoints", string(host, "state"));
+        add(facts, string(host, "host"), statement);
+    }
+}
+
+fn route_facts(answer: &Value, facts: &mut Facts) {
+    for host in list(answer, "hosts") {
+        for route in list(host, "routes") {
+            let subject = format!("{} {}", string(host, "host"), string(route, "path"));
+            let parts = ["backend", "weight", "status", "access"].map(|key| &route[key]);
+            let parts: Vec<_> = parts
+                .into_iter()
+                .filter(|part| !part.is_null())
+                .map(plain)
+                .collect();
+            add(facts, subject, parts.join(" "));
+        }
+    }
+}
+
+fn problem_facts(answer: &Value, facts: &mut Facts) {
+    let diagnostics = list(answer, "diagnostics")
+        .iter()
+        .filter(|diagnostic| !is_of_leader(diagnostic));
+    for problem in list(answer, "problems").iter().chain(diagnostics) {
+        let [kind, namespace, name] =
+            ["kind", "namespace", "name"].map(|key| string(&problem["object"], key));
+        let subject = if name.is_empty() {
+            "problems of the gateway".into()
+        } else {
+            format!("problems of {kind} {namespace}/{name}")
+        };
+        add(facts, subject, string(problem, "reason").into());
+    }
+}
+
+fn status_facts(answer: &Value, facts: &mut Facts) {
+    for key in [
+        "ready",
+        "version",
+        "commit",
+        "hosts",
+        "routes",
+        "certificates",
+        "endpoints",
+    ] {
+        add(facts, key, plain(&answer[key]));
+    }
+}
+
+fn step_facts(answer: &Value, facts: &mut Facts) {
+    for step in list(answer, "steps") {
+        let statement = format!("{} {}", string(step, "state"), string(step, "text"));
+        add(facts, string(step, "stage"), statement);
+    }
+}
+
+fn merge_problems(answer: &mut Value, other: &Value) {
+    let identity = |row: &Value| ["reason", "object", "field"].map(|key| row[key].to_string());
+    for key in ["problems", "diagnostics"] {
+        let Some(Value::Array(rows)) = answer.get_mut(key) else {
+            continue;
+        };
+        let known: BTreeSet<_> = rows.iter().map(identity).collect();
+        let new = list(other, key)
+            .iter()
+            .filter(|row| !known.contains(&identity(row)));
+        rows.extend(new.cloned());
+    }
+}
+
+/// Adds up the request rates of each host, and averages the error rates weighted by them.
+fn merge_traffic(answer: &mut Value, other: &Value) {
+    let Some(Value::Array(hosts)) = answer.get_mut("hosts") else {
+        return;
+    };
+    let others: BTreeMap<_, _> = list(other, "hosts")
+        .iter()
+        .map(|host| (string(host, "host"), host))
+        .collect();
+    let traffic =
+        |host: &Value| ["rate", "error_rate"].map(|key| host[key].as_f64().unwrap_or_default());
+
+    for host in hosts.iter_mut().filter(|host| host.is_object()) {
+        let Some(other) = others.get(string(host, "host")) else {
+            continue;
+        };
+        let [rate, errors] = traffic(host);
+        let [other_rate, other_errors] = traffic(other);
+        if other_rate > 0.0 {
+            let total = rate + other_rate;
+            host["rate"] = total.into();
+            host["error_rate"] = ((rate * errors + other_rate * other_errors) / total).into();
         }
     }
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 pub use super::aspects::Aspect;
 use super::aspects::Facts;
 use super::pods::Replica;
-use super::{CONCURRENT, Cluster, Silence};
+use super::{CONCURRENT, Cluster, NoAnswer};
 use crate::fields::{list, number, string};
 use crate::output::{Text, Tone, colors};
 use crate::table::{Cell, Table};
@@ -18,9 +18,10 @@ const SETTLE: Duration = Duration::from_secs(1);
 /// Differences that are printed for one replica.
 const MAX_SHOWN: usize = 5;
 
+/// What each replica answered to the same request.
 pub struct Comparison {
     aspect: Aspect,
-    replicas: Vec<(Replica, Result<Answer, Silence>)>,
+    replicas: Vec<(Replica, Result<Answer, NoAnswer>)>,
 }
 
 struct Answer {
@@ -37,7 +38,7 @@ impl Answer {
         replica: &Replica,
         path: &str,
         aspect: Aspect,
-    ) -> anyhow::Result<Result<Self, Silence>> {
+    ) -> anyhow::Result<Result<Self, NoAnswer>> {
         let certificates = async {
             let is_wanted = aspect.includes_certificates();
             if is_wanted {
@@ -51,11 +52,12 @@ impl Answer {
             cluster.get(replica, "/api/v1/status"),
             certificates
         )?;
+
         Ok(match all {
             (Ok(document), Ok(status), Ok(certificates)) => {
                 Ok(Self::new(aspect, document, status, &certificates))
             }
-            (Err(silence), ..) | (_, Err(silence), _) | (.., Err(silence)) => Err(silence),
+            (Err(why), ..) | (_, Err(why), _) | (.., Err(why)) => Err(why),
         })
     }
 
@@ -63,12 +65,13 @@ impl Answer {
         let mut facts = Facts::new();
         aspect.add_facts(&document, &mut facts);
         Aspect::Certificates.add_facts(certificates, &mut facts);
+
         let all = list(&document, "certificates")
             .iter()
             .chain(list(certificates, "certificates"));
         let mut issued: Vec<String> = all
-            .filter(|it| it["secret"].is_string())
-            .map(|it| string(it, "not_before").into())
+            .filter(|certificate| certificate["secret"].is_string())
+            .map(|certificate| string(certificate, "not_before").into())
             .collect();
         issued.sort_unstable_by(|a, b| b.cmp(a));
         Self {
@@ -86,6 +89,7 @@ impl Answer {
             .find_map(|source| source["last_error"].as_str())
     }
 
+    /// A line for each subject on which the facts differ from those of `reference`.
     fn differences(&self, reference: &Self) -> Vec<String> {
         let only_there = reference
             .facts
@@ -99,17 +103,18 @@ impl Answer {
                 .join(", "),
             None => "none".into(),
         };
+
         let differing = self
             .facts
             .keys()
             .chain(only_there)
-            .filter(|it| self.facts.get(*it) != reference.facts.get(*it));
+            .filter(|subject| self.facts.get(*subject) != reference.facts.get(*subject));
         differing
-            .map(|it| {
+            .map(|subject| {
                 format!(
-                    "{it}: {} instead of {}",
-                    describe(self, it),
-                    describe(reference, it)
+                    "{subject}: {} instead of {}",
+                    describe(self, subject),
+                    describe(reference, subject)
                 )
             })
             .collect()
@@ -129,6 +134,7 @@ impl Comparison {
                 replicas: answers.buffered(CONCURRENT).try_collect().await?,
             })
         };
+
         cluster.run(async {
             let first = ask().await?;
             if first.agrees() || first.answered().count() < first.replicas.len() {
@@ -141,9 +147,11 @@ impl Comparison {
 
     pub fn agrees(&self) -> bool {
         let first = self.answered().next().map(|(_, answer)| &answer.facts);
-        self.replicas
-            .iter()
-            .all(|(_, answer)| answer.as_ref().is_ok_and(|it| Some(&it.facts) == first))
+        self.replicas.iter().all(|(_, answer)| {
+            answer
+                .as_ref()
+                .is_ok_and(|answer| Some(&answer.facts) == first)
+        })
     }
 
     pub fn answers(&self) -> impl Iterator<Item = &Value> {
@@ -153,45 +161,42 @@ impl Comparison {
     pub fn json(&self) -> Value {
         let reference = self.reference().map(|(_, answer)| answer);
         let replicas = self.replicas.iter().map(|(replica, answer)| {
-            let (
-                Replica {
-                    pod,
-                    node,
-                    is_ready,
-                    ..
-                },
-                mut row,
-            ) = (replica, serde_json::Map::new());
+            let mut row = serde_json::Map::new();
             let mut add = |key: &str, value: Value| row.insert(key.into(), value);
-            add("pod", json!(*pod.name));
-            add("namespace", json!(*pod.namespace));
-            add("node", json!(node));
-            add("ready", json!(is_ready));
+            add("pod", json!(*replica.pod.name));
+            add("namespace", json!(*replica.pod.namespace));
+            add("node", json!(replica.node));
+            add("ready", json!(replica.is_ready));
+
             match answer {
                 Ok(answer) => {
                     add(
                         "differences",
-                        json!(reference.map(|it| answer.differences(it))),
+                        json!(reference.map(|reference| answer.differences(reference))),
                     );
                     add("answer", answer.document.clone())
                 }
-                Err(silence) => add("error", json!(silence)),
+                Err(why) => add("error", json!(why)),
             };
             row
         });
         json!({ "agree": self.agrees(), "replicas": replicas.collect::<Vec<_>>() })
     }
 
+    /// The merged answer as `table` renders it, followed by the replicas if any needs attention.
     pub fn text(&self, table: &dyn Fn(&Value) -> Text) -> Text {
         let mut text = Text::default();
         let reference = self.reference();
         if let Some((shown, answer)) = reference {
             let mut merged = answer.document.clone();
             let others = self.answered().filter(|(replica, _)| *replica != shown);
-            others.for_each(|(_, other)| self.aspect.merge(&mut merged, &other.document));
+            for (_, other) in others {
+                self.aspect.merge(&mut merged, &other.document);
+            }
             text = table(&merged);
             text.line("");
         }
+
         let is_fine = self.agrees()
             && self
                 .answered()
@@ -211,9 +216,10 @@ impl Comparison {
                 (Ok(answer), Some((shown, reference))) => {
                     self.describe(answer, reference, replica == shown)
                 }
-                (Err(silence), _) => (Cell::new("silent", Tone::Bad), vec![silence.clone()]),
+                (Err(why), _) => (Cell::new("silent", Tone::Bad), vec![why.clone()]),
                 (Ok(_), None) => continue,
             };
+
             let mut details = details.into_iter();
             let first = details.next().unwrap_or_default();
             table.add([
@@ -222,11 +228,14 @@ impl Comparison {
                 state,
                 first.into(),
             ]);
-            details.for_each(|line| table.add(["".into(), "".into(), "".into(), line.into()]));
+            for line in details {
+                table.add(["".into(), "".into(), "".into(), line.into()]);
+            }
         }
         table.render(colors())
     }
 
+    /// The state of a replica, and the lines for its column of details.
     fn describe(&self, answer: &Answer, reference: &Answer, is_shown: bool) -> (Cell, Vec<String>) {
         let mut details = answer.differences(reference);
         let state = match details.len() {
@@ -234,18 +243,19 @@ impl Comparison {
             0 => Cell::new("agrees", Tone::Good),
             _ => Cell::new("differs", Tone::Bad),
         };
-        let more = details.drain(MAX_SHOWN.min(details.len())..).count();
-        details.extend((more > 0).then(|| format!("{more} more differences are in --output json")));
-        details.extend(
-            answer
-                .source_error()
-                .map(|error| format!("it misses changes: {error}")),
-        );
-        details.extend(
-            answer.status["not_ready_because"]
-                .as_str()
-                .map(|why| format!("not ready: {why}")),
-        );
+
+        if details.len() > MAX_SHOWN {
+            let more = details.len() - MAX_SHOWN;
+            details.truncate(MAX_SHOWN);
+            details.push(format!("{more} more differences are in --output json"));
+        }
+        if let Some(error) = answer.source_error() {
+            details.push(format!("it misses changes: {error}"));
+        }
+        if let Some(why) = answer.status["not_ready_because"].as_str() {
+            details.push(format!("not ready: {why}"));
+        }
+
         if self.aspect == Aspect::Status {
             let status = &answer.status;
             let role = if answer.status["leader"] == true {

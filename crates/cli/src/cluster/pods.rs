@@ -21,6 +21,7 @@ const INSTANCE: &str = "app.kubernetes.io/instance";
 /// Searched after that of the context, for a user who may not list the pods of all namespaces.
 const USUAL_NAMESPACES: [&str; 2] = ["portcullis", "ingress-nginx"];
 
+/// A pod that runs the gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
     pub pod: ObjectName,
@@ -45,6 +46,7 @@ impl Cluster {
             })?,
             (found, _) => found?,
         };
+
         let gateways: BTreeSet<_> = found.iter().map(Replica::flags).collect();
         match gateways.len() {
             1 => Ok(found),
@@ -74,21 +76,25 @@ impl Cluster {
     }
 
     async fn list(&self, namespace: Option<&str>) -> Result<Vec<Replica>, ApiError> {
+        let selectors = match self.selector.as_deref() {
+            Some(selector) => vec![selector],
+            None => LABELS.to_vec(),
+        };
+
+        // A pod can match both selectors, and is listed once.
         let mut found = BTreeMap::new();
-        for labels in self
-            .selector
-            .as_deref()
-            .map_or(LABELS.to_vec(), |selector| vec![selector])
-        {
-            let pods = Collection::new(&["v1"], "pods").with_labels(labels);
-            let pods = namespace.into_iter().fold(pods, Collection::in_namespace);
+        for labels in selectors {
+            let mut pods = Collection::new(&["v1"], "pods").with_labels(labels);
+            if let Some(namespace) = namespace {
+                pods = pods.in_namespace(namespace);
+            }
             let page: Value = serde_json::from_slice(&self.api.get(&pods.path(&[])).await?)
                 .map_err(|_| ApiError::Unreadable)?;
             found.extend(
                 list(&page, "items")
                     .iter()
                     .filter_map(Replica::of)
-                    .map(|it| (it.pod.clone(), it)),
+                    .map(|replica| (replica.pod.clone(), replica)),
             );
         }
         Ok(found.into_values().collect())
@@ -97,23 +103,22 @@ impl Cluster {
 
 impl Replica {
     pub(super) fn of(pod: &Value) -> Option<Self> {
-        let (metadata, status, phase) = (
-            &pod["metadata"],
-            &pod["status"],
-            string(&pod["status"], "phase"),
-        );
+        let metadata = &pod["metadata"];
+        let status = &pod["status"];
+        let phase = string(status, "phase");
         if metadata["deletionTimestamp"].is_string() || matches!(phase, "Succeeded" | "Failed") {
             return None;
         }
+
         let container = list(&pod["spec"], "containers")
             .iter()
-            .find(|it| is_gateway(it))?;
+            .find(|container| is_gateway(container))?;
         Some(Self {
             pod: ObjectName::new(string(metadata, "namespace"), string(metadata, "name")),
             node: string(&pod["spec"], "nodeName").into(),
             is_ready: list(status, "conditions")
                 .iter()
-                .any(|it| it["type"] == "Ready" && it["status"] == "True"),
+                .any(|condition| condition["type"] == "Ready" && condition["status"] == "True"),
             not_running: (phase != "Running").then(|| phase.into()),
             admin_port: admin_port(container).unwrap_or(PORT),
             instance: string(&metadata["labels"], INSTANCE).into(),
@@ -148,6 +153,7 @@ fn is_gateway(container: &Value) -> bool {
     }
 }
 
+/// The port from the last flag, or else from the variable, or else the container port `admin`.
 fn admin_port(container: &Value) -> Option<u16> {
     let words: Vec<_> = arguments(container)
         .into_iter()
@@ -157,7 +163,12 @@ fn admin_port(container: &Value) -> Option<u16> {
         ["--admin-port" | "--healthz-port", port] => port.parse().ok(),
         _ => None,
     });
-    let named = |key, name: &str| list(container, key).iter().find(|it| it["name"] == name);
+
+    let named = |key, name: &str| {
+        list(container, key)
+            .iter()
+            .find(|entry| entry["name"] == name)
+    };
     flag.or_else(|| {
         string(named("env", "PORTCULLIS_ADMIN_PORT")?, "value")
             .parse()
