@@ -41,6 +41,7 @@ pub enum Output {
     Json,
 }
 
+/// Why a command got no usable answer from the admin port, or could not print it.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     #[error(
@@ -70,6 +71,7 @@ const MAX_BODY: usize = 256 * 1024 * 1024;
 /// With `share-ports`, each connection reaches one of the pods of the node at random.
 const ATTEMPTS_FOR_POD: usize = 32;
 
+/// A complete response of the admin port.
 pub(super) struct Reply {
     pub status: StatusCode,
     pod: Option<HeaderValue>,
@@ -83,14 +85,18 @@ impl AdminArgs {
             .json(self.selected.get().map_or("", String::as_str))
     }
 
+    /// Sends a GET request. The first one selects the gateway for all later ones.
     pub(super) fn request(&self, path: &str) -> Result<Reply, AdminError> {
-        let own_pod = PodIdentity::from_environment()
-            .pod()
-            .filter(|_| self.admin.is_none());
+        // With `--admin`, the user may well mean another pod.
+        let own_pod = match self.admin {
+            Some(_) => None,
+            None => PodIdentity::from_environment().pod(),
+        };
         let get = |address: &str| get(address, path, own_pod.as_ref().map(|pod| &*pod.name));
         if let Some(address) = self.selected.get() {
             return get(address);
         }
+
         let mut address = self.admin.as_deref().map_or_else(default_address, address);
         let mut answer = get(&address);
         if self.admin.is_none()
@@ -104,6 +110,7 @@ impl AdminArgs {
             );
             answer = get(&address);
         }
+
         self.selected.get_or_init(|| address);
         answer
     }
@@ -126,10 +133,10 @@ fn local(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
 
-/// That of a gateway that was started in the same container or environment.
+/// The admin port of a gateway that was started in the same container or environment.
 fn default_address() -> String {
-    if let Some(address) =
-        own_container::gateway_settings().and_then(|it| it.admin_addresses(false).last())
+    if let Some(address) = own_container::gateway_settings()
+        .and_then(|settings| settings.admin_addresses(false).last())
     {
         return if address.ip().is_unspecified() {
             local(address.port())
@@ -168,11 +175,12 @@ fn get(address: &str, path: &str, pod: Option<&str>) -> Result<Reply, AdminError
             problem,
         })
     };
+
     runtime.block_on(async {
-        let reply = timeout(TIMEOUT, reply_of(pod, attempt)).await;
-        reply
-            .map_err(|_| AdminError::Timeout(address.into()))??
-            .ok_or_else(|| AdminError::OtherPod(address.into()))
+        let Ok(reply) = timeout(TIMEOUT, reply_of(pod, attempt)).await else {
+            return Err(AdminError::Timeout(address.into()));
+        };
+        reply?.ok_or_else(|| AdminError::OtherPod(address.into()))
     })
 }
 
@@ -183,24 +191,20 @@ pub(super) async fn reply_of<E>(
 ) -> Result<Option<Reply>, E> {
     for _ in 0..ATTEMPTS_FOR_POD {
         let reply = attempt().await?;
-        if reply
-            .pod
-            .as_ref()
-            .zip(pod)
-            .is_none_or(|(found, wanted)| found == wanted)
-        {
-            return Ok(Some(reply));
+        match (&reply.pod, pod) {
+            (Some(found), Some(wanted)) if found != wanted => continue,
+            _ => return Ok(Some(reply)),
         }
     }
     Ok(None)
 }
 
-/// For the value of a query parameter.
+/// Encodes the value of a query parameter.
 pub fn encoded(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
-/// Returns host and port of a URL or an address without a port.
+/// Turns a URL, a host or a port into `HOST:PORT`.
 fn address(written: &str) -> String {
     let bare = written
         .strip_prefix("http://")
@@ -209,6 +213,7 @@ fn address(written: &str) -> String {
     if let Ok(port) = bare.strip_prefix(':').unwrap_or(bare).parse() {
         return local(port);
     }
+
     let has_port = match bare.rsplit_once(':') {
         Some((host, _)) => !host.contains(':') || host.ends_with(']'),
         None => false,

@@ -29,7 +29,7 @@ pub(super) fn misuse_of_plugin(arguments: &[OsString]) -> Option<&'static str> {
             .iter()
             .any(|word| word.as_encoded_bytes().starts_with(start.as_bytes()))
     };
-    let is_local_ca = arguments.get(1).is_some_and(|it| it == "ca")
+    let is_local_ca = arguments.get(1).is_some_and(|command| command == "ca")
         && !["--source", "--help", "-h"].into_iter().any(has);
     (is_plugin(arguments) && is_local_ca).then_some(
         "ca works on local files by default: add --source kubernetes, or run portcullis ca",
@@ -56,22 +56,28 @@ fn of_plugin(arguments: Vec<OsString>) -> Vec<OsString> {
     let mut words = arguments.iter().skip(1).cloned();
     while let Some(word) = words.next() {
         match (word.to_str().unwrap_or_default(), command.as_slice()) {
+            // kubectl's flag has a separate value, and ours only takes one after `=`.
             ("--cluster", _) => {
                 let name = words.next().unwrap_or_default();
                 rest.push(format!("--cluster={}", name.display()).into());
             }
             ("-A" | "--all-namespaces" | "--insecure-skip-tls-verify", _) => rest.push(word),
+            // Before the command, the value of a flag must not be mistaken for the command.
             (flag, []) if flag.starts_with('-') => {
                 let has_value = flag.contains('=') || !flag.starts_with("--") && flag.len() > 2;
                 rest.push(word);
-                rest.extend(words.by_ref().take(usize::from(!has_value)));
+                if !has_value {
+                    rest.extend(words.next());
+                }
             }
             (name, []) if FOR_CLUSTERS.contains(&name) => command.push(word),
+            // Any other command gets its arguments unchanged.
             (_, []) => return arguments,
             ("wait" | "renew", [certs]) if certs == "certs" => command.push(word),
             _ => rest.push(word),
         }
     }
+
     let names_a_port = rest
         .iter()
         .any(|word| word.as_encoded_bytes().starts_with(b"--admin"));

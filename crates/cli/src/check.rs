@@ -60,6 +60,7 @@ impl Check {
             objects,
             diagnostics,
         } = check(self.paths, loaded)?;
+
         let json = Json {
             diagnostics: &diagnostics,
         };
@@ -67,7 +68,9 @@ impl Check {
             .render(&json, |_| text(&diagnostics, objects, colors()))?
             .print()?;
         Ok(exit_code(
-            diagnostics.iter().all(|it| it.severity != Severity::Error),
+            diagnostics
+                .iter()
+                .all(|found| found.severity != Severity::Error),
         ))
     }
 
@@ -89,6 +92,7 @@ impl Check {
     }
 }
 
+/// Collects the problems of the settings, of the files that they name, and of the manifests.
 fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
     let Loaded { settings, notices } = loaded;
     let of_files = acme::check_files(&settings).map(|error| {
@@ -102,6 +106,7 @@ fn check(paths: Vec<PathBuf>, loaded: Loaded) -> anyhow::Result<CheckResult> {
     let mut databases = GeoFiles::default();
     databases.refresh(&settings, None);
     let of_files: Vec<_> = of_files.chain(databases.diagnostics()).collect();
+
     let Examined {
         objects,
         diagnostics,
@@ -134,44 +139,19 @@ fn text(diagnostics: &[Diagnostic], objects: usize, colors: bool) -> Text {
             .or_default()
             .push(diagnostic);
     }
+
     let mut text = Text::default();
     for (file, mut diagnostics) in files {
         text.line(file.unwrap_or(Path::new("objects")).display());
         diagnostics.sort_by(|a, b| b.severity.cmp(&a.severity).then_with(|| a.cmp(b)));
-        let rows: Vec<_> = diagnostics
-            .iter()
-            .map(|it| (it, printable(subject(it))))
-            .collect();
-        let width = |text: &dyn Fn(&(&&Diagnostic, String)) -> usize| {
-            rows.iter().map(text).max().unwrap_or(0)
-        };
-        let reasons = width(&|(it, _)| it.reason.as_str().len());
-        let subjects = width(&|(_, subject)| subject.chars().count()).min(MAX_SUBJECT_WIDTH);
-        for (it, subject) in &rows {
-            let (word, tone) = match it.severity {
-                Severity::Error => ("error  ", Tone::Bad),
-                Severity::Warning => ("warning", Tone::Warning),
-                Severity::Info => ("info   ", Tone::Faint),
-            };
-            let reason = it.reason;
-            let space = if subject.is_empty() && subjects == 0 {
-                ""
-            } else {
-                "  "
-            };
-            text.push("  ");
-            text.push_colored(word, tone, colors);
-            text.line(format!(
-                "  {reason:<reasons$}{space}{subject:<subjects$}  {}",
-                it.message
-            ));
-        }
+        add_rows(&mut text, &diagnostics, colors);
         text.line("");
     }
+
     let count = |severity| {
         diagnostics
             .iter()
-            .filter(|it| it.severity == severity)
+            .filter(|found| found.severity == severity)
             .count()
     };
     let [errors, warnings, infos] = [Severity::Error, Severity::Warning, Severity::Info].map(count);
@@ -185,6 +165,32 @@ fn text(diagnostics: &[Diagnostic], objects: usize, colors: bool) -> Text {
     text
 }
 
+/// Adds a line for each diagnostic, in aligned columns.
+fn add_rows(text: &mut Text, diagnostics: &[&Diagnostic], colors: bool) {
+    let subjects: Vec<_> = diagnostics
+        .iter()
+        .map(|found| printable(subject(found)))
+        .collect();
+    let reason_widths = diagnostics.iter().map(|found| found.reason.as_str().len());
+    let reason_width = reason_widths.max().unwrap_or(0);
+    let subject_widths = subjects.iter().map(|subject| subject.chars().count());
+    let subject_width = subject_widths.max().unwrap_or(0).min(MAX_SUBJECT_WIDTH);
+    let gap = if subject_width == 0 { "" } else { "  " };
+
+    for (diagnostic, subject) in diagnostics.iter().zip(subjects) {
+        let (word, tone) = match diagnostic.severity {
+            Severity::Error => ("error  ", Tone::Bad),
+            Severity::Warning => ("warning", Tone::Warning),
+            Severity::Info => ("info   ", Tone::Faint),
+        };
+        text.push("  ");
+        text.push_colored(word, tone, colors);
+        text.line(format!(
+            "  {:<reason_width$}{gap}{subject:<subject_width$}  {}",
+            diagnostic.reason, diagnostic.message
+        ));
+    }
+}
 /// Longer subjects shift only their own message.
 const MAX_SUBJECT_WIDTH: usize = 60;
 

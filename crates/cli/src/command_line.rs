@@ -72,11 +72,13 @@ fn without_values_of_variables(command: clap::Command) -> clap::Command {
         .mut_subcommands(without_values_of_variables)
 }
 
+/// On an error, the help, version or advice has been printed, and only the exit code is left.
 fn parse() -> Result<Command, ExitCode> {
     let arguments = arguments();
     if let Some(advice) = super::arguments::misuse_of_plugin(&arguments) {
         return Err(wrong_usage(advice));
     }
+
     let mut definition =
         own_container::with_defaults(without_values_of_variables(Cli::command()), &arguments);
     if is_plugin(&arguments) {
@@ -87,6 +89,7 @@ fn parse() -> Result<Command, ExitCode> {
         Ok(cli) => return Ok(cli.command),
         Err(error) => error,
     };
+
     if let Some(advice) = mistakes::single_dash(&definition, &arguments) {
         return Err(wrong_usage(advice));
     }
@@ -117,6 +120,7 @@ pub fn run() -> ExitCode {
     if !matches!(command, Command::Serve(_)) {
         portcullis_certs::crypto::install_provider();
     }
+
     let result = match command {
         Command::Proxy(args) => args.run(),
         Command::Trust(args) => args.run(),

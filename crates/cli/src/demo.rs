@@ -29,6 +29,7 @@ use terminal::Terminal;
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 
+/// The ports and the timing of a demo.
 pub struct DemoOptions {
     pub ports: Ports,
     /// Interval of certificate rotations.
@@ -104,7 +105,8 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
             _ = refresh.tick() => terminal.refresh(&rotations, &clients.stats),
         }
     }
-    // Before the gateway stops, so that its shutdown does not count as a failure.
+
+    // The clients stop before the gateway, so that its shutdown does not count as a failure.
     load.shutdown().await;
     let ended_well = gateway.stop().await?;
     terminal.print_summary(&rotations, &clients.stats, started.elapsed());
@@ -124,6 +126,7 @@ struct Rotations {
 }
 
 impl Rotations {
+    /// Stores a new certificate, and measures the time until a handshake presents it.
     async fn rotate(
         &mut self,
         authority: &DemoCa,
@@ -134,6 +137,7 @@ impl Rotations {
         files.rotate(&pair)?;
         let renamed = Instant::now();
         self.serials = (self.serials.1, pair.serial);
+
         // In a separate task, so that the other clients continue.
         let clients = clients.clone();
         let probe = spawn_local(async move {

@@ -38,6 +38,7 @@ pub struct DiffArgs {
     pub output: Format,
 }
 
+/// Why two versions cannot be compared.
 #[derive(Debug, thiserror::Error)]
 pub enum DiffError {
     #[error("cannot read {}: {source}", path.display())]
@@ -115,23 +116,31 @@ enum ChangedItem {
 }
 
 fn compare(old: &Path, new: &Path) -> Result<Report, DiffError> {
-    let mut certificates = Vec::new();
-    let (settings, objects) = match (is_folder(old)?, is_folder(new)?) {
-        (false, false) => (
-            load(Some(old.to_owned()), None)?.diff(&load(Some(new.to_owned()), None)?),
-            Vec::new(),
-        ),
-        (true, true) => {
-            let folders = (Folder::read(old)?, Folder::read(new)?);
-            let before = folder_settings(&folders.0)?;
-            let after = folder_settings(&folders.1)?;
-            let settings = before.diff(&after);
-            certificates = certificates::problems((old, before), (new, after))
-                .map_err(DiffError::Certificates)?;
-            (settings, folders.0.changes(&folders.1))
-        }
-        _ => return Err(DiffError::FolderAndFile(old.to_owned(), new.to_owned())),
-    };
+    match (is_folder(old)?, is_folder(new)?) {
+        (false, false) => compare_files(old, new),
+        (true, true) => compare_folders(old, new),
+        _ => Err(DiffError::FolderAndFile(old.to_owned(), new.to_owned())),
+    }
+}
+
+fn compare_files(old: &Path, new: &Path) -> Result<Report, DiffError> {
+    let before = load(Some(old.to_owned()), None)?;
+    let after = load(Some(new.to_owned()), None)?;
+    let changes = before.diff(&after).into_iter().map(ChangedItem::Setting);
+    Ok(Report::new(changes))
+}
+
+fn compare_folders(old: &Path, new: &Path) -> Result<Report, DiffError> {
+    let old_folder = Folder::read(old)?;
+    let new_folder = Folder::read(new)?;
+    let before = folder_settings(&old_folder)?;
+    let after = folder_settings(&new_folder)?;
+
+    let settings = before.diff(&after);
+    let certificates =
+        certificates::problems(old, before, new, after).map_err(DiffError::Certificates)?;
+    let objects = old_folder.changes(&new_folder);
+
     let settings = settings.into_iter().map(ChangedItem::Setting);
     // Changes of objects never require a restart.
     let objects = objects.into_iter().map(|change| ChangedItem::Object {
@@ -205,22 +214,24 @@ impl Report {
         if self.changes.is_empty() && self.certificates.is_empty() {
             return Text::from_line("No differences.");
         }
+
         let mut table = Table::new(["WHAT", "CHANGE", "CLASS", "EFFECT"]);
-        self.changes
-            .iter()
-            .for_each(|row| table.add(row.cells().map(Cell::from)));
+        for row in &self.changes {
+            table.add(row.cells().map(Cell::from));
+        }
         let mut text = table.render(false);
         text.line("");
         text.line(format!(
             "{} dynamic, {} restart-requiring",
             self.dynamic, self.restart
         ));
+
         if !self.certificates.is_empty() {
             text.line("");
             text.line("Certificates after the change:");
-            self.certificates
-                .iter()
-                .for_each(|problem| text.line(format!("  {problem}")));
+            for problem in &self.certificates {
+                text.line(format!("  {problem}"));
+            }
         }
         text
     }

@@ -15,6 +15,7 @@ use portcullis_store::objects::{Ingress, Object};
 use portcullis_store::{Event, Store};
 use portcullis_tls::tickets::Tickets;
 
+/// The result of compiling a set of objects once.
 pub(super) struct Examined {
     /// Number of objects.
     pub objects: usize,
@@ -45,10 +46,10 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
         .filter(|event| !matches!(event, Event::Close(_) | Event::Intermediates(..)))
         .count();
     let mut origins = Origins::default();
-    batch
-        .origins
-        .into_iter()
-        .for_each(|origin| origins.apply(origin));
+    for origin in batch.origins {
+        origins.apply(origin);
+    }
+
     let mut ingresses = Vec::new();
     let mut store = empty_store(&settings);
     store.set_snippet_settings(&settings);
@@ -58,6 +59,7 @@ pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<
         }
         store.apply(event);
     }
+
     let settings = Arc::new(settings);
     let now = clock::now();
     let empty = Compiled::empty(&settings, &Tickets::new(settings.ssl_session_timeout)?, now)?;

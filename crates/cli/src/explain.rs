@@ -42,22 +42,20 @@ impl ExplainArgs {
             encoded(&self.url),
             encoded(&self.method)
         );
-        path.extend(self.client.map(|client| format!("&client={client}")));
-        path.extend(
-            self.header
-                .iter()
-                .map(|header| format!("&header={}", encoded(header))),
-        );
-        let fails = |answer: &Value| answer["state"] == "fails";
-        self.target.print(
-            &Report {
-                path: &path,
-                aspect: Aspect::Steps,
-                table: &table,
-                fails,
-            },
-            WatchArgs::default(),
-        )
+        if let Some(client) = self.client {
+            path += &format!("&client={client}");
+        }
+        for header in &self.header {
+            path += &format!("&header={}", encoded(header));
+        }
+
+        let report = Report {
+            path: &path,
+            aspect: Aspect::Steps,
+            table: &table,
+            fails: |answer| answer["state"] == "fails",
+        };
+        self.target.print(&report, WatchArgs::default())
     }
 }
 
@@ -76,7 +74,9 @@ fn table(answer: &Value) -> Text {
             state(string(step, "state")),
             text.into(),
         ]);
-        repair(step).for_each(|line| table.add(["".into(), "".into(), line]));
+        for line in repair(step) {
+            table.add(["".into(), "".into(), line]);
+        }
     }
     table.render(colors())
 }

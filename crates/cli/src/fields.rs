@@ -29,12 +29,9 @@ pub fn state(word: &str) -> Cell {
 
 /// The weight of a backend in percent. Empty for the only backend of a rule.
 pub fn share(backend: &Value) -> String {
-    match backend["weight"]
-        .as_f64()
-        .zip(backend["total_weight"].as_f64())
-    {
-        Some((weight, total)) => format!("{}%", (weight * 10_000.0 / total).round() / 100.0),
-        None => String::new(),
+    match (backend["weight"].as_f64(), backend["total_weight"].as_f64()) {
+        (Some(weight), Some(total)) => format!("{}%", (weight * 10_000.0 / total).round() / 100.0),
+        _ => String::new(),
     }
 }
 

@@ -34,10 +34,12 @@ impl GenerationArgs {
         link.send(&FromGeneration::CanSupervise {
             formats: vec![SUPERVISOR_FORMAT],
         });
+
         let link = Rc::new(link);
         let Err(error) = serve(self.args, &link, &start) else {
             return Ok(ExitCode::SUCCESS);
         };
+
         link.send(&FromGeneration::Failed {
             reason: error_text(&error).trim_end().into(),
         });

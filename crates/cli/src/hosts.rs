@@ -36,28 +36,23 @@ impl HostsArgs {
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let group = !self.all && self.target.admin.output == Output::Table;
         let search = encoded(self.search.as_deref().unwrap_or_default());
-        let (path, aspect, table): (_, _, fn(&Value) -> Text) = if self.routes {
-            (
-                format!("/api/v1/hosts?q={search}"),
-                Aspect::Routes,
-                route_table,
-            )
+
+        let report = if self.routes {
+            Report {
+                path: &format!("/api/v1/hosts?q={search}"),
+                aspect: Aspect::Routes,
+                table: &route_table,
+                fails: |_| false,
+            }
         } else {
-            (
-                format!("/api/v1/verdicts?group={group}&q={search}"),
-                Aspect::Hosts,
-                table,
-            )
-        };
-        self.target.print(
-            &Report {
-                path: &path,
-                aspect,
+            Report {
+                path: &format!("/api/v1/verdicts?group={group}&q={search}"),
+                aspect: Aspect::Hosts,
                 table: &table,
                 fails: |_| false,
-            },
-            self.watch,
-        )
+            }
+        };
+        self.target.print(&report, self.watch)
     }
 }
 
@@ -73,6 +68,7 @@ fn table(answer: &Value) -> Text {
         "CAUSE",
         "ACCESS",
     ]);
+
     for host in list(answer, "hosts") {
         let name = string(host, "host");
         let endpoints = &host["endpoints"];
@@ -100,6 +96,7 @@ fn table(answer: &Value) -> Text {
             string(host, "access").into(),
         ]);
     }
+
     let mut text = table.render(colors());
     text.append(&ports::table(
         list(answer, "services"),
@@ -122,8 +119,11 @@ fn route_table(answer: &Value) -> Text {
         for route in list(host, "routes") {
             let selectors = list(route, "canary_by").iter().filter_map(Value::as_str);
             let mut notes = vec![share(route)];
-            notes.extend((route["canary"] == true).then(|| "canary".to_owned()));
+            if route["canary"] == true {
+                notes.push("canary".to_owned());
+            }
             notes.extend(selectors.map(|selector| format!("by {selector}")));
+
             table.add([
                 string(host, "host").into(),
                 string(route, "path").into(),

@@ -1,4 +1,15 @@
-//! Subcommands.
+//! The commands of the `portcullis` program, each in a module of its name.
+//!
+//! Start reading at [`command_line`], which parses the arguments and runs a command. Most are in
+//! one of three groups:
+//!
+//! - [`serve`], [`proxy`] and [`demo`] start a gateway, whose code is in `portcullis-daemon`.
+//! - [`check`], [`diff`] and [`migrate`] compile manifests without serving them, through `examine`.
+//! - [`status`], [`hosts`], [`problems`], [`explain`] and [`certs`] query a running gateway: through
+//!   its [`admin`] port, or through `cluster` for all replicas.
+//!
+//! Commands print through `output::Text`, which escapes control characters. The doc comments on
+//! types that derive from clap are the help texts.
 
 mod container;
 pub mod demo;

@@ -18,6 +18,7 @@ use super::output::Text;
 
 /// The message of clap, in which `advice` replaces the guesses by spelling.
 pub fn describe(mut error: Error, advice: Option<String>) -> Text {
+    // The context quotes the user's arguments, which can contain control characters.
     let escaped = |(kind, value): (ContextKind, &ContextValue)| match value {
         ContextValue::String(text) => Some((kind, ContextValue::String(printable(text)))),
         ContextValue::Strings(all) => Some((
@@ -33,6 +34,7 @@ pub fn describe(mut error: Error, advice: Option<String>) -> Text {
     for (kind, value) in error.context().filter_map(escaped).collect::<Vec<_>>() {
         error.insert(kind, value);
     }
+
     if let Some(advice) = advice {
         error.remove(ContextKind::SuggestedSubcommand);
         error.remove(ContextKind::SuggestedArg);
@@ -48,14 +50,15 @@ fn tip(text: impl std::fmt::Display) -> StyledStr {
     printable(text).into()
 }
 
-/// `arguments` start with the program.
+/// Advice for an error of clap, if the intention can be guessed. `arguments` include the program.
 pub fn about_arguments(error: &Error, root: &Command, arguments: &[OsString]) -> Option<String> {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let named = arguments.get(1).and_then(|name| root.find_subcommand(name));
     let command = named.map_or("", Command::get_name);
     let argument = context(ContextKind::InvalidArg);
-    // Without the name of its value.
+    // clap appends the name of the flag's value.
     let flag = argument.split([' ', '=', '[']).next().unwrap_or_default();
+
     match error.kind() {
         ErrorKind::InvalidSubcommand if named.is_none() => {
             about_command(&context(ContextKind::InvalidSubcommand))
@@ -124,14 +127,18 @@ fn about_command(word: &str) -> Option<String> {
 /// A flag of Portcullis in the wrong place.
 fn about_flag(root: &Command, command: &str, flag: &str, is_misspelled: bool) -> Option<String> {
     let name = flag.strip_prefix("--")?;
-    let has_flag = |it: &&Command| {
-        !it.is_hide_set() && it.get_arguments().any(|arg| arg.get_long() == Some(name))
+    let has_flag = |other: &&Command| {
+        !other.is_hide_set()
+            && other
+                .get_arguments()
+                .any(|arg| arg.get_long() == Some(name))
     };
     let others: Vec<_> = root
         .get_subcommands()
         .filter(has_flag)
         .map(Command::get_name)
         .collect();
+
     match (command, field(name)) {
         ("", _) => others
             .first()
@@ -182,7 +189,9 @@ fn about_value(flag: &str, value: &str) -> Option<String> {
 pub fn about_path(path: &Path) -> Option<String> {
     let name = path.to_str()?;
     let exists = path.exists();
-    let advice = if let Some(advice) = habits::file(path).filter(|_| !path.is_dir()) {
+    let advice = if let Some(advice) = habits::file(path)
+        && !path.is_dir()
+    {
         advice
     } else if path.join("index.html").is_file() {
         habits::NO_FILE_SERVER
@@ -213,15 +222,15 @@ pub fn unread_settings(folder: &Path) -> Option<String> {
 }
 
 pub fn warn_about_paths(paths: &[PathBuf]) {
-    let missing = |path: &Path| {
-        let is_missing = !path.try_exists().unwrap_or(true);
-        is_missing.then(|| format!("{} does not exist: correct the path", path.display()))
-    };
-    for advice in paths
-        .iter()
-        .filter_map(|path| about_path(path).or_else(|| missing(path)))
-    {
-        errln!("warning: {advice}");
+    for path in paths {
+        if let Some(advice) = about_path(path) {
+            errln!("warning: {advice}");
+        } else if let Ok(false) = path.try_exists() {
+            errln!(
+                "warning: {} does not exist: correct the path",
+                path.display()
+            );
+        }
     }
 }
 

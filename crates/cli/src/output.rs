@@ -27,9 +27,11 @@ macro_rules! errln {
     ($($format:tt)+) => { $crate::output::Text::from_line(format!($($format)+)).print_to_stderr() };
 }
 
+/// Output in which every control character was put by the program.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Text(String);
 
+/// What a color says about a piece of text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tone {
     Plain,
@@ -89,9 +91,12 @@ impl Text {
     }
 
     pub fn push_colored(&mut self, text: impl Display, tone: Tone, colors: bool) {
+        let tone = if colors { tone } else { Tone::Plain };
         let code = match tone {
-            _ if !colors => return self.push(text),
-            Tone::Plain => return self.push(text),
+            Tone::Plain => {
+                self.push(text);
+                return;
+            }
             Tone::Good => 32,
             Tone::Warning => 33,
             Tone::Bad => 31,
@@ -141,7 +146,9 @@ impl Text {
 impl<T: Display> FromIterator<T> for Text {
     fn from_iter<I: IntoIterator<Item = T>>(lines: I) -> Self {
         let mut text = Self::default();
-        lines.into_iter().for_each(|line| text.line(line));
+        for line in lines {
+            text.line(line);
+        }
         text
     }
 }

@@ -23,12 +23,14 @@ const OF_CA: [&str; 6] = [
     "trust_domain",
 ];
 
-/// Without the ConfigMap.
+/// The sources of the gateway's settings, except its ConfigMap.
 pub fn gateway_inputs() -> Option<Inputs> {
     let arguments = main_process()?;
-    let arguments = arguments
-        .get(1..)
-        .filter(|it| it.first().is_some_and(|first| first == "serve"))?;
+    let (_program, arguments) = arguments.split_first()?;
+    if arguments.first()? != "serve" {
+        return None;
+    }
+
     let matches = ServeArgs::augment_args(Command::new("serve"))
         .try_get_matches_from(arguments)
         .ok()?;
@@ -49,19 +51,23 @@ pub fn with_defaults(definition: Command, arguments: &[OsString]) -> Command {
     if arguments.get(1).is_none_or(|command| command != "ca") || has("serve") {
         return definition;
     }
+
     let mut defaults = gateway_settings()
         .map(of_gateway)
         .or_else(|| of_ca(&definition))
         .unwrap_or_default();
     // For this command, the flag changes the subject of the root.
     defaults.retain(|(id, _)| *id != "trust_domain" || !has("rotate-key"));
-    definition.mut_subcommand("ca", |command| {
-        defaults.into_iter().fold(command, |command, (id, value)| {
-            command.mut_arg(id, |it| it.default_value(value))
-        })
+
+    definition.mut_subcommand("ca", |mut command| {
+        for (id, value) in defaults {
+            command = command.mut_arg(id, |arg| arg.default_value(value));
+        }
+        command
     })
 }
 
+/// The values for the flags in [`OF_CA`], from the settings of a gateway.
 fn of_gateway(settings: Settings) -> Vec<(&'static str, OsString)> {
     let source = if settings.source.capabilities().api_server {
         "kubernetes"
@@ -73,6 +79,7 @@ fn of_gateway(settings: Settings) -> Vec<(&'static str, OsString)> {
     } else {
         settings.mesh_trust_domain
     };
+
     let values = [
         Some(source.into()),
         settings.kubeconfig.map(PathBuf::into_os_string),
@@ -100,12 +107,14 @@ fn of_ca(definition: &Command) -> Option<Vec<(&'static str, OsString)>> {
     Some(OF_CA.into_iter().filter_map(value).collect())
 }
 
-/// Its arguments. It is process 1, unless the pod shares one process namespace.
+/// The arguments of the container's main process. It is process 1, unless the pod shares one
+/// process namespace.
 fn main_process() -> Option<Vec<OsString>> {
     let first = arguments_of(Path::new("/proc/1"));
     if first.is_some() || std::env::var_os("KUBERNETES_SERVICE_HOST").is_none() {
         return first;
     }
+
     // Processes that the runtime has started have no parent in the namespace.
     let is_started_outside = |process: &PathBuf| {
         fs::read_to_string(process.join("status"))

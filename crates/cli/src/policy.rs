@@ -114,6 +114,7 @@ fn print_documents(args: &CompileArgs, output: Format) -> anyhow::Result<ExitCod
             && !policies.is_refused(&policy.name)
     });
     let printed = printed.map(|policy| &**policy);
+
     match output {
         Format::Text => {
             let mut yaml = Vec::new();
@@ -130,6 +131,7 @@ fn print_documents(args: &CompileArgs, output: Format) -> anyhow::Result<ExitCod
             print_json(json!({ "policies": printed }), &documents, &policies)?;
         }
     }
+
     if !documents.authorizations.is_empty() {
         errln!("info: Authorization documents are already compiled and are not printed");
     }
@@ -160,6 +162,7 @@ fn explain(args: ExplainArgs, output: Format) -> anyhow::Result<ExitCode> {
         Ok(workload) => workload,
         Err(ambiguous) => return Ok(wrong_usage(&ambiguous)),
     };
+
     let applicable = workload.policies(&documents, &policies);
     match output {
         Format::Text => print(&explain::explain(&policies, &workload, &applicable))?,
@@ -222,7 +225,9 @@ fn print_json(mut result: Value, documents: &Documents, policies: &Policies) -> 
 /// Prints all diagnostics. The exit code is 1 if there is an error.
 fn report(documents: &Documents, policies: &Policies) -> ExitCode {
     let all = diagnostics(documents, policies);
-    all.iter().for_each(print_diagnostic);
+    for diagnostic in &all {
+        print_diagnostic(diagnostic);
+    }
     exit_code(
         all.iter()
             .all(|diagnostic| diagnostic.severity != Severity::Error),

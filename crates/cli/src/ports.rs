@@ -33,6 +33,7 @@ pub fn table(ports: &[Value], more: u64) -> Text {
                 .into(),
         ]);
     }
+
     let mut text = Text::from_line("");
     text.append(&table.render(colors()));
     if more > 0 {

@@ -53,6 +53,7 @@ fn table(answer: &Value) -> Text {
     if unready.is_none() && problems.is_empty() && diagnostics.is_empty() {
         return Text::from_line("No problems.");
     }
+
     let mut table = Table::new(["STATE", "PROBLEM"]);
     if let Some(reason) = unready {
         table.add([
@@ -60,13 +61,16 @@ fn table(answer: &Value) -> Text {
             format!("The gateway is not ready: {reason}.").into(),
         ]);
     }
+
     for problem in problems {
         table.add([
             state(string(problem, "state")),
             string(problem, "message").into(),
         ]);
         table.add(["".into(), Cell::new(effect(problem), Tone::Faint)]);
-        repair(problem).for_each(|line| table.add(["".into(), line]));
+        for line in repair(problem) {
+            table.add(["".into(), line]);
+        }
     }
     for diagnostic in diagnostics {
         table.add([
@@ -101,7 +105,7 @@ fn origin(diagnostic: &Value) -> String {
     let [file, field, reason] = ["file", "field", "reason"].map(|key| string(diagnostic, key));
     let parts: Vec<_> = [file, object.trim(), field, reason]
         .into_iter()
-        .filter(|it| !it.is_empty())
+        .filter(|part| !part.is_empty())
         .collect();
     parts.join(", ")
 }

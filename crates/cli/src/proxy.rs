@@ -121,6 +121,7 @@ impl ProxyArgs {
     /// # Errors
     /// The manifests or the local CA cannot be written.
     pub fn run(self) -> anyhow::Result<ExitCode> {
+        // Several commands can share a gateway, so the names of their objects must differ.
         let suffix = if self.save.is_some() {
             String::new()
         } else {
@@ -138,18 +139,22 @@ impl ProxyArgs {
                 suffix: &suffix,
             },
         );
+
         if let Some(file) = &self.save {
             save(file, &manifests, login.is_some())?;
-            let flags = self.serve_flags(&self.options(&sites), self.ports(&sites, &[], None));
+            let flags =
+                self.serve_flags(&self.options(&sites), self.select_ports(&sites, &[], None));
             outln!("Wrote {}. To serve it:", file.display());
             outln!("  portcullis serve {} {}", file.display(), flags.join(" "));
             return Ok(ExitCode::SUCCESS);
         }
+
         let state_dir = state_files::folder(self.state_dir.as_deref())?;
         if self.uses_local_ca(&sites) {
             prepare_local_ca(&state_dir).map_err(container::with_volume_advice)?;
         }
         stop_with_terminal();
+
         let hosts = sites.iter().map(Site::place).collect();
         self.serve(
             &state_dir,
@@ -170,30 +175,36 @@ impl ProxyArgs {
         let unwritable = || format!("cannot write to {}", state_dir.display());
         let options = self.options(sites);
         let mut previous = None;
+
+        // The registry stays locked from the search until the sites are added or the new gateway is
+        // registered, so that two commands do not both start one.
         let (registry, taken) = loop {
-            // Not in /tmp, from which systems delete old files.
+            // The registry is not in /tmp, from which systems delete old files.
             let registry = Registry::lock(state_dir).with_context(unwritable)?;
             let mut taken = Vec::new();
             let Some(client) = self.find_gateway(state_dir, &options, previous, &mut taken)? else {
                 break (registry, taken);
             };
+
             let ports = client.offer.ports;
             check_targets(sites, ports).map_err(anyhow::Error::msg)?;
             let connection = client
                 .add(&own)
                 .context("cannot add to the running portcullis proxy")?;
             drop(registry);
+
             self.print_sites(sites, ports.https, has_login);
             outln!(
                 "Added to the running portcullis proxy, which logs the requests. Ctrl-C removes the sites again."
             );
-            if !outlives(connection, ports, state_dir)? {
+            if !wait_for_takeover(connection, ports, state_dir)? {
                 return Ok(ExitCode::SUCCESS);
             }
             outln!("That command has stopped; this one continues to serve its sites.");
             previous = Some(ports);
         };
-        let ports = self.ports(sites, &taken, previous);
+
+        let ports = self.select_ports(sites, &taken, previous);
         let flags = self.serve_flags(&options, ports);
         let entry = registry
             .add("proxy", ports.admin)
@@ -201,6 +212,7 @@ impl ProxyArgs {
         let server =
             Server::start(entry.path(), Offer { ports, options }, own).with_context(unwritable)?;
         drop(registry);
+
         self.print_sites(sites, ports.https, has_login);
         let arguments = [server.manifests().into()]
             .into_iter()
@@ -216,7 +228,8 @@ impl ProxyArgs {
         )
     }
 
-    /// One that would serve the sites as requested. Adds the ports of the others to `taken`.
+    /// Finds a running gateway that would serve the sites as requested. Adds the ports of the
+    /// others to `taken`.
     fn find_gateway(
         &self,
         state_dir: &Path,
@@ -236,28 +249,34 @@ impl ProxyArgs {
                 // A demo, or a gateway that stops.
                 Err(_) => continue,
             };
+
             let ports = client.offer.ports.all();
-            let admin = self.admin_port.filter(|_| previous.is_none());
+            // A successor may have another admin port, because a gateway that drains keeps its own.
+            let admin = if previous.is_none() {
+                self.admin_port
+            } else {
+                None
+            };
             let mut wanted = [self.http_port, self.https_port, admin]
                 .into_iter()
                 .zip(ports);
             let has_other_ports =
                 wanted.any(|(wanted, running)| wanted.is_some_and(|port| port != running));
-            match options
-                .difference(&client.offer.options)
-                .or(has_other_ports.then_some("it has other ports"))
-            {
+            difference = match options.difference(&client.offer.options) {
+                Some(found) => Some(found),
+                None if has_other_ports => Some("it has other ports"),
                 None => return Ok(Some(client)),
-                found => difference = found,
-            }
+            };
             taken.extend(ports);
         }
+
         if let Some(difference) = difference {
             outln!("Starting a gateway beside the running portcullis proxy, because {difference}.");
         }
         Ok(None)
     }
 
+    /// Parses the sites and the login. An error is a message about wrong usage.
     fn validate(&self, suffix: &str) -> Result<(Vec<Site>, Option<Login>), String> {
         let sites = site::parse(&self.sites)?;
         for Site { host, .. } in &sites {
@@ -270,12 +289,14 @@ impl ProxyArgs {
                 ));
             }
         }
+
         if self.strip_prefix && sites.iter().all(|site| site.prefix.is_empty()) {
             return Err(
                 "--strip-prefix: no host has a path: write one, as in app.localhost/api 4000"
                     .into(),
             );
         }
+
         // A port that is selected later is never that of a target.
         let [http, https] = self.fixed_ports().map(Option::unwrap_or_default);
         check_targets(
@@ -286,6 +307,7 @@ impl ProxyArgs {
                 admin: 0,
             },
         )?;
+
         if self
             .acme_email
             .as_ref()
@@ -300,10 +322,11 @@ impl ProxyArgs {
         if !self.save.as_deref().is_none_or(is_manifest) {
             return Err("--save: the file name must end with .yaml, as in site/app.yaml".into());
         }
+
         Ok((sites, self.login.read(suffix)?))
     }
 
-    /// For HTTP and HTTPS.
+    /// The HTTP and HTTPS ports that the flags determine. Public certificates imply 80 and 443.
     fn fixed_ports(&self) -> [Option<u16>; 2] {
         let public = |port| self.acme_email.as_ref().map(|_| port);
         [
@@ -312,8 +335,9 @@ impl ProxyArgs {
         ]
     }
 
-    /// The search for free ports starts at the `previous` ones, so that URLs stay the same.
-    fn ports(&self, sites: &[Site], taken: &[u16], previous: Option<Ports>) -> Ports {
+    /// Selects a free port wherever the flags name none. The search starts at the `previous` ports,
+    /// so that URLs stay the same.
+    fn select_ports(&self, sites: &[Site], taken: &[u16], previous: Option<Ports>) -> Ports {
         let [http, https] = self.fixed_ports();
         // A target may not be running yet.
         let targets = sites.iter().map(|site| Some(site.target.port));
@@ -322,6 +346,7 @@ impl ProxyArgs {
             .flatten()
             .chain(taken.iter().copied())
             .collect();
+
         let mut select = |first: u16| {
             let is_usable =
                 |port: &u16| !taken.contains(port) && (self.save.is_some() || is_free(*port));
@@ -331,6 +356,7 @@ impl ProxyArgs {
             taken.push(port);
             port
         };
+
         let defaults = Settings::default();
         let first = previous.unwrap_or(Ports {
             http: defaults.http_port,
@@ -359,7 +385,7 @@ impl ProxyArgs {
         let mut addresses: Vec<_> = self
             .bind_address
             .iter()
-            .flat_map(|it| &it.0)
+            .flat_map(|value| &value.0)
             .copied()
             .collect();
         if addresses.is_empty() && self.acme_email.is_none() && !container::is_own_image() {
@@ -367,6 +393,7 @@ impl ProxyArgs {
         }
         addresses.sort();
         addresses.dedup();
+
         Options {
             addresses,
             acme_email: self.acme_email.clone(),
@@ -380,52 +407,48 @@ impl ProxyArgs {
         }
     }
 
+    /// The flags of `portcullis serve` for these options, without those that have their default.
     fn serve_flags(&self, options: &Options, ports: Ports) -> Vec<String> {
+        let mut flags = Vec::new();
+        if options.local_ca {
+            flags.push("--local-ca".to_owned());
+        }
+        for address in &options.addresses {
+            flags.push(format!("--bind-address={address}"));
+        }
+
         let defaults = Settings::default();
-        let unless_default = |port: u16, default| (port != default).then(|| port.to_string());
-        let public: Vec<_> = options
-            .acme_addresses
-            .iter()
-            .map(ToString::to_string)
-            .collect();
-        let values = [
-            ("http-port", unless_default(ports.http, defaults.http_port)),
-            (
-                "https-port",
-                unless_default(ports.https, defaults.https_port),
-            ),
-            (
-                "admin-port",
-                unless_default(ports.admin, defaults.admin_port),
-            ),
-            ("acme-email", self.acme_email.clone()),
-            ("acme-directory", self.acme_directory.clone()),
-            (
-                "acme-addresses",
-                Some(public.join(",")).filter(|list| !list.is_empty()),
-            ),
-            (
-                "state-dir",
-                self.state_dir
-                    .as_ref()
-                    .map(|folder| folder.display().to_string()),
-            ),
-        ];
-        let addresses = options
-            .addresses
-            .iter()
-            .map(|address| ("bind-address", Some(address.to_string())));
-        let flags = addresses
-            .chain(values)
-            .filter_map(|(name, value)| Some(format!("--{name}={}", value?)));
-        options
-            .local_ca
-            .then(|| "--local-ca".to_owned())
-            .into_iter()
-            .chain(flags)
-            .collect()
+        for (name, port, default) in [
+            ("http-port", ports.http, defaults.http_port),
+            ("https-port", ports.https, defaults.https_port),
+            ("admin-port", ports.admin, defaults.admin_port),
+        ] {
+            if port != default {
+                flags.push(format!("--{name}={port}"));
+            }
+        }
+
+        if let Some(email) = &self.acme_email {
+            flags.push(format!("--acme-email={email}"));
+        }
+        if let Some(url) = &self.acme_directory {
+            flags.push(format!("--acme-directory={url}"));
+        }
+        if !options.acme_addresses.is_empty() {
+            let public: Vec<_> = options
+                .acme_addresses
+                .iter()
+                .map(ToString::to_string)
+                .collect();
+            flags.push(format!("--acme-addresses={}", public.join(",")));
+        }
+        if let Some(folder) = &self.state_dir {
+            flags.push(format!("--state-dir={}", folder.display()));
+        }
+        flags
     }
 
+    /// Prints the URL and target of each site, and what the user may still have to set up.
     fn print_sites(&self, sites: &[Site], https_port: u16, has_login: bool) {
         let port = if https_port == 443 {
             String::new()
@@ -439,10 +462,12 @@ impl ProxyArgs {
             .map(|site| url(site).len())
             .max()
             .unwrap_or_default();
+
         outln!();
-        sites
-            .iter()
-            .for_each(|site| outln!("  {:width$}  ->  {}", url(site), site.target.url()));
+        for site in sites {
+            outln!("  {:width$}  ->  {}", url(site), site.target.url());
+        }
+
         if container::is_own_image() && sites.iter().any(|site| site.target.is_local()) {
             outln!();
             outln!(
@@ -452,13 +477,15 @@ impl ProxyArgs {
                 "machine, write host.containers.internal:PORT (podman) or host.docker.internal:PORT (Docker)."
             );
         }
+
         if has_login {
             outln!();
             outln!("The client at the provider needs these redirect URIs:");
-            hosts
-                .iter()
-                .for_each(|host| outln!("  https://{host}{port}{CALLBACK_PATH}"));
+            for host in &hosts {
+                outln!("  https://{host}{port}{CALLBACK_PATH}");
+            }
         }
+
         let unresolved: Vec<_> = hosts
             .into_iter()
             .filter(|host| !is_within(host, "localhost") && !host.contains('*'))
@@ -490,7 +517,7 @@ fn is_free(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 
-/// Of the settings in the environment that are no flags of this command.
+/// Hashes the settings in the environment that are not also flags of this command.
 fn hash_of_variables() -> String {
     const FLAGS: [&str; 6] = [
         "HTTP_PORT",
@@ -512,7 +539,7 @@ fn hash_of_variables() -> String {
 }
 
 /// Waits until the gateway of another command has stopped and released its ports. Returns `false` after a signal.
-fn outlives(connection: UnixStream, ports: Ports, state_dir: &Path) -> io::Result<bool> {
+fn wait_for_takeover(connection: UnixStream, ports: Ports, state_dir: &Path) -> io::Result<bool> {
     const POLL: Duration = Duration::from_millis(20);
     let has_successor = || {
         let mut clients = running::list(state_dir)
@@ -520,6 +547,7 @@ fn outlives(connection: UnixStream, ports: Ports, state_dir: &Path) -> io::Resul
             .filter_map(|(folder, _)| Client::connect(&folder).ok());
         clients.any(|client| client.offer.ports.https == ports.https)
     };
+
     connection.set_nonblocking(true)?;
     runtime::current_thread()?.block_on(async {
         let termination = runtime::termination()?;
@@ -530,6 +558,7 @@ fn outlives(connection: UnixStream, ports: Ports, state_dir: &Path) -> io::Resul
             }
         };
         let stopped = async {
+            // The other command sends nothing more, so the read ends when it closes the connection.
             let _ = connection.read_u8().await;
             let _ = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
         };
@@ -543,7 +572,9 @@ fn outlives(connection: UnixStream, ports: Ports, state_dir: &Path) -> io::Resul
 
 fn save(file: &Path, manifests: &str, has_secrets: bool) -> anyhow::Result<()> {
     let write = || {
-        file.parent().map_or(Ok(()), fs::create_dir_all)?;
+        if let Some(folder) = file.parent() {
+            fs::create_dir_all(folder)?;
+        }
         let mode = if has_secrets { 0o600 } else { 0o666 };
         let mut file = File::options()
             .write(true)

@@ -32,8 +32,9 @@ pub struct WatchArgs {
     pub watch: bool,
 }
 
+/// What a command requests from the gateway, and how it presents the answer.
 pub struct Report<'a> {
-    /// On the admin port.
+    /// The path and query on the admin port.
     pub path: &'a str,
     /// What replicas must agree on.
     pub aspect: Aspect,
@@ -48,17 +49,17 @@ enum Answer {
 }
 
 impl TargetArgs {
-    /// After its first answer, a watch continues while the gateway does not respond.
+    /// Prints the report once, or with `--watch` after each change.
     pub fn print(
         &self,
         report: &Report<'_>,
         WatchArgs { watch }: WatchArgs,
     ) -> anyhow::Result<ExitCode> {
-        let cluster = self
-            .cluster
-            .is_used()
-            .then(|| Cluster::connect(&self.cluster))
-            .transpose()?;
+        let cluster = if self.cluster.is_used() {
+            Some(Cluster::connect(&self.cluster)?)
+        } else {
+            None
+        };
         let ask = || match &cluster {
             Some(cluster) => {
                 Comparison::of(cluster, report.path, report.aspect).map(Answer::Replicas)
@@ -71,23 +72,20 @@ impl TargetArgs {
             }
             answer => answer?,
         };
+
         let mut shown = Text::default();
         loop {
             let text = self
                 .text(&answer, report, watch)
                 .map_err(AdminError::Write)?;
-            let is_read = match if text == shown {
-                Ok(())
-            } else {
-                text.print_completely()
-            } {
-                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => false,
-                written => written.map(|()| true).map_err(AdminError::Write)?,
-            };
-            if !watch || !is_read {
+            let has_reader = text == shown || print_to_reader(&text)?;
+            if !watch || !has_reader {
                 return Ok(exit_code(!answer.fails(report)));
             }
+
             shown = text;
+            // After its first answer, a watch outlasts outages. Clearing `shown` reports each outage
+            // once, and prints the next answer even if it is unchanged.
             answer = loop {
                 sleep(INTERVAL);
                 match ask() {
@@ -114,6 +112,7 @@ impl TargetArgs {
             (Output::Table, Answer::One(answer)) => (report.table)(answer),
             (Output::Table, Answer::Replicas(comparison)) => comparison.text(report.table),
         };
+
         if !watch {
             return Ok(table);
         }
@@ -123,6 +122,14 @@ impl TargetArgs {
     }
 }
 
+/// Returns `false` if the reader has exited, as `head` does.
+fn print_to_reader(text: &Text) -> Result<bool, AdminError> {
+    match text.print_completely() {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(AdminError::Write(error)),
+    }
+}
 impl Answer {
     fn fails(&self, report: &Report<'_>) -> bool {
         match self {

@@ -29,6 +29,7 @@ pub struct RestartArgs {
     pub timeout: u64,
 }
 
+/// Why no new generation serves.
 #[derive(Debug, thiserror::Error)]
 pub enum RestartError {
     #[error("the admin port does not report the process ID of the supervisor")]
@@ -59,6 +60,7 @@ impl RestartArgs {
         let before = self.admin.get("/api/v1/status")?;
         let old = serving(&before);
         send_hangup(number(&before, "supervisor"), number(&before, "pid"))?;
+
         let started = Instant::now();
         let limit = Duration::from_secs(self.timeout);
         let mut has_started = false;
@@ -74,17 +76,15 @@ impl RestartArgs {
                 })?;
                 return Ok(ExitCode::SUCCESS);
             }
-            let starting = newest(&status, "starting") > old;
-            match status["last_restart_error"].as_str() {
+
+            if newest(&status, "starting") > old {
+                has_started = true;
+            } else if let Some(error) = status["last_restart_error"].as_str() {
                 // An error from before this restart remains until the new generation starts.
-                Some(error)
-                    if !starting
-                        && (has_started
-                            || before["last_restart_error"].as_str() != Some(error)) =>
-                {
+                let is_new = has_started || before["last_restart_error"].as_str() != Some(error);
+                if is_new {
                     return Err(RestartError::Failed(error.replace('\n', "; ")).into());
                 }
-                _ => has_started |= starting,
             }
         }
         Err(RestartError::Timeout(self.timeout).into())

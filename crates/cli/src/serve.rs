@@ -63,21 +63,23 @@ impl Serve {
         let logging = Rc::new(Logging::start(&settings)?);
 
         let paths = settings.manifests.iter();
-        let unread = paths
+        let mut warnings: Vec<_> = paths
             .clone()
-            .filter(|_| inputs.file.is_none())
-            .filter_map(|it| mistakes::unread_settings(it));
-        for advice in paths
             .filter_map(|path| mistakes::about_path(path))
-            .chain(unread)
-        {
+            .collect();
+        if inputs.file.is_none() {
+            warnings.extend(paths.filter_map(|folder| mistakes::unread_settings(folder)));
+        }
+        for advice in warnings {
             tracing::warn!("{advice}");
         }
-        Ok(
-            supervisor::run(arguments, logging.clone(), shutdown).unwrap_or_else(|error| {
+
+        match supervisor::run(arguments, logging.clone(), shutdown) {
+            Ok(code) => Ok(code),
+            Err(error) => {
                 tracing::error!("not started: {}", with_causes(&error));
-                ExitCode::FAILURE
-            }),
-        )
+                Ok(ExitCode::FAILURE)
+            }
+        }
     }
 }

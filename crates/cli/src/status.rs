@@ -34,6 +34,7 @@ impl StatusArgs {
             outln!("{}", reply.excerpt());
             return Ok(exit_code(reply.status.is_success()));
         }
+
         let table = &|answer: &Value| report(answer, &self.ports(), colors());
         let report = Report {
             path: "/api/v1/status",
@@ -46,9 +47,12 @@ impl StatusArgs {
 
     /// Empty for a cluster, and for older versions, which do not have this path.
     fn ports(&self) -> Text {
+        if self.target.cluster.is_used() {
+            return Text::default();
+        }
+
         let path = format!("/api/v1/ports?limit={}", ports::LIMIT);
-        let all = (!self.target.cluster.is_used()).then(|| self.target.admin.get(&path).ok());
-        let all = all.flatten().unwrap_or_default();
+        let all = self.target.admin.get(&path).unwrap_or_default();
         ports::table(
             list(&all, "ports"),
             number(&all, "rows").saturating_sub(ports::LIMIT as u64),
@@ -63,11 +67,37 @@ fn report(status: &Value, ports: &Text, colors: bool) -> Text {
     }
     let mut text = facts.render(colors);
     text.append(ports);
+
     let mut section = |table: Text| {
         text.line("");
         text.append(&table);
     };
 
+    section(workers(status).render(colors));
+    // A single generation is already covered by the first table.
+    if list(status, "generations").len() > 1 {
+        section(generations(status).render(colors));
+    }
+    if !list(status, "pending_restart").is_empty() {
+        section(pending_restart(status).render(colors));
+    }
+    if let Some(error) = status["last_restart_error"].as_str() {
+        section(error_lines("last restart failed", error).render(colors));
+    }
+    if let Some(error) = status["settings"]["error"].as_str() {
+        section(error_lines("last change of the settings rejected", error).render(colors));
+    }
+
+    if number(&status["diagnostics"], "error") > 0 {
+        let advice = "For errors and their repairs, run portcullis problems.";
+        text.line("");
+        text.push_colored(advice, Tone::Faint, colors);
+        text.line("");
+    }
+    text
+}
+
+fn workers(status: &Value) -> Table<7> {
     let mut workers = Table::new([
         "WORKER",
         "PID",
@@ -91,61 +121,47 @@ fn report(status: &Value, ports: &Text, colors: bool) -> Text {
             number("handshakes_failed"),
         ]);
     }
-    section(workers.render(colors));
-
-    // A single generation is already covered by the first table.
-    if list(status, "generations").len() > 1 {
-        let mut generations =
-            Table::new(["GENERATION", "PID", "STATE", "CONNECTIONS", "WAITING FOR"]);
-        for generation in list(status, "generations") {
-            let connections = generation["connections"]
-                .as_u64()
-                .map_or(String::new(), |n| n.to_string());
-            generations.add([
-                number(generation, "generation").to_string().into(),
-                number(generation, "pid").to_string().into(),
-                string(generation, "state").into(),
-                connections.into(),
-                string(generation, "waiting_for").into(),
-            ]);
-        }
-        section(generations.render(colors));
-    }
-    if !list(status, "pending_restart").is_empty() {
-        let mut pending = Table::new(["PENDING RESTART", "REASON"]);
-        for change in list(status, "pending_restart") {
-            pending.add([
-                Cell::new(string(change, "key"), Tone::Warning),
-                string(change, "reason").into(),
-            ]);
-        }
-        section(pending.render(colors));
-    }
-    for (what, problem) in [
-        ("last restart failed", &status["last_restart_error"]),
-        (
-            "last change of the settings rejected",
-            &status["settings"]["error"],
-        ),
-    ] {
-        if let Some(problem) = problem.as_str() {
-            // Escaped like other cells.
-            let mut lines = Table::new([what]);
-            problem
-                .lines()
-                .for_each(|line| lines.add([Cell::new(line, Tone::Bad)]));
-            section(lines.render(colors));
-        }
-    }
-    if number(&status["diagnostics"], "error") > 0 {
-        let advice = "For errors and their repairs, run portcullis problems.";
-        text.line("");
-        text.push_colored(advice, Tone::Faint, colors);
-        text.line("");
-    }
-    text
+    workers
 }
 
+fn generations(status: &Value) -> Table<5> {
+    let mut generations = Table::new(["GENERATION", "PID", "STATE", "CONNECTIONS", "WAITING FOR"]);
+    for generation in list(status, "generations") {
+        let connections = generation["connections"]
+            .as_u64()
+            .map_or(String::new(), |n| n.to_string());
+        generations.add([
+            number(generation, "generation").to_string().into(),
+            number(generation, "pid").to_string().into(),
+            string(generation, "state").into(),
+            connections.into(),
+            string(generation, "waiting_for").into(),
+        ]);
+    }
+    generations
+}
+
+fn pending_restart(status: &Value) -> Table<2> {
+    let mut pending = Table::new(["PENDING RESTART", "REASON"]);
+    for change in list(status, "pending_restart") {
+        pending.add([
+            Cell::new(string(change, "key"), Tone::Warning),
+            string(change, "reason").into(),
+        ]);
+    }
+    pending
+}
+
+/// An error as a table, so that its lines are escaped like other cells.
+fn error_lines(title: &str, error: &str) -> Table<1> {
+    let mut lines = Table::new([title]);
+    for line in error.lines() {
+        lines.add([Cell::new(line, Tone::Bad)]);
+    }
+    lines
+}
+
+/// The rows of the first table.
 fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
     let ready = match status["ready"].as_bool() {
         Some(true) => Cell::new("yes", Tone::Good),
@@ -166,6 +182,7 @@ fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
     let own = list(status, "generations")
         .iter()
         .find(|generation| generation["pid"] == status["pid"]);
+
     let mut facts = vec![
         ("ready", ready),
         (
@@ -178,6 +195,7 @@ fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
                 .to_string()
                 .into(),
         ),
+        // The API's field `generation` is the revision of the snapshot.
         ("snapshot", count("generation")),
         ("uptime", uptime(number(status, "uptime_seconds")).into()),
         ("hosts", count("hosts")),
@@ -187,6 +205,7 @@ fn facts_of(status: &Value) -> Vec<(&'static str, Cell)> {
         ("requests", count("requests")),
         ("diagnostics", Cell::new(counts, tone)),
     ];
+
     facts.extend(policies(&status["policies"]));
     let crash = &status["last_crash"];
     if let Some(reason) = crash["reason"].as_str() {
@@ -225,6 +244,7 @@ fn policies(policies: &Value) -> Vec<(&'static str, Cell)> {
     if count("policies") + dangling + rejected == 0 {
         return Vec::new();
     }
+
     let mut applied = format!("{} for {} workloads", count("policies"), count("workloads"));
     if count("dry_run") > 0 {
         applied += &format!(", {} in dry run", count("dry_run"));
@@ -233,6 +253,7 @@ fn policies(policies: &Value) -> Vec<(&'static str, Cell)> {
         ("policies", applied.into()),
         ("denied", count("denied").to_string().into()),
     ];
+
     if dangling > 0 {
         let keys: Vec<_> = list(policies, "dangling_keys")
             .iter()
@@ -278,8 +299,6 @@ fn uptime(seconds: u64) -> String {
         _ => format!("{days}d {hours}h"),
     }
 }
-
-// The gateway may have another version: missing fields are shown as empty or 0.
 
 #[cfg(test)]
 mod tests {

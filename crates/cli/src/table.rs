@@ -4,6 +4,7 @@ use portcullis_base::text::printable;
 
 use super::output::{Text, Tone};
 
+/// Escaped text with its color.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cell {
     text: String,
@@ -26,6 +27,7 @@ impl<T: AsRef<str>> From<T> for Cell {
     }
 }
 
+/// Rows of cells, the first of which has the titles.
 #[derive(Clone, Debug)]
 pub struct Table<const COLUMNS: usize> {
     rows: Vec<[Cell; COLUMNS]>,
@@ -61,6 +63,7 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
 const MAX_WIDTH: usize = 200;
 
 fn write_row(out: &mut Text, row: &[Cell], widths: &[usize], colors: bool) {
+    // Padding is written before the next text, so that no line ends with spaces.
     let mut gap = 0;
     for (cell, width) in row.iter().zip(widths) {
         if cell.text.is_empty() {

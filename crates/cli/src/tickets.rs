@@ -61,6 +61,7 @@ struct RotateArgs {
     kubeconfig: Option<PathBuf>,
 }
 
+/// Why the keys were not rotated.
 #[derive(Debug, thiserror::Error)]
 pub enum TicketsError {
     #[error("Secret {0} is not changed, because its type is not {TICKET_KEYS_TYPE}")]
@@ -122,7 +123,8 @@ impl RotateArgs {
             let secrets: Api<Secret> = Api::namespaced(client, &self.secret.namespace);
             let before = secrets.get_opt(&self.secret.name).await.map_err(Box::new)?;
             let after = self.rotated(before.clone())?;
-            // With the version that was read, so that concurrent changes are not overwritten.
+
+            // `after` has the resourceVersion that was read, so a concurrent change is not overwritten.
             let written = match before {
                 Some(_) => {
                     secrets
@@ -135,6 +137,20 @@ impl RotateArgs {
         })
     }
 
+    /// `None` unless `text` is a manifest of the Secret that `--secret` names.
+    fn parse_manifest(&self, text: &str) -> Option<Secret> {
+        // The text takes a detour through JSON: a YAML decoder for this type takes long to compile.
+        let json: serde_json::Value =
+            serde_saphyr::from_str_with_options(text, portcullis_settings::yaml::options())
+                .unwrap_or_default();
+        let secret: Secret = serde_json::from_str(&json.to_string()).ok()?;
+
+        let namespace = secret.metadata.namespace.as_deref().unwrap_or("default");
+        let is_named = secret.metadata.name.as_deref() == Some(&*self.secret.name)
+            && namespace == &*self.secret.namespace;
+        is_named.then_some(secret)
+    }
+
     /// Replaces the file atomically.
     fn rotate_file(&self, file: &Path) -> Result<Secret, TicketsError> {
         let failed = |source| TicketsError::File {
@@ -143,24 +159,14 @@ impl RotateArgs {
         };
         let before = match portcullis_base::text::read_to_string(file) {
             Ok(text) => {
-                // By way of JSON: a YAML decoder for this type takes long to compile.
-                let json: serde_json::Value = serde_saphyr::from_str_with_options(
-                    &text,
-                    portcullis_settings::yaml::options(),
-                )
-                .unwrap_or_default();
-                let secret: Option<Secret> = serde_json::from_str(&json.to_string()).ok();
-                let named = secret.filter(|secret| {
-                    let namespace = secret.metadata.namespace.as_deref().unwrap_or("default");
-                    secret.metadata.name.as_deref() == Some(&*self.secret.name)
-                        && namespace == &*self.secret.namespace
-                });
+                let named = self.parse_manifest(&text);
                 Some(named.ok_or_else(|| TicketsError::Manifest(file.to_owned()))?)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(failed(error)),
         };
         let after = self.rotated(before)?;
+
         let folder = file
             .parent()
             .filter(|folder| !folder.as_os_str().is_empty());
@@ -217,12 +223,15 @@ fn rotated(
     if secret.type_.as_deref() != Some(TICKET_KEYS_TYPE) {
         return Err(TicketsError::WrongType(name.clone()));
     }
+
+    // As on the API server, `stringData` is merged into `data`.
     let text = secret.string_data.take().unwrap_or_default();
     let text = text
         .into_iter()
         .map(|(name, value)| (name, ByteString(value.into_bytes())));
     let mut keys: BTreeMap<_, _> = secret.data.take().unwrap_or_default();
     keys.extend(text);
+
     // Cannot fail for years with four digits.
     let new = now.format(NAME).unwrap_or_default();
     if let Some((last, _)) = keys.last_key_value()
@@ -233,6 +242,7 @@ fn rotated(
             name: last.clone(),
         });
     }
+
     keys.insert(new, key);
     while keys.len() > keep {
         keys.pop_first();

@@ -69,6 +69,7 @@ impl TrustArgs {
             "no trust store found: import {} in your client",
             ca.root_file.display()
         );
+
         let plan = |store: &TrustStore| {
             if self.remove {
                 store.removal(ca)
@@ -85,6 +86,7 @@ impl TrustArgs {
             outln!("The root certificate is not installed.");
             return Ok(true);
         }
+
         if !self.remove {
             outln!("The local CA can only issue certificates for names in:");
             outln!("  {}", DOMAINS.join(", "));
@@ -93,16 +95,24 @@ impl TrustArgs {
             "These commands {} its root certificate:",
             if self.remove { "remove" } else { "install" }
         );
-        plans.iter().flatten().for_each(|step| outln!("  {step}"));
+        for step in plans.iter().flatten() {
+            outln!("  {step}");
+        }
         if !self.yes && !confirm()? {
             outln!("No trust store was changed.");
             return Ok(false);
         }
-        let errors: Vec<_> = plans
-            .iter()
-            .filter_map(|steps| steps.iter().try_for_each(Step::run).err())
-            .collect();
-        errors.iter().for_each(print_error);
+
+        // A failure skips the remaining steps of its store, but not the other stores.
+        let mut errors = Vec::new();
+        for steps in &plans {
+            if let Err(error) = steps.iter().try_for_each(Step::run) {
+                errors.push(error);
+            }
+        }
+        for error in &errors {
+            print_error(error);
+        }
         outln!(
             "Changed {} of {} trust stores. Running programs, such as your browser, need a restart.",
             plans.len() - errors.len(),
@@ -115,13 +125,12 @@ impl TrustArgs {
         if !self.store.is_empty() {
             return self.store.iter().cloned().map(TrustStore::at).collect();
         }
+
         let mut stores = Vec::new();
         if self.only != Some(Kind::System) {
-            stores.extend(
-                std::env::home_dir()
-                    .iter()
-                    .flat_map(|home| TrustStore::of_browsers(home)),
-            );
+            if let Some(home) = std::env::home_dir() {
+                stores.extend(TrustStore::of_browsers(&home));
+            }
             if stores.is_empty() && !self.remove {
                 outln!(
                     "No browser profile was found. Start your browser once, then run `portcullis trust`."

@@ -22,7 +22,7 @@ const INTRODUCTION: &str = "# Commands
 fn commands<'a>(command: &'a Command, name: &str) -> Vec<(String, &'a Command)> {
     let visible = command
         .get_subcommands()
-        .filter(|it| !it.is_hide_set() && it.get_name() != "help");
+        .filter(|child| !child.is_hide_set() && child.get_name() != "help");
     let with_children = |child: &'a Command| {
         let name = format!("{name} {}", child.get_name()).trim().to_owned();
         let children = commands(child, &name);
@@ -44,8 +44,9 @@ fn markdown() -> String {
             purpose.trim_end_matches('.')
         );
     }
-    all.iter()
-        .for_each(|(name, command)| page += &section(name, command));
+    for (name, command) in &all {
+        page += &section(name, command);
+    }
     page
 }
 
@@ -58,8 +59,9 @@ fn section(name: &str, command: &Command) -> String {
         .unwrap_or_default();
     let about: Vec<_> = about
         .split("\n\n")
-        .map(|it| format!("{}.", it.trim_end_matches('.')))
+        .map(|paragraph| format!("{}.", paragraph.trim_end_matches('.')))
         .collect();
+
     let usage = command
         .clone()
         .render_usage()
@@ -67,7 +69,7 @@ fn section(name: &str, command: &Command) -> String {
         .replace("Usage:", "");
     let examples = command
         .get_after_help()
-        .map(|it| format!("\n{it}").replace("Examples:\n", ""))
+        .map(|text| format!("\n{text}").replace("Examples:\n", ""))
         .unwrap_or_default();
     let usage: Vec<_> = usage
         .lines()
@@ -80,6 +82,7 @@ fn section(name: &str, command: &Command) -> String {
         wrap_markdown(&about.join("\n\n")),
         usage.join("\n")
     );
+
     // Global flags stand with the parent.
     let is_listed = |arg: &&Arg| {
         !(arg.is_hide_set()
@@ -98,11 +101,11 @@ fn section(name: &str, command: &Command) -> String {
 }
 
 fn row(command: &str, arg: &Arg) -> String {
-    let value = arg
-        .get_value_names()
-        .and_then(<[_]>::first)
-        .filter(|_| arg.get_action().takes_values());
-    let value = value.map(ToString::to_string).unwrap_or_default();
+    let takes_value = arg.get_action().takes_values();
+    let value = match arg.get_value_names() {
+        Some([first, ..]) if takes_value => first.to_string(),
+        _ => String::new(),
+    };
     let short = arg
         .get_short()
         .map(|short| format!("-{short}, "))
@@ -112,45 +115,40 @@ fn row(command: &str, arg: &Arg) -> String {
         Some(long) if arg.is_require_equals_set() => format!("--{long}[=BOOL]"),
         Some(long) => format!("{short}--{long} {value}").trim_end().to_owned(),
     };
+
     if let Some(key) = arg
         .get_long()
         .filter(|long| command == "serve" && FLAGS.contains(long))
     {
         return format!("| `{name}` | The setting [`{key}`](settings.md#{key}). |\n");
     }
+
     let mut meaning = cell(arg.get_long_help().or(arg.get_help()))
         .trim_end_matches('.')
         .to_owned()
         + ".";
-    let takes_value = arg.get_action().takes_values();
-    let choices = arg
-        .get_possible_values()
-        .into_iter()
-        .filter(|_| takes_value && !arg.is_require_equals_set());
-    let defaults = arg.get_default_values().iter().filter(|_| takes_value);
-    for (label, words) in [
-        (
-            "Values",
-            choices
-                .filter(|it| !it.is_hide_set())
-                .map(|it| it.get_name().to_owned())
-                .collect::<Vec<_>>(),
-        ),
-        (
-            "Default",
-            defaults.map(|it| it.display().to_string()).collect(),
-        ),
-        (
-            "Variable",
-            arg.get_env()
-                .iter()
-                .map(|it| it.display().to_string())
-                .collect(),
-        ),
-    ] {
+    let mut add = |label: &str, words: Vec<String>| {
         if !words.is_empty() {
             meaning += &format!(" {label}: `{}`.", words.join("`, `"));
         }
+    };
+    if takes_value && !arg.is_require_equals_set() {
+        let choices = arg.get_possible_values();
+        let visible = choices.iter().filter(|choice| !choice.is_hide_set());
+        add(
+            "Values",
+            visible.map(|choice| choice.get_name().to_owned()).collect(),
+        );
+    }
+    if takes_value {
+        let defaults = arg.get_default_values().iter();
+        add(
+            "Default",
+            defaults.map(|value| value.display().to_string()).collect(),
+        );
+    }
+    if let Some(variable) = arg.get_env() {
+        add("Variable", vec![variable.display().to_string()]);
     }
     format!("| `{name}` | {meaning} |\n")
 }

@@ -18,6 +18,7 @@ use super::files::{DemoFiles, ROTATED};
 /// A renewal that is not reported as held within this time counts as failed.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A kind of bad renewal.
 #[derive(Clone, Copy)]
 pub enum Accident {
     Expired,
@@ -73,13 +74,15 @@ impl Accident {
     fn issue(self, authority: &DemoCa) -> Result<CertificateAndKey, rcgen::Error> {
         let now = OffsetDateTime::now_utc();
         let day = time::Duration::days(1);
+
         match self {
-            Self::Expired => authority.issue_with(ROTATED, |it| {
-                (it.not_before, it.not_after) = (now - day * 2, now - day)
+            Self::Expired => authority.issue_with(ROTATED, |params| {
+                params.not_before = now - day * 2;
+                params.not_after = now - day;
             }),
-            Self::Early => authority.issue_with(ROTATED, |it| it.not_before = now + day),
-            Self::ForClients => authority.issue_with(ROTATED, |it| {
-                it.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
+            Self::Early => authority.issue_with(ROTATED, |params| params.not_before = now + day),
+            Self::ForClients => authority.issue_with(ROTATED, |params| {
+                params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
             }),
             Self::Staging => {
                 DemoCa::named("(STAGING) Portcullis Demo CA")?.issue_with(ROTATED, |_| {})

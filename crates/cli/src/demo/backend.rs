@@ -24,6 +24,7 @@ where
 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let address = listener.local_addr()?;
+
     tokio::task::spawn_local(async move {
         // Errors concern one client or are temporary, such as a lack of file descriptors.
         loop {
@@ -59,6 +60,7 @@ async fn echo(name: Arc<str>, request: Request<Incoming>) -> Response<Full<Bytes
         *refusal.status_mut() = StatusCode::PAYLOAD_TOO_LARGE;
         return refusal;
     };
+
     let body = body.to_bytes();
     let mut text = format!(
         "served by  {name}\nrequest    {} {}\n",
@@ -74,6 +76,7 @@ async fn echo(name: Arc<str>, request: Request<Incoming>) -> Response<Full<Bytes
     if !body.is_empty() {
         let _ = writeln!(text, "body       {}", String::from_utf8_lossy(&body));
     }
+
     let mut response = Response::new(Full::from(text));
     response.headers_mut().insert(
         CONTENT_TYPE,

@@ -13,20 +13,22 @@ use rcgen::{
 use rustls_pki_types::CertificateDer;
 use time::{Duration, OffsetDateTime};
 
+/// A self-signed root that issues the demo's certificates directly.
 pub struct DemoCa {
     root: CertifiedIssuer<'static, KeyPair>,
     next_serial: Cell<u64>,
-    /// Encoded as in the certificates.
+    /// The serial numbers that were issued, encoded as in the certificates.
     issued: RefCell<BTreeSet<Vec<u8>>>,
 }
 
+/// The algorithm of a certificate's key.
 #[derive(Clone, Copy)]
 pub enum KeyType {
     Ecdsa,
     Rsa,
 }
 
-/// In PEM.
+/// A chain and its key in PEM.
 pub struct CertificateAndKey {
     pub certificate: String,
     pub key: String,
@@ -112,12 +114,14 @@ impl DemoCa {
         params.use_authority_key_identifier_extension = true;
         params.serial_number = Some(number.clone());
         change(&mut params);
+
         let key = match key {
             KeyType::Ecdsa => KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?,
             KeyType::Rsa => KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048)?,
         };
         let certificate = params.signed_by(&key, &self.root)?;
         self.issued.borrow_mut().insert(number.to_bytes());
+
         // OCSP requests need the issuer certificate in the chain.
         let chain = certificate.pem() + &self.root.pem();
         Ok(CertificateAndKey {
@@ -148,9 +152,13 @@ fn minimal(bytes: &[u8]) -> &[u8] {
 /// AuthorityInfoAccess with an OCSP responder (RFC 5280, section 4.2.2.1).
 fn authority_information_access(url: &str) -> CustomExtension {
     const OCSP: [u8; 10] = [6, 8, 0x2b, 6, 1, 5, 5, 7, 0x30, 1];
-    let location = element(0x86, url.as_bytes());
-    let description = element(0x30, &[&OCSP[..], &location].concat());
-    CustomExtension::from_oid_content(&[1, 3, 6, 1, 5, 5, 7, 1, 1], element(0x30, &description))
+    const AUTHORITY_INFO_ACCESS: [u64; 9] = [1, 3, 6, 1, 5, 5, 7, 1, 1];
+    const SEQUENCE: u8 = 0x30;
+    const URI: u8 = 0x86;
+
+    let location = element(URI, url.as_bytes());
+    let description = element(SEQUENCE, &[&OCSP[..], &location].concat());
+    CustomExtension::from_oid_content(&AUTHORITY_INFO_ACCESS, element(SEQUENCE, &description))
 }
 
 /// A DER element with less than 128 bytes of content.

@@ -21,6 +21,7 @@ pub const OCSP: &str = "ocsp.demo.test";
 /// Its certificate comes from a pair of PEM files.
 pub const FILES: &str = "files.demo.test";
 
+/// The folder that the demo's gateway serves.
 pub struct DemoFiles {
     folder: TempDir,
 }
@@ -41,6 +42,7 @@ impl DemoFiles {
         fs::write(files.root_certificate(), authority.pem())?;
         fs::write(files.settings(), SETTINGS)?;
         fs::write(files.manifests().join("web.yaml"), service("web", backends))?;
+
         for (name, host, key, url) in [
             ("shop", ROTATED, KeyType::Ecdsa, None),
             ("rsa", RSA, KeyType::Rsa, None),
@@ -51,6 +53,7 @@ impl DemoFiles {
         ] {
             files.write_secret(name, &authority.issue(host, key, url)?)?;
         }
+
         let ingresses = [
             ingress("shop", ROTATED, &["shop"]),
             ingress("rsa", RSA, &["rsa"]),
@@ -60,6 +63,7 @@ impl DemoFiles {
             ingress("files", FILES, &[]),
         ];
         fs::write(files.manifests().join("ingresses.yaml"), ingresses.concat())?;
+
         // The file names of certbot.
         let pair = authority.issue(FILES, KeyType::Ecdsa, None)?;
         let folder = files.manifests().join(FILES);

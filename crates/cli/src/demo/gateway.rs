@@ -15,7 +15,7 @@ use super::files::{DemoFiles, ROTATED};
 use super::load::Clients;
 use crate::container;
 
-/// 0 selects a free port.
+/// The ports of the demo's gateway. 0 selects a free one.
 #[derive(Clone, Copy)]
 pub struct Ports {
     pub http: u16,
@@ -23,15 +23,16 @@ pub struct Ports {
     pub admin: u16,
 }
 
+/// The gateway did not start, or exited early.
 #[derive(Debug, thiserror::Error)]
 #[error("the gateway {what}:")]
 pub struct GatewayFailure {
     what: String,
-    /// The last lines.
+    /// The last lines of its log.
     pub log: String,
 }
 
-/// Killed on drop.
+/// The child process, which is killed on drop.
 pub struct Gateway {
     process: Child,
     ports: Ports,

@@ -21,6 +21,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::files::{BOTH, FILES, ROTATED, RSA, WILD};
 
+/// The successes and failures of all clients.
 #[derive(Default)]
 pub struct LoadStats {
     pub handshakes: Cell<u64>,
@@ -34,6 +35,7 @@ pub struct LoadStats {
     pub last_error: RefCell<Option<String>>,
 }
 
+/// Clients that trust only the demo's root.
 pub struct Clients {
     address: SocketAddr,
     root: CertificateDer<'static>,
@@ -68,6 +70,7 @@ impl Clients {
         let stream = timeout(TIMEOUT, connect)
             .await
             .context("handshake timed out")??;
+
         let certificates = stream.get_ref().1.peer_certificates();
         let leaf = certificates
             .and_then(|chain| chain.first())

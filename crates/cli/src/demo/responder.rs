@@ -76,6 +76,7 @@ fn respond(authority: &DemoCa, request: &OcspRequest) -> Option<OcspResponse> {
         next_update: Some(next_update),
         single_extensions: None,
     });
+
     let root = Certificate::from_der(authority.der()).ok()?;
     let data = ResponseData {
         version: Version::V1,
@@ -84,6 +85,7 @@ fn respond(authority: &DemoCa, request: &OcspRequest) -> Option<OcspResponse> {
         responses: responses.collect(),
         response_extensions: None,
     };
+
     let signature = authority.key().sign(&data.to_der().ok()?).ok()?;
     let basic = BasicOcspResponse {
         tbs_response_data: data,

@@ -15,6 +15,13 @@ use crate::container;
 /// The name of the root certificate after the user has copied it out of the container.
 const COPIED_ROOT: &str = "demo-ca.crt";
 
+// Parameters of the terminal's "Select Graphic Rendition" sequence.
+const BOLD: &str = "1";
+const FAINT: &str = "2";
+const GREEN: &str = "32";
+const BOLD_RED: &str = "1;31";
+
+/// Standard output, with what it can display.
 pub struct Terminal {
     terminal: bool,
     color: bool,
@@ -34,7 +41,7 @@ impl Terminal {
         let http = gateway.http();
         let https = gateway.https();
         let admin = gateway.admin();
-        let mut text = format!("\n{}\n\n", self.paint("1", "Portcullis demo"));
+        let mut text = format!("\n{}\n\n", self.paint(BOLD, "Portcullis demo"));
         for (name, value) in [
             ("HTTP", http.to_string()),
             ("HTTPS", https.to_string()),
@@ -48,18 +55,20 @@ impl Terminal {
             ),
             ("Log", shell(&files.log())),
         ] {
-            text += &format!("  {}  {value}\n", self.paint("2", &format!("{name:<5}")));
+            text += &format!("  {}  {value}\n", self.paint(FAINT, &format!("{name:<5}")));
         }
+
         text += "\nCommands to run in another terminal:\n";
         for (about, command) in commands(files, gateway) {
             text += &format!(
                 "\n  {}\n  {command}\n",
-                self.paint("32", &format!("# {about}"))
+                self.paint(GREEN, &format!("# {about}"))
             );
         }
+
         text += &format!(
             "\nReplacing the certificate of {} every {} s while clients connect, at first also with bad ones. Ctrl-C ends the demo.\n\n",
-            self.paint("1", ROTATED),
+            self.paint(BOLD, ROTATED),
             rotate_every.as_secs_f32()
         );
         self.write(&text);
@@ -77,10 +86,10 @@ impl Terminal {
     pub fn print_accident(&self, accident: Accident, reason: Option<&str>) {
         let outcome = match reason {
             Some(reason) => self.paint(
-                "32",
+                GREEN,
                 &format!("held ({})", portcullis_base::text::printable(reason)),
             ),
-            None => self.paint("1;31", "not held"),
+            None => self.paint(BOLD_RED, "not held"),
         };
         let start = if self.terminal { "\r\x1b[2K" } else { "" };
         self.write(&format!(
@@ -104,16 +113,18 @@ impl Terminal {
         if self.terminal {
             text += "\n";
         }
+
         let mut sorted = rotations.latencies.clone();
         sorted.sort();
         let middle = sorted.get(sorted.len() / 2).copied().unwrap_or_default();
         let worst = sorted.last().copied().unwrap_or_default();
+
         text += &format!(
             "\n{} in {} s\n  rotations    {}, {} failed; served after {} at the median, {} at most\n  \
              bad renewals {} held, {} not held\n  \
              handshakes   {}, {} failed, {} with an older certificate than before\n  \
              requests     {}, {} failed\n  connections  {} lost\n",
-            self.paint("1", "Done"),
+            self.paint(BOLD, "Done"),
             elapsed.as_secs(),
             sorted.len(),
             self.failures(rotations.failed),
@@ -157,7 +168,8 @@ impl Terminal {
     }
 
     fn failures(&self, number: u64) -> String {
-        self.paint(if number == 0 { "32" } else { "1;31" }, &number.to_string())
+        let color = if number == 0 { GREEN } else { BOLD_RED };
+        self.paint(color, &number.to_string())
     }
 
     fn paint(&self, code: &str, text: &str) -> String {

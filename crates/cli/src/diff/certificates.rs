@@ -14,35 +14,37 @@ use portcullis_store::objects::{Kind, ObjectName};
 
 use crate::examine::{Examined, examine_batch, read};
 
-/// Each folder comes with its settings.
+/// Compiles the old folder, and then applies the new one as an update.
 pub(super) fn problems(
-    old: (&Path, Settings),
-    new: (&Path, Settings),
+    old: &Path,
+    old_settings: Settings,
+    new: &Path,
+    new_settings: Settings,
 ) -> anyhow::Result<Vec<Diagnostic>> {
-    let before = read(vec![old.0.into()], &old.1);
-    let after = read(vec![new.0.into()], &new.1);
+    let before = read(vec![old.into()], &old_settings);
+    let after = read(vec![new.into()], &new_settings);
     let deleted: Vec<_> = objects(&before)
         .difference(&objects(&after))
         .cloned()
         .collect();
+
     let Examined {
         mut store,
         compiled,
         ..
-    } = examine_batch(before, old.1)?;
-    let deletions = deleted
-        .into_iter()
-        .map(|(kind, name)| Event::Delete(kind, name));
-    after
-        .events
-        .into_iter()
-        .chain(deletions)
-        .for_each(|event| store.apply(event));
+    } = examine_batch(before, old_settings)?;
+    for event in after.events {
+        store.apply(event);
+    }
+    for (kind, name) in deleted {
+        store.apply(Event::Delete(kind, name));
+    }
+
     let changes = store.take_changes();
     Ok(preview(
         &store,
         &changes,
-        &Arc::new(new.1),
+        &Arc::new(new_settings),
         &compiled,
         now(),
     ))

@@ -58,10 +58,12 @@ const COMPILED_POLICY: &str = "Authorization";
 
 impl Folder {
     pub fn read(root: &Path) -> Result<Self, DiffError> {
-        let (mut folder, Listing { files, unreadable }) = (Self::default(), Listing::of([root]));
+        let Listing { files, unreadable } = Listing::of([root]);
         if let Some((path, source)) = unreadable.into_iter().next() {
             return Err(DiffError::Read { path, source });
         }
+
+        let mut folder = Self::default();
         for path in files {
             if SETTINGS_FILES.iter().any(|name| root.join(name) == path) {
                 folder.settings = Some(path);
@@ -79,25 +81,22 @@ impl Folder {
                 source,
             })
         };
-        match path
-            .extension()
-            .and_then(|extension| extension.to_str())
-            .map(str::to_ascii_lowercase)
-            .as_deref()
-        {
-            _ if has_manifest_extension(path) => self.add_documents(path, &read()?),
-            Some("pem" | "crt" | "cer" | "key") => {
-                let inside = path.strip_prefix(root).unwrap_or(path);
-                self.pem.insert(inside.display().to_string(), read()?);
-                Ok(())
-            }
-            _ => Ok(()),
+        if has_manifest_extension(path) {
+            return self.add_documents(path, &read()?);
         }
+
+        let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+        if matches!(extension.to_str(), Some("pem" | "crt" | "cer" | "key")) {
+            let inside = path.strip_prefix(root).unwrap_or(path);
+            self.pem.insert(inside.display().to_string(), read()?);
+        }
+        Ok(())
     }
 
     fn add_documents(&mut self, file: &Path, bytes: &[u8]) -> Result<(), DiffError> {
         let mut options = Expansion::default().options(bytes);
-        (options.strict_booleans, options.with_snippet) = (true, false);
+        options.strict_booleans = true;
+        options.with_snippet = false;
         let documents: Vec<Json> = serde_saphyr::from_slice_multiple_with_options(bytes, options)
             .map_err(|error| {
             let line = error.location().map_or(0, |location| location.line());
@@ -106,9 +105,11 @@ impl Folder {
                 line,
             }
         })?;
-        documents
-            .into_iter()
-            .try_for_each(|document| self.add_document(file, document))
+
+        for document in documents {
+            self.add_document(file, document)?;
+        }
+        Ok(())
     }
 
     fn add_document(&mut self, file: &Path, mut document: Json) -> Result<(), DiffError> {
@@ -118,16 +119,19 @@ impl Folder {
         if is_compiled_policy(&document) {
             return self.add_compiled_policy(file, document);
         }
+
         let kind = text(&document, "/kind")
             .ok_or_else(|| missing_field(file, "kind"))?
             .to_owned();
         if kind.ends_with("List")
             && let Some(Json::Array(items)) = document.get_mut("items").map(Json::take)
         {
-            return items
-                .into_iter()
-                .try_for_each(|item| self.add_document(file, item));
+            for item in items {
+                self.add_document(file, item)?;
+            }
+            return Ok(());
         }
+
         let name = text(&document, "/metadata/name")
             .ok_or_else(|| missing_field(file, "metadata.name"))?
             .to_owned();
@@ -300,18 +304,10 @@ impl ObjectChange {
     /// Such as `Ingress shop/web`.
     pub fn name(&self) -> String {
         match &self.subject {
-            Subject::Object(ObjectKey {
-                kind,
-                namespace,
-                name,
-            }) if namespace.is_empty() => {
-                format!("{kind} {name}")
+            Subject::Object(key) if key.namespace.is_empty() => {
+                format!("{} {}", key.kind, key.name)
             }
-            Subject::Object(ObjectKey {
-                kind,
-                namespace,
-                name,
-            }) => format!("{kind} {namespace}/{name}"),
+            Subject::Object(key) => format!("{} {}/{}", key.kind, key.namespace, key.name),
             Subject::PemFile(path) => format!("PEM file {path}"),
         }
     }

@@ -246,7 +246,7 @@ pub fn flag(command: &str, flag: &str) -> Option<&'static str> {
     row.map(|(.., advice)| *advice)
 }
 
-/// For a command without its arguments.
+/// Advice for a command that was given without its arguments.
 pub fn example(command: &str) -> Option<&'static str> {
     Some(match command {
         "proxy" => "for your server on port 3000: portcullis proxy app.localhost 3000",
@@ -261,7 +261,7 @@ pub fn example(command: &str) -> Option<&'static str> {
     })
 }
 
-/// For a word that the command does not take.
+/// Advice for a word that the command does not take.
 pub fn extra_word(command: &str) -> Option<&'static str> {
     Some(match command {
         "problems" | "status" => {

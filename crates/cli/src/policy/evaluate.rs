@@ -57,6 +57,7 @@ pub(super) fn run(args: EvaluateArgs, output: Format) -> anyhow::Result<ExitCode
             "policies and connections cannot both come from stdin",
         ));
     }
+
     let documents = args.input.read(args.workload.default_namespace())?;
     let mesh = args.input.mesh();
     let compiled = documents.compile(&mesh);
@@ -64,12 +65,14 @@ pub(super) fn run(args: EvaluateArgs, output: Format) -> anyhow::Result<ExitCode
         Ok(workload) => workload,
         Err(ambiguous) => return Ok(wrong_usage(&ambiguous)),
     };
+
     // Errors in policies affect the decisions, but not the exit code.
     let _ = report(&documents, &compiled);
     let policies = workload.policies(&documents, &compiled);
     if workload.name.is_none() && documents.objects().next().is_some() {
         errln!("info: evaluated for {workload}, because --workload is not set");
     }
+
     if let Some(path) = &args.connections {
         return evaluate_lines(&policies, path);
     }
@@ -106,6 +109,7 @@ fn print_decision(
         "denied"
     };
     let policy = decision.policy.map_or("none".into(), ToString::to_string);
+
     let mut text = Text::from_line(word);
     text.line(format!("  policy: {policy}"));
     text.line(format!("  reason: {decision}"));
@@ -125,6 +129,7 @@ fn evaluate_lines(policies: &WorkloadPolicies, path: &Path) -> anyhow::Result<Ex
     let text = read_text(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut out = Text::default();
     let mut code = ExitCode::SUCCESS;
+
     for (at, line) in text
         .lines()
         .enumerate()
@@ -146,6 +151,7 @@ fn evaluate_lines(policies: &WorkloadPolicies, path: &Path) -> anyhow::Result<Ex
             }
         }
     }
+
     print(&out)?;
     Ok(code)
 }
@@ -163,17 +169,11 @@ struct Line {
 
 impl Line {
     fn connection(&self) -> ConnectionAttributes<'_> {
-        let Self {
-            principal,
-            source,
-            destination,
-            port,
-        } = self;
         ConnectionAttributes {
-            principal: principal.as_ref(),
-            source: *source,
-            destination: *destination,
-            port: *port,
+            principal: self.principal.as_ref(),
+            source: self.source,
+            destination: self.destination,
+            port: self.port,
         }
     }
 }

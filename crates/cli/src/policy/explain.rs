@@ -17,22 +17,20 @@ pub(super) fn explain(
     applicable: &WorkloadPolicies,
 ) -> Text {
     let mut out = Text::from_iter([&*capitalised(&workload.to_string()), "", "Transport"]);
-    for (port, accepts, because) in
-        transport(&policies.transport(&workload.namespace, &workload.labels))
-    {
-        out.line(format!("  {port:<16} {accepts:<19} {because}"));
-    }
+    let transport = policies.transport(&workload.namespace, &workload.labels);
+    out.append(&describe_transport(&transport));
+
     out.line("");
     out.line("Authorization");
-    let mut allow = false;
+    let mut has_allow = false;
     for policy in applicable
         .policies()
         .filter(|policy| !is_in_transport_section(policies, policy))
     {
-        allow |= policy.action == Action::Allow && !policy.dry_run;
+        has_allow |= policy.action == Action::Allow && !policy.dry_run;
         out.append(&authorization(policies, policy));
     }
-    out.line(if allow {
+    out.line(if has_allow {
         "  All other connections are denied."
     } else {
         "  There is no ALLOW policy: all other connections are accepted."
@@ -47,15 +45,16 @@ pub(super) fn to_json(
 ) -> Value {
     let transport = policies.transport(&workload.namespace, &workload.labels);
     let entry = |port: Option<u16>, strict: bool, source: Option<&PeerAuthentication>| {
-        let source = source.map(|pa| pa.metadata.name.to_string());
+        let source = source.map(|policy| policy.metadata.name.to_string());
         json!({ "port": port, "plaintext": !strict, "peer_authentication": source })
     };
     let ports = transport
         .ports()
-        .map(|(pa, port, mode)| entry(Some(port), mode == MtlsMode::Strict, Some(pa)));
+        .map(|(policy, port, mode)| entry(Some(port), mode == MtlsMode::Strict, Some(policy)));
     let ports: Value = ports
         .chain([entry(None, transport.strict(), transport.base)])
         .collect();
+
     let listed = applicable
         .policies()
         .filter(|policy| !is_in_transport_section(policies, policy));
@@ -71,47 +70,51 @@ pub(super) fn to_json(
     })
 }
 
-/// Returns port, accepted connections and reason.
-fn transport(transport: &Transport<'_>) -> Vec<(String, &'static str, String)> {
-    let accepts = |strict: bool| {
-        if strict {
+/// One line for each port with a mode of its own, and one for all others.
+fn describe_transport(transport: &Transport<'_>) -> Text {
+    let line = |ports: &str, is_strict: bool, reason: &str| {
+        let accepts = if is_strict {
             "mTLS only"
         } else {
             "mTLS and plaintext"
-        }
+        };
+        format!("  {ports:<16} {accepts:<19} {reason}")
     };
-    let mut lines = Vec::new();
-    for (pa, port, port_mode) in transport.ports() {
-        let because = because(
-            pa,
-            &format!("spec.portLevelMtls.{port} {}", mode(port_mode)),
-        );
-        lines.push((
-            format!("port {port}"),
-            accepts(port_mode == MtlsMode::Strict),
-            because,
+
+    let mut out = Text::default();
+    for (policy, port, port_mode) in transport.ports() {
+        let field = format!("spec.portLevelMtls.{port} {}", mode(port_mode));
+        let is_strict = port_mode == MtlsMode::Strict;
+        out.line(line(
+            &format!("port {port}"),
+            is_strict,
+            &because(policy, &field),
         ));
     }
-    let base = match transport.base {
-        Some(pa) => because(pa, &format!("spec.mtls.mode {}", mode(pa.mode))),
+
+    let reason = match transport.base {
+        Some(policy) => because(policy, &format!("spec.mtls.mode {}", mode(policy.mode))),
         None => "no PeerAuthentication sets a mode; PERMISSIVE is the default".into(),
     };
-    let name = if lines.is_empty() {
+    let ports = if out.is_empty() {
         "every port"
     } else {
         "any other port"
     };
-    lines.push((name.into(), accepts(transport.strict()), base));
-    lines
+    out.line(line(ports, transport.strict(), &reason));
+    out
 }
 
-fn because(pa: &PeerAuthentication, field: &str) -> String {
-    let refused = if pa.refused {
+fn because(policy: &PeerAuthentication, field: &str) -> String {
+    let refused = if policy.refused {
         " (invalid, applied as STRICT)"
     } else {
         ""
     };
-    format!("PeerAuthentication {}, {field}{refused}", pa.metadata.name)
+    format!(
+        "PeerAuthentication {}, {field}{refused}",
+        policy.metadata.name
+    )
 }
 
 fn mode(mode: MtlsMode) -> &'static str {
@@ -146,6 +149,7 @@ fn authorization(policies: &Policies, policy: &Authorization) -> Text {
         (false, true) => "; dry run, not enforced",
         (false, false) => "",
     };
+
     let mut out = Text::from_line(format!(
         "  {} by {kind} {}, for {scope}{note}",
         policy.action, policy.name
@@ -216,6 +220,7 @@ fn describe_condition(condition: &Condition) -> String {
                 .collect(),
         ),
     };
+
     match (condition.negated, &*values) {
         (false, _) => format!("{attribute} is {}", values.join(" or ")),
         (true, [only]) => format!("{attribute} is not {only}"),

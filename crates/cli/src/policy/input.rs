@@ -19,6 +19,7 @@ use portcullis_store::objects::{
 use serde::Deserialize;
 use serde_json::Value;
 
+/// The policies in the input, with the problems of reading them.
 #[derive(Debug, Default)]
 pub(super) struct Documents {
     pub peer_authentications: Vec<PeerAuthentication>,
@@ -66,7 +67,7 @@ pub(super) fn read(paths: &[PathBuf], default_namespace: &str) -> anyhow::Result
     let stdin = [PathBuf::from("-")];
     for path in if paths.is_empty() { &stdin[..] } else { paths } {
         for file in files(path)? {
-            reading.file(&file)?;
+            reading.read_file(&file)?;
         }
     }
     Ok(reading.finish())
@@ -109,7 +110,7 @@ struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    fn file(&mut self, path: &Path) -> anyhow::Result<()> {
+    fn read_file(&mut self, path: &Path) -> anyhow::Result<()> {
         let name = if path.as_os_str() == "-" {
             PathBuf::from("stdin")
         } else {
@@ -117,10 +118,11 @@ impl Reading<'_> {
         };
         let text = read_text(path).with_context(|| format!("cannot read {}", name.display()))?;
         let values = parse(&text).with_context(|| format!("cannot read {}", name.display()))?;
+
         self.file = Arc::new(name);
         let before = self.documents.diagnostics.len();
         for value in &values {
-            self.document(&Element::deserialize(value)?);
+            self.read_document(&Element::deserialize(value)?);
         }
         for diagnostic in self.documents.diagnostics.iter_mut().skip(before) {
             diagnostic.file = Some(self.file.clone());
@@ -128,23 +130,24 @@ impl Reading<'_> {
         Ok(())
     }
 
-    fn document(&mut self, document: &Element<'_>) {
+    fn read_document(&mut self, document: &Element<'_>) {
         if let Element::List(documents) = document {
-            return documents
-                .iter()
-                .for_each(|document| self.document(document));
+            for document in documents.iter() {
+                self.read_document(document);
+            }
+            return;
         }
+
         match (document.get_str("apiVersion"), document.get_str("kind")) {
             (_, Some(kind)) if kind.ends_with("List") => {
-                document
-                    .items_at(["items"])
-                    .iter()
-                    .for_each(|item| self.document(item));
+                for item in document.items_at(["items"]) {
+                    self.read_document(item);
+                }
             }
             (Some(version), Some(kind @ ("PeerAuthentication" | "AuthorizationPolicy")))
                 if Kind::PeerAuthentication.api_versions().contains(&version) =>
             {
-                self.policy(version, kind, document);
+                self.read_policy(version, kind, document);
             }
             (version, Some(kind @ ("PeerAuthentication" | "AuthorizationPolicy"))) => {
                 let version = version.unwrap_or_default();
@@ -152,19 +155,21 @@ impl Reading<'_> {
                     format!("unknown apiVersion '{version}' of {kind}: use security.istio.io/v1");
                 self.add_diagnostic("apiVersion", Reason::UnknownVersion, message);
             }
-            (_, None | Some("Authorization")) => self.authorization(document),
+            (_, None | Some("Authorization")) => self.read_authorization(document),
             (_, Some(kind)) => *self.ignored.entry(kind.to_owned()).or_default() += 1,
         }
     }
 
-    fn policy(&mut self, version: &str, kind: &str, document: &Element<'_>) {
+    fn read_policy(&mut self, version: &str, kind: &str, document: &Element<'_>) {
         if document
             .text_at(["metadata", "name"])
             .is_none_or(str::is_empty)
         {
             let message = format!("the {kind} has no name and is ignored");
-            return self.add_diagnostic("metadata.name", Reason::MissingName, message);
+            self.add_diagnostic("metadata.name", Reason::MissingName, message);
+            return;
         }
+
         let mut diagnostics = Diagnostics::new();
         let decoded = Object::decode_within(
             self.default_namespace,
@@ -174,14 +179,15 @@ impl Reading<'_> {
             &mut diagnostics,
         );
         self.documents.diagnostics.extend(diagnostics.into_list());
+
         match decoded {
             Decoded::Object(Object::PeerAuthentication(object))
-                if self.is_new(Kind::PeerAuthentication, &object.metadata.name) =>
+                if self.register(Kind::PeerAuthentication, &object.metadata.name) =>
             {
                 self.documents.peer_authentications.push(object);
             }
             Decoded::Object(Object::AuthorizationPolicy(object))
-                if self.is_new(Kind::AuthorizationPolicy, &object.metadata.name) =>
+                if self.register(Kind::AuthorizationPolicy, &object.metadata.name) =>
             {
                 self.documents.authorization_policies.push(object);
             }
@@ -190,7 +196,8 @@ impl Reading<'_> {
         }
     }
 
-    fn is_new(&mut self, kind: Kind, name: &ObjectName) -> bool {
+    /// Records the file of an object. For a duplicate, reports an error and returns `false`.
+    fn register(&mut self, kind: Kind, name: &ObjectName) -> bool {
         let object = ObjectRef::new(kind, name);
         let new = !self.documents.files.contains_key(&object);
         if new {
@@ -204,7 +211,8 @@ impl Reading<'_> {
         new
     }
 
-    fn authorization(&mut self, document: &Element<'_>) {
+    /// Reads an already compiled policy. An invalid one is replaced by one that denies everything.
+    fn read_authorization(&mut self, document: &Element<'_>) {
         match policy_document::decode(document) {
             Ok(policy) if self.compiled.insert(policy.name.clone()) => {
                 self.documents.authorizations.push(Arc::new(policy));
@@ -271,6 +279,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
         options.strict_booleans = true;
         serde_saphyr::from_multiple_with_options(text, options)
     };
+
     if text.trim_start().starts_with('{') {
         json().or_else(|error| yaml().map_err(|_| error.into()))
     } else {

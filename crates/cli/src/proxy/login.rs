@@ -31,6 +31,7 @@ pub struct LoginArgs {
     oidc_scopes: Option<String>,
 }
 
+/// What a login adds to the manifests.
 pub struct Login {
     pub annotations: Vec<(&'static str, String)>,
     /// A YAML document.
@@ -44,6 +45,7 @@ impl LoginArgs {
         let (Some(id), Some(file)) = (&self.oidc_client_id, &self.oidc_client_secret_file) else {
             return Ok(None);
         };
+
         let given = [
             ("oidc-issuer", self.oidc_issuer.as_deref()),
             ("oidc-secret", Some(&*name)),
@@ -54,9 +56,10 @@ impl LoginArgs {
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?.to_owned())))
             .collect();
-        annotations
-            .iter()
-            .try_for_each(|(name, value)| check(name, value))?;
+        for (name, value) in &annotations {
+            check(name, value)?;
+        }
+
         let secret = fs::read_to_string(file)
             .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
         if id.trim().is_empty() || secret.trim().is_empty() {
@@ -65,6 +68,7 @@ impl LoginArgs {
                 file.display()
             ));
         }
+
         let mut key = [0; 32];
         aws_lc_rs::rand::fill(&mut key).map_err(|_| "cannot generate a cookie secret")?;
         let data = [

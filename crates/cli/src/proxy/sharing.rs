@@ -27,6 +27,7 @@ use super::Ports;
 const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_MESSAGE: u64 = 16 << 20;
 
+/// How a running gateway was started, from which a later command decides whether to join it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Offer {
     pub ports: Ports,
@@ -63,12 +64,13 @@ impl Options {
             let is_ordered = self
                 .acme_addresses
                 .iter()
-                .all(|it| running.acme_addresses.contains(it));
+                .all(|address| running.acme_addresses.contains(address));
             (!is_ordered).then_some("it orders no certificate for this address")
         }
     }
 }
 
+/// The sites of one command.
 #[derive(Serialize, Deserialize)]
 pub struct Sites {
     /// Each with its path, if it has one.
@@ -81,7 +83,7 @@ pub struct Server {
     manifests: PathBuf,
     offer: Offer,
     user: Uid,
-    /// By the number of their file. `None` once the gateway stops.
+    /// The commands by the number of their manifest file. `None` once the gateway stops.
     members: Mutex<Option<BTreeMap<u64, Member>>>,
 }
 
@@ -105,6 +107,7 @@ impl Server {
             members,
         });
         server.add(0, own, None)?;
+
         // Some file systems have no sockets. There, each command runs a gateway of its own.
         let Ok(listener) = at_socket(folder, UnixListener::bind) else {
             return Ok(server);
@@ -128,33 +131,34 @@ impl Server {
 
     /// Disconnects the other commands, and accepts no more.
     pub fn close(&self) {
-        for connection in self
-            .members()
-            .take()
-            .into_iter()
-            .flatten()
-            .filter_map(|(_, it)| it.connection)
-        {
+        let mut members = self.members();
+        let all = members.take().unwrap_or_default().into_values();
+        for connection in all.filter_map(|member| member.connection) {
             let _ = connection.shutdown(Shutdown::Both);
         }
     }
 
+    /// Serves the sites of another command until its connection closes.
     fn serve(&self, mut stream: &UnixStream, number: u64) -> io::Result<()> {
-        // Besides the mode of the folder, which does not stop root.
+        // The mode of the folder already keeps other users out, but not root.
         if socket_peercred(stream)?.uid != self.user || self.members().is_none() {
             return Ok(());
         }
+
         send(stream, &self.offer)?;
         let added = self.add(number, receive(stream)?, Some(stream.try_clone()?));
-        if send(stream, &added.as_ref().map_err(ToString::to_string)).is_ok() && added.is_ok() {
+        let replied = send(stream, &added.as_ref().map_err(ToString::to_string));
+        if added.is_ok() && replied.is_ok() {
+            // This blocks until the connection closes.
             let _ = io::copy(&mut stream, &mut io::sink());
         }
-        if self
+
+        let removed = self
             .members()
             .as_mut()
             .and_then(|members| members.remove(&number))
-            .is_some()
-        {
+            .is_some();
+        if removed {
             fs::remove_file(self.file(number))?;
         }
         Ok(())
@@ -172,13 +176,14 @@ impl Server {
             .ok_or_else(|| io::Error::other("it is stopping: try again"))?;
         if let Some(host) = members
             .values()
-            .flat_map(|it| &it.hosts)
+            .flat_map(|member| &member.hosts)
             .find(|host| hosts.contains(host))
         {
             return Err(io::Error::other(format!(
                 "it already serves {host}: stop the command for that host, or choose another name"
             )));
         }
+
         state_files::stage(&self.manifests, manifests.as_bytes())?.persist(self.file(number))?;
         members.insert(number, Member { hosts, connection });
         Ok(())

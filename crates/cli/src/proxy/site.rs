@@ -29,6 +29,7 @@ pub struct Shared<'a> {
     pub suffix: &'a str,
 }
 
+/// A host, or a path of one, with the server that its requests go to.
 pub struct Site {
     pub host: HostPattern,
     /// Without a final slash, so empty for the whole host.
@@ -36,6 +37,7 @@ pub struct Site {
     pub target: ProxyTarget,
 }
 
+/// The server behind a site.
 pub struct ProxyTarget {
     https: bool,
     host: HostName,
@@ -56,6 +58,7 @@ pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
             quoted(last)
         ));
     }
+
     let mut sites: Vec<Site> = Vec::new();
     for [host, target] in pairs {
         let (host, prefix) =
@@ -68,6 +71,7 @@ pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
             None => ProxyTarget::parse(target).map_err(str::to_owned),
         };
         let target = target.map_err(|reason| format!("target of {host}{prefix}: {reason}"))?;
+
         if sites
             .iter()
             .any(|site| site.host == host && site.prefix == prefix)
@@ -85,13 +89,14 @@ pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
     Ok(sites)
 }
 
-/// Other orders and separators than `HOST TARGET`.
+/// Advice if the words have another order or separator than `HOST TARGET`.
 fn misplaced(words: &[String]) -> Option<String> {
     let is_target = |word: &str| ProxyTarget::parse(word).is_ok();
     let is_host = |word: &str| parse_place(word).is_ok();
     let write = |reason: &str, host: &str, target: &str| {
         Some(format!("{reason}: write portcullis proxy {host} {target}"))
     };
+
     match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         [target, host, ..]
             if !is_host(target) && is_target(target) && is_host(host) && !is_target(host) =>
@@ -136,12 +141,14 @@ fn parse_place(text: &str) -> Result<(HostPattern, String), String> {
             "write only the name, without http://: it is served over HTTPS, and HTTP redirects there".into(),
         );
     }
+
     let text = text
         .strip_prefix("https://")
         .unwrap_or(text)
         .trim_end_matches('/');
     let (host, prefix) = text.split_at(text.find('/').unwrap_or(text.len()));
     let host = parse_host(host)?;
+
     let is_plain = |segment: &str| {
         !matches!(segment, "" | "." | "..")
             && segment
@@ -193,6 +200,8 @@ impl ProxyTarget {
                  start one, such as python3 -m http.server 3000, and name its port",
             );
         }
+
+        // Every form becomes a URL, so that one parser checks them all.
         let url = match text.strip_prefix(':').unwrap_or(text) {
             // A name, because development servers listen on either 127.0.0.1 or ::1.
             port if port.bytes().all(|byte| byte.is_ascii_digit()) => {
@@ -206,18 +215,22 @@ impl ProxyTarget {
                 );
             }
         };
+
         let url: Uri = url.parse().map_err(|_| EXPECTED)?;
         let (https, default_port) = match url.scheme_str() {
             Some("http") => (false, 80),
             Some("https") => (true, 443),
             _ => return Err(EXPECTED),
         };
-        let (authority, host) = url.authority().zip(url.host()).ok_or(EXPECTED)?;
+        let (Some(authority), Some(host)) = (url.authority(), url.host()) else {
+            return Err(EXPECTED);
+        };
         if url.path() != "/" || url.query().is_some() || authority.as_str().contains('@') {
             return Err(
                 "the URL must not have a path, a query or a user name: requests keep their own path",
             );
         }
+
         let port = if authority.as_str() == host {
             Some(default_port)
         } else {
@@ -304,7 +317,8 @@ impl Site {
         format!("{}{}", self.host, self.prefix)
     }
 
-    /// Not `rewrite-target`, which would turn all paths of the host into regular expressions.
+    /// The annotations for `--strip-prefix`. `rewrite-target` is avoided, because it would turn all
+    /// paths of the host into regular expressions.
     fn stripping(&self) -> [(&'static str, String); 2] {
         let rewrite = format!(
             "rewrite ^{}/?(.*) /$1 break;",
@@ -316,42 +330,53 @@ impl Site {
         ]
     }
 
-    fn manifest(
-        &self,
-        number: usize,
-        Shared {
-            login,
-            strip_prefix,
-            suffix,
-        }: Shared<'_>,
-    ) -> String {
+    fn object_name(&self, number: usize, suffix: &str) -> String {
+        let label = self
+            .host
+            .to_string()
+            .replace('*', "wildcard")
+            .replace(['.', '_'], "-");
+        let max_label = 50 - suffix.len().min(8);
+        // The number keeps names unique that differ only in punctuation or after the length limit.
+        format!("site-{label:.max_label$}-{number}{suffix}")
+    }
+
+    /// The entries of `metadata.annotations` in YAML, each after a line break.
+    fn annotation_lines(&self, shared: Shared<'_>) -> String {
+        let mut lines = String::new();
+        let mut add = |key: &str, value: &str| {
+            lines += &format!("\n    portcullis.dev/{key}: {}", json!(value));
+        };
+
+        for (key, value) in self.target.annotations() {
+            add(key, value);
+        }
+        if shared.strip_prefix && !self.prefix.is_empty() {
+            for (key, value) in self.stripping() {
+                add(key, &value);
+            }
+        }
+        if let Some(login) = shared.login {
+            for (key, value) in &login.annotations {
+                add(key, value);
+            }
+        }
+        lines
+    }
+
+    /// An Ingress, and a Service of the type ExternalName for the target.
+    fn manifest(&self, number: usize, shared: Shared<'_>) -> String {
+        let name = self.object_name(number, shared.suffix);
+        let annotations = self.annotation_lines(shared);
         let path = if self.prefix.is_empty() {
             "/"
         } else {
             &self.prefix
         };
-        let stripping = (strip_prefix && path != "/").then(|| self.stripping());
         let host = &self.host;
         let target = json!(self.target.external_name());
         let port = self.target.port;
-        // The number keeps names unique that differ only in punctuation or after the length limit.
-        let label = host
-            .to_string()
-            .replace('*', "wildcard")
-            .replace(['.', '_'], "-");
-        let name = format!(
-            "site-{label:.0$}-{number}{suffix}",
-            50 - suffix.len().min(8)
-        );
-        let line =
-            |(key, value): (&str, &str)| format!("\n    portcullis.dev/{key}: {}", json!(value));
-        let further = stripping
-            .iter()
-            .flatten()
-            .chain(login.iter().flat_map(|login| &login.annotations));
-        let further = further.map(|(key, value)| (*key, value.as_str()));
-        let annotations = self.target.annotations().into_iter().chain(further);
-        let annotations: String = annotations.map(line).collect();
+
         format!(
             r#"apiVersion: networking.k8s.io/v1
 kind: Ingress

@@ -35,14 +35,18 @@ const BROWSERS: [&str; 8] = [
 const NSS_DATABASE: &str = "cert9.db";
 const CERTUTIL: &str = "certutil";
 
+/// A place from which clients read their trusted roots.
 pub enum TrustStore {
+    /// A folder of PEM files. `refresh` is the program that rebuilds the bundle from it.
     Folder {
         path: PathBuf,
         refresh: Option<&'static str>,
     },
+    /// The NSS database of a browser profile.
     Nss(PathBuf),
 }
 
+/// A command that is shown to the user before it runs.
 pub struct Step {
     program: &'static str,
     arguments: Vec<OsString>,
