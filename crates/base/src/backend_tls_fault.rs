@@ -2,6 +2,7 @@
 
 macro_rules! faults {
     ($($name:ident: $description:literal, $repair:literal;)+) => {
+        /// The cause of a failed handshake with a backend, with advice for the operator.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
         #[error("{}", self.description())]
         pub enum TlsFault {

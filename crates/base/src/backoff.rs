@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+/// Exponential back-off, from the `first` delay up to `max`.
 #[derive(Clone, Copy, Debug)]
 pub struct Backoff {
     pub first: Duration,

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+/// A count that only grows. It does not order other memory accesses.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 

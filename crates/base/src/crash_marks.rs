@@ -28,11 +28,12 @@ pub use watch::{Activity, HANG, MarkWatch, MemoryUse};
 /// One version of an object or a text.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Version {
-    /// Never 0.
+    /// A hash of the object's identity. It is never 0, which marks a free slot.
     id: u64,
     digest: u64,
 }
 
+/// A version that is not applied, because an earlier process died while it applied it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
     pub version: Version,
@@ -60,14 +61,21 @@ struct State {
     /// Digest and size of the last admitted version, by id.
     admitted: HashMap<u64, (u64, usize)>,
     refusals: Vec<Refusal>,
+    /// The ids of objects that are never refused.
     exempt: Vec<u64>,
+}
+
+/// The innermost mark of a thread.
+#[derive(Clone, Copy)]
+struct CurrentMark {
+    slot: Slot<'static>,
+    is_pinned: bool,
 }
 
 static MARKS: OnceLock<Marks> = OnceLock::new();
 
 thread_local! {
-    /// The slot of this thread while it has a mark, and whether the mark is pinned.
-    static CURRENT: Cell<Option<(Slot<'static>, bool)>> = const { Cell::new(None) };
+    static CURRENT: Cell<Option<CurrentMark>> = const { Cell::new(None) };
 }
 
 /// Starts to keep marks in `words`. Later calls have no effect.
@@ -93,6 +101,15 @@ impl Marks {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn wake_watcher(&self) {
+        if self.is_parked.load(Relaxed)
+            && self.is_parked.swap(false, Relaxed)
+            && let Some(watcher) = self.watcher.get()
+        {
+            watcher.unpark();
+        }
+    }
+
     fn retain(&self, keep: impl Fn(&Refusal) -> bool) {
         let refusals = &mut self.state().refusals;
         if !refusals.iter().all(&keep) {
@@ -115,14 +132,18 @@ impl Content {
         if MARKS.get().is_none() {
             return Self::default();
         }
-        let mut digest = Digest(ahash::RandomState::with_seeds(1, 2, 3, 4).build_hasher(), 0);
+
+        let mut digest = Digest {
+            hasher: ahash::RandomState::with_seeds(1, 2, 3, 4).build_hasher(),
+            size: 0,
+        };
         hash(&mut digest);
         Self {
             version: Version {
                 id: id_of(identity),
                 digest: digest.finish(),
             },
-            size: digest.1,
+            size: digest.size,
         }
     }
 
@@ -139,16 +160,19 @@ impl Content {
 }
 
 /// A hasher that counts its input.
-pub struct Digest(ahash::AHasher, usize);
+pub struct Digest {
+    hasher: ahash::AHasher,
+    size: usize,
+}
 
 impl Hasher for Digest {
     fn write(&mut self, bytes: &[u8]) {
-        self.1 += bytes.len();
-        self.0.write(bytes);
+        self.size += bytes.len();
+        self.hasher.write(bytes);
     }
 
     fn finish(&self) -> u64 {
-        self.0.finish()
+        self.hasher.finish()
     }
 }
 
@@ -160,10 +184,10 @@ pub fn admit_text(content: Content) -> Result<Mark, Refusal> {
     let Some(marks) = MARKS.get() else {
         return Ok(Mark::NONE);
     };
-    marks
-        .state()
-        .refusal(content.version)
-        .map_or_else(|| Ok(Mark::new(content.version, Blame::Full)), Err)
+    match marks.state().refusal(content.version) {
+        Some(refusal) => Err(refusal),
+        None => Ok(Mark::new(content.version, Blame::Full)),
+    }
 }
 
 /// Marks an object that is about to be decoded, and records its version for [`mark`]. Its identity is kind and name.
@@ -174,10 +198,12 @@ pub fn admit(content: Content) -> Result<Mark, Refusal> {
     let Some(marks) = MARKS.get() else {
         return Ok(Mark::NONE);
     };
+
     let mut state = marks.state();
     if let Some(refusal) = state.refusal(content.version) {
         return Err(refusal);
     }
+
     state
         .admitted
         .insert(content.version.id, (content.version.digest, content.size));
@@ -190,8 +216,8 @@ impl State {
             .refusals
             .iter()
             .find(|refusal| refusal.version == version)?;
-        (refusal.retry_at.is_none_or(|at| now() < at) && !self.exempt.contains(&version.id))
-            .then_some(*refusal)
+        let is_in_effect = refusal.retry_at.is_none_or(|at| now() < at);
+        (is_in_effect && !self.exempt.contains(&version.id)).then_some(*refusal)
     }
 }
 
@@ -261,6 +287,7 @@ pub struct Mark {
     _thread: PhantomData<*const ()>,
 }
 
+/// The mark that the thread had before this one.
 enum Outer {
     None,
     Mark { version: Version, is_partial: bool },
@@ -277,32 +304,33 @@ impl Mark {
         let Some(marks) = MARKS.get() else {
             return Self::NONE;
         };
+
         let (slot, outer) = match CURRENT.get() {
-            Some((slot, true)) => (slot, Outer::Pinned),
-            Some((slot, false)) => (
-                slot,
-                Outer::Mark {
+            Some(current) if current.is_pinned => (current.slot, Outer::Pinned),
+            Some(CurrentMark { slot, .. }) => {
+                let outer = Outer::Mark {
                     version: slot.version(),
                     is_partial: slot.is_partial(),
-                },
-            ),
+                };
+                (slot, outer)
+            }
             None => {
                 let Some(slot) = marks.record.claim_slot() else {
                     return Self::NONE;
                 };
-                if marks.is_parked.load(Relaxed)
-                    && marks.is_parked.swap(false, Relaxed)
-                    && let Some(watcher) = marks.watcher.get()
-                {
-                    watcher.unpark();
-                }
+                marks.wake_watcher();
                 (slot, Outer::None)
             }
         };
+
+        // Inside a pinned mark, the blame stays where it is, but the watcher must see progress.
         slot.count_step();
         if !matches!(outer, Outer::Pinned) {
             slot.set(version, blame == Blame::Partial);
-            CURRENT.set(Some((slot, blame == Blame::Pinned)));
+            CURRENT.set(Some(CurrentMark {
+                slot,
+                is_pinned: blame == Blame::Pinned,
+            }));
         }
         Self {
             restore: Some((slot, outer)),
@@ -316,11 +344,13 @@ impl Drop for Mark {
         let Some((slot, outer)) = self.restore.take() else {
             return;
         };
+
         // Unwinding would erase the mark, and could end only the task of a source.
         if std::thread::panicking() {
             slot.convict();
             std::process::abort();
         }
+
         match outer {
             Outer::Pinned => {}
             Outer::Mark {
@@ -328,7 +358,10 @@ impl Drop for Mark {
                 is_partial,
             } => {
                 slot.set(version, is_partial);
-                CURRENT.set(Some((slot, false)));
+                CURRENT.set(Some(CurrentMark {
+                    slot,
+                    is_pinned: false,
+                }));
             }
             Outer::None => {
                 slot.release();
@@ -344,7 +377,7 @@ pub fn refuse_as_if_crashed(retry_at: Option<i64>, work: impl FnOnce() -> Mark) 
     static MEMORY: [AtomicU64; WORDS] = [const { AtomicU64::new(0) }; WORDS];
     install(&MEMORY, Vec::new());
     let _mark = work();
-    if let (Some(marks), Some((slot, _))) = (MARKS.get(), CURRENT.get()) {
+    if let (Some(marks), Some(CurrentMark { slot, .. })) = (MARKS.get(), CURRENT.get()) {
         marks.state().refusals.push(Refusal {
             version: slot.version(),
             retry_at,
@@ -362,7 +395,7 @@ mod tests {
     }
 
     fn current() -> Option<Version> {
-        CURRENT.get().map(|(slot, _)| slot.version())
+        CURRENT.get().map(|CurrentMark { slot, .. }| slot.version())
     }
 
     #[test]

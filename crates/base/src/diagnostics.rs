@@ -16,6 +16,7 @@ pub use self::set::DiagnosticSet;
 use crate::names::kind::Kind;
 use crate::names::object::{NameParts, ObjectName};
 
+/// How serious a diagnostic is. Only errors make `check` fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
@@ -24,10 +25,11 @@ pub enum Severity {
     Error,
 }
 
+/// A problem in the configuration, with the file, object and field that it concerns.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Diagnostic {
     pub severity: Severity,
-    /// Only with the directory source.
+    /// The manifest that contains the object. Only the directory source sets it.
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "as_text")]
     pub file: Option<Arc<PathBuf>>,
     /// `None` if the file is invalid.
@@ -50,6 +52,7 @@ fn as_text<S: serde::Serializer>(
         .serialize(serializer)
 }
 
+/// Identifies an object by its kind, namespace and name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct ObjectRef {
     pub kind: Kind,

@@ -11,6 +11,8 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor}
 use serde::ser::{Serialize, Serializer};
 use zeroize::Zeroize;
 
+/// A YAML or JSON value.
+///
 /// Map entries keep their order. Of duplicate keys, the last one is used, as in JSON.
 #[derive(PartialEq, Eq, Hash)]
 pub enum Element<'a> {
@@ -107,8 +109,16 @@ impl<'a> Element<'a> {
     pub fn wipe(&mut self) {
         match self {
             Self::String(Cow::Owned(text)) => text.zeroize(),
-            Self::List(items) => items.iter_mut().for_each(Element::wipe),
-            Self::Map(entries) => entries.iter_mut().for_each(|(_, value)| value.wipe()),
+            Self::List(items) => {
+                for item in items {
+                    item.wipe();
+                }
+            }
+            Self::Map(entries) => {
+                for (_, value) in entries {
+                    value.wipe();
+                }
+            }
             _ => {}
         }
     }

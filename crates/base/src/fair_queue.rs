@@ -9,6 +9,7 @@ use std::hash::Hash;
 
 pub use slots::{FairSlots, Slot};
 
+/// One first-in, first-out lane for each key, served round-robin.
 pub struct FairQueue<K, T> {
     /// The keys of `lanes`, in the order of their turns.
     turns: VecDeque<K>,
@@ -43,12 +44,14 @@ impl<K: Clone + Eq + Hash, T> FairQueue<K, T> {
         if self.len >= self.capacity {
             let own = self.lanes.get(&key).map_or(0, VecDeque::len);
             let longest = self.lanes.values_mut().max_by_key(|lane| lane.len());
+            // The longest lane only gives up an item if it stays at least as long as this one.
             let Some(longest) = longest.filter(|lane| lane.len() > own + 1) else {
                 return Some(item);
             };
             displaced = longest.pop_back();
             self.len -= 1;
         }
+
         let lane = self.lanes.entry(key).or_insert_with_key(|key| {
             self.turns.push_back(key.clone());
             VecDeque::new()
@@ -111,13 +114,17 @@ pub fn one_pass<K: Clone + Eq + Hash, T>(
     share: usize,
     key: impl Fn(&T) -> K,
 ) -> (Vec<T>, bool) {
-    let (mut counts, mut has_more) = (HashMap::<K, usize>::new(), false);
-    let within_share = items.into_iter().filter(|item| {
-        let count = counts.entry(key(item)).or_default();
+    let mut counts = HashMap::<K, usize>::new();
+    let mut within_share = Vec::new();
+    for item in items {
+        let count = counts.entry(key(&item)).or_default();
         *count += 1;
-        has_more |= *count > share;
-        *count <= share
-    });
+        if *count <= share {
+            within_share.push(item);
+        }
+    }
+
+    let has_more = counts.values().any(|count| *count > share);
     (in_turns(within_share, &key).collect(), has_more)
 }
 

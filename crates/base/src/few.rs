@@ -4,6 +4,7 @@
 use std::ops::Deref;
 use std::{fmt, mem, slice};
 
+/// An immutable list that does not allocate for a single element.
 #[derive(Clone)]
 pub struct Few<T>(Layout<T>);
 
@@ -48,10 +49,10 @@ impl<T> Deref for Few<T> {
 
 impl<T> From<Vec<T>> for Few<T> {
     fn from(all: Vec<T>) -> Self {
-        <[T; 1]>::try_from(all).map_or_else(
-            |all| Self(Layout::Other(all.into())),
-            |[only]| Self::one(only),
-        )
+        match <[T; 1]>::try_from(all) {
+            Ok([only]) => Self::one(only),
+            Err(all) => Self(Layout::Other(all.into())),
+        }
     }
 }
 

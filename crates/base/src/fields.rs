@@ -16,6 +16,7 @@ pub use value::{AsValue, NotAscii, Value};
 const SPARE_LINES: usize = 4;
 const SPARE_TEXT: usize = 160;
 
+/// The header or trailer fields of a message. It takes the place of `http::HeaderMap`.
 #[derive(Clone, Default)]
 pub struct Fields {
     /// Contains the values, and text that no line refers to.
@@ -26,10 +27,12 @@ pub struct Fields {
     hashes: HashFilter,
 }
 
+/// A field line. Its value is `start..end` in the text of the block.
 #[derive(Clone, Copy)]
 struct Line {
     start: u32,
     end: u32,
+    /// The number of the name: an index into the known names, followed by `other_names`.
     name: u32,
     hash: u16,
     is_sensitive: bool,
@@ -56,7 +59,7 @@ impl Fields {
         Self::default()
     }
 
-    /// For this many lines and bytes of values, and the fields that the gateway adds.
+    /// Reserves room for this many lines and bytes of values, plus what the gateway adds.
     #[inline]
     pub fn with_capacity(lines: usize, bytes: usize) -> Self {
         Self {
@@ -71,12 +74,15 @@ impl Fields {
     pub fn parsed(head: &[u8], parsed: &[httparse::Header<'_>]) -> Option<Self> {
         let mut fields = Self::with_capacity(parsed.len(), head.len());
         fields.text.extend_from_slice(head);
+
         for httparse::Header { name, value } in parsed {
             let hash = known::hash(name.as_bytes());
             let name = match known::number(name.as_bytes(), hash) {
                 Some(number) => number,
                 None => fields.add_name(HeaderName::from_bytes(name.as_bytes()).ok()?),
             };
+
+            // The value is a slice of `head`, so it has the same offset in the copy.
             let start = value.as_ptr().addr().wrapping_sub(head.as_ptr().addr()) as u32;
             let end = start.wrapping_add(value.len() as u32);
             fields.hashes.add(hash);
@@ -221,6 +227,8 @@ impl Fields {
         let Some(place) = self.position(name) else {
             return;
         };
+
+        // The joined value is built at the end of the text, and the first line then refers to it.
         let first = self.lines[place];
         let start = self.text.len();
         let mut is_sensitive = false;
@@ -235,6 +243,7 @@ impl Fields {
                 is_sensitive |= line.is_sensitive;
             }
         }
+
         self.lines[place] = Line {
             start: start as u32,
             end: self.text.len() as u32,
@@ -259,9 +268,9 @@ impl Fields {
     /// `None` if there are more lines than a `HeaderMap` can hold.
     pub fn to_map(&self) -> Option<HeaderMap> {
         let mut map = HeaderMap::try_with_capacity(self.len()).ok()?;
-        self.owned()
-            .try_for_each(|(name, value)| map.try_append(name, value).map(drop))
-            .ok()?;
+        for (name, value) in self.owned() {
+            map.try_append(name, value).ok()?;
+        }
         Some(map)
     }
 
@@ -282,6 +291,7 @@ impl Fields {
         }
     }
 
+    /// The lines that a search for `hash` has to read: all or none.
     #[inline]
     fn candidates(&self, hash: u16) -> &[Line] {
         if self.hashes.may_contain(hash) {
@@ -338,6 +348,7 @@ impl Fields {
         self.remove_from(place + 1, name);
     }
 
+    /// Removes the lines of `name` from `place` on, and keeps the order of the others.
     fn remove_from(&mut self, place: usize, name: &HeaderName) {
         let hash = hash(name);
         let mut kept = place;
@@ -378,13 +389,15 @@ impl Fields {
             &mut self.text,
             Vec::with_capacity(2 * used + more + SPARE_TEXT),
         );
+
         for line in &mut self.lines {
             let start = self.text.len() as u32;
             self.text.extend_from_slice(
                 old.get(line.start as usize..line.end as usize)
                     .unwrap_or_default(),
             );
-            (line.start, line.end) = (start, self.text.len() as u32);
+            line.start = start;
+            line.end = self.text.len() as u32;
         }
     }
 }
@@ -403,7 +416,7 @@ fn name_of<'a>(line: &Line, other_names: &'a [HeaderName]) -> &'a HeaderName {
 }
 
 impl<N: Borrow<HeaderName>, V: AsValue> Extend<(N, V)> for Fields {
-    /// Appends.
+    /// Appends the lines, and keeps existing ones of the same name.
     fn extend<I: IntoIterator<Item = (N, V)>>(&mut self, lines: I) {
         lines
             .into_iter()

@@ -3,6 +3,7 @@
 
 macro_rules! causes {
     ($($variant:ident: $name:literal, $description:literal;)+) => {
+        /// The cause of a failed handshake with a client.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum HandshakeCause {
             $($variant,)+

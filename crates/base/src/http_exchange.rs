@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// Maximum size of the response headers in bytes.
 pub const MAX_HEAD: usize = 16 * 1024;
 
+/// Why a request got no usable response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExchangeError {
     #[error("the connection was closed, or the response is not valid HTTP")]
@@ -39,7 +40,7 @@ pub async fn exchange<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    answer(stream, request, |response| read_body(response, max_body)).await
+    send_and_read(stream, request, |response| read_body(response, max_body)).await
 }
 
 /// Sends `request` and returns the response, whatever its status. The body must be at most `max_body` bytes.
@@ -51,7 +52,7 @@ pub async fn response<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    answer(stream, request, |response| collect(response, max_body)).await
+    send_and_read(stream, request, |response| collect(response, max_body)).await
 }
 
 /// Sends `request` and returns the response status without reading the body.
@@ -62,10 +63,10 @@ pub async fn status<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    answer(stream, request, |response| ready(Ok(response.status()))).await
+    send_and_read(stream, request, |response| ready(Ok(response.status()))).await
 }
 
-async fn answer<S, T, F>(
+async fn send_and_read<S, T, F>(
     stream: S,
     request: Request<Full<Bytes>>,
     read: impl FnOnce(Response<Incoming>) -> F,
@@ -79,6 +80,7 @@ where
         .handshake(TokioIo::new(stream))
         .await
         .map_err(|_| ExchangeError::Http)?;
+
     let answer = async {
         let response = sender
             .send_request(request)
@@ -87,6 +89,7 @@ where
         read(response).await
     };
     tokio::pin!(answer);
+
     // The connection is driven here instead of in a task, so that it closes with this future.
     tokio::select! {
         biased;
@@ -106,14 +109,11 @@ async fn collect(
     response: Response<Incoming>,
     max_body: usize,
 ) -> Result<Response<Bytes>, ExchangeError> {
-    if response
-        .headers()
-        .get_all(CONTENT_ENCODING)
-        .iter()
-        .any(|encoding| encoding != "identity")
-    {
+    let encodings = response.headers().get_all(CONTENT_ENCODING);
+    if encodings.iter().any(|encoding| encoding != "identity") {
         return Err(ExchangeError::Encoded);
     }
+
     let (head, body) = response.into_parts();
     if body.size_hint().lower() > max_body as u64 {
         return Err(ExchangeError::TooLarge(max_body));

@@ -1,4 +1,12 @@
 //! Types that several crates of Portcullis share, and that rarely change.
+//!
+//! Start with [`names`] and [`diagnostics`], which nearly every other crate uses. The rest can be
+//! read in any order:
+//!
+//! - [`fields`] and [`message`] are the HTTP messages of the data plane.
+//! - [`work`], `regex`, [`fair_queue`] and [`crash_marks`] limit what one tenant can cost others.
+//! - [`outgoing`] and [`http_exchange`] send the gateway's own requests.
+//! - [`document`], [`pem`], [`text`] and [`state_files`] read and write files.
 
 // The build script of `net` stops builds for other systems, but Cargo may compile this crate first. Any Unix passes
 // here, because the library `portcullis-certs` does not require Linux.

@@ -4,6 +4,7 @@ use http::{Extensions, Method, StatusCode, Uri, Version};
 
 use crate::fields::Fields;
 
+/// The head of a request.
 #[derive(Clone, Debug, Default)]
 pub struct RequestParts {
     pub method: Method,
@@ -13,6 +14,7 @@ pub struct RequestParts {
     pub extensions: Extensions,
 }
 
+/// The head of a response.
 #[derive(Clone, Debug, Default)]
 pub struct ResponseParts {
     pub status: StatusCode,
@@ -23,6 +25,7 @@ pub struct ResponseParts {
 
 macro_rules! message {
     ($message:ident, $parts:ident) => {
+        /// An HTTP message: its head, and a body of type `B`.
         #[derive(Clone, Debug, Default)]
         pub struct $message<B> {
             parts: $parts,
@@ -124,50 +127,27 @@ impl<B> Response<B> {
 
 impl<B> From<http::Request<B>> for Request<B> {
     fn from(request: http::Request<B>) -> Self {
-        let (
-            http::request::Parts {
-                method,
-                uri,
-                version,
-                headers,
-                extensions,
-                ..
-            },
-            body,
-        ) = request.into_parts();
-        Self {
-            parts: RequestParts {
-                method,
-                uri,
-                version,
-                headers: Fields::from(&headers),
-                extensions,
-            },
-            body,
-        }
+        let (head, body) = request.into_parts();
+        let parts = RequestParts {
+            method: head.method,
+            uri: head.uri,
+            version: head.version,
+            headers: Fields::from(&head.headers),
+            extensions: head.extensions,
+        };
+        Self { parts, body }
     }
 }
 
 impl<B> From<http::Response<B>> for Response<B> {
     fn from(response: http::Response<B>) -> Self {
-        let (
-            http::response::Parts {
-                status,
-                version,
-                headers,
-                extensions,
-                ..
-            },
-            body,
-        ) = response.into_parts();
-        Self {
-            parts: ResponseParts {
-                status,
-                version,
-                headers: Fields::from(&headers),
-                extensions,
-            },
-            body,
-        }
+        let (head, body) = response.into_parts();
+        let parts = ResponseParts {
+            status: head.status,
+            version: head.version,
+            headers: Fields::from(&head.headers),
+            extensions: head.extensions,
+        };
+        Self { parts, body }
     }
 }

@@ -19,7 +19,11 @@ use serde::{Serialize, Serializer};
 
 pub use self::shared::shared_name;
 
-/// In canonical form, cheap to clone.
+/// The limits of DNS (RFC 1035, section 2.3.4), for a name without its trailing dot.
+const MAX_NAME_LENGTH: usize = 253;
+const MAX_LABEL_LENGTH: usize = 63;
+
+/// A host name or IP address in canonical form. It is cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostName(Arc<str>);
 
@@ -49,14 +53,10 @@ impl HostName {
 
 impl From<IpAddr> for HostName {
     fn from(address: IpAddr) -> Self {
-        Self(
-            if address.is_ipv6() {
-                format!("[{address}]")
-            } else {
-                address.to_string()
-            }
-            .into(),
-        )
+        match address {
+            IpAddr::V4(address) => Self(address.to_string().into()),
+            IpAddr::V6(address) => Self(format!("[{address}]").into()),
+        }
     }
 }
 
@@ -78,6 +78,7 @@ impl Serialize for HostName {
     }
 }
 
+/// The hosts that a rule or a name in a certificate covers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum HostPattern {
     Exact(HostName),
@@ -90,9 +91,12 @@ pub enum HostPattern {
 impl HostPattern {
     /// Parses the host of an Ingress rule or a DNS name of a certificate.
     pub fn parse(input: &str) -> Result<Self, HostNameError> {
+        if input.is_empty() {
+            return Ok(Self::Any);
+        }
+
         let name = |text| canonical_host(text).map(|host| HostName(shared_name(&host)));
         match input.strip_prefix("*.") {
-            _ if input.is_empty() => Ok(Self::Any),
             Some(parent) => name(parent).map(Self::Wildcard),
             None => name(input).map(Self::Exact),
         }
@@ -146,6 +150,7 @@ pub fn parent_of(host: &str) -> Option<&str> {
     }
 }
 
+/// Why a text is not a host name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostNameError {
     #[error("the host name is empty")]
@@ -170,6 +175,7 @@ pub fn canonical_host(input: &str) -> Result<Cow<'_, str>, HostNameError> {
     if input.starts_with('[') {
         return canonical_ipv6(input);
     }
+
     let host = match input.split_once(':') {
         Some((host, port)) => {
             check_port(port)?;
@@ -181,32 +187,34 @@ pub fn canonical_host(input: &str) -> Result<Cow<'_, str>, HostNameError> {
     if host.is_empty() {
         return Err(HostNameError::Empty);
     }
-    if host.len() > 253 {
+    if host.len() > MAX_NAME_LENGTH {
         return Err(HostNameError::TooLong);
     }
-    let mut upper = false;
-    let mut label = 0;
+
+    let mut has_upper_case = false;
+    let mut label_length = 0;
     for byte in host.bytes() {
         match byte {
-            b'.' if label == 0 => return Err(HostNameError::Label),
+            b'.' if label_length == 0 => return Err(HostNameError::Label),
             b'.' => {
-                label = 0;
+                label_length = 0;
                 continue;
             }
-            b'A'..=b'Z' => upper = true,
+            b'A'..=b'Z' => has_upper_case = true,
             b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' => {}
             b'*' => return Err(HostNameError::Wildcard),
             _ => return Err(HostNameError::Character),
         }
-        label += 1;
-        if label > 63 {
+        label_length += 1;
+        if label_length > MAX_LABEL_LENGTH {
             return Err(HostNameError::Label);
         }
     }
-    if label == 0 {
+    if label_length == 0 {
         return Err(HostNameError::Label);
     }
-    Ok(if upper {
+
+    Ok(if has_upper_case {
         Cow::Owned(host.to_ascii_lowercase())
     } else {
         Cow::Borrowed(host)

@@ -31,20 +31,26 @@ use variables::Variables;
 /// host names, so it must check their addresses itself.
 #[derive(Clone, Copy, Debug)]
 pub enum Reach<'a> {
-    Operator {
-        proxy: Option<&'a HttpUrl>,
-    },
+    /// The operator wrote the URL, so any address is allowed.
+    Operator { proxy: Option<&'a HttpUrl> },
     /// The address must be public, or in one of the `allowed` networks.
     Tenant {
         allowed: &'a [IpNet],
         proxy: Option<&'a HttpUrl>,
     },
-    /// A tenant. The caller has resolved the host to these addresses, and checked them.
+    /// A tenant wrote the URL. The caller has resolved it to these addresses, and checked them.
     Checked(&'a [SocketAddr]),
 }
 
 impl Reach<'_> {
     pub const OPERATOR: Self = Self::Operator { proxy: None };
+
+    fn configured_proxy(&self) -> Option<&HttpUrl> {
+        match self {
+            Self::Operator { proxy } | Self::Tenant { proxy, .. } => *proxy,
+            Self::Checked(_) => None,
+        }
+    }
 
     fn permits(&self, address: IpAddr) -> bool {
         if let Self::Tenant { allowed, .. } = self {
@@ -55,7 +61,7 @@ impl Reach<'_> {
     }
 }
 
-/// Messages contain neither text of a server nor credentials of a proxy.
+/// Why no connection was opened. Messages contain no text of a server and no proxy credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectError {
     #[error("the host name cannot be resolved")]
@@ -95,10 +101,12 @@ impl Connection {
         let Some(proxy) = &self.forwarder else {
             return request.uri(path);
         };
+
         let request = request.uri(format!("http://{}{path}", self.authority));
-        proxy.authorization.iter().fold(request, |request, value| {
-            request.header(PROXY_AUTHORIZATION, value)
-        })
+        match &proxy.authorization {
+            Some(credentials) => request.header(PROXY_AUTHORIZATION, credentials),
+            None => request,
+        }
     }
 }
 
@@ -121,6 +129,7 @@ pub async fn connect_directly(target: impl lookup::Destination) -> io::Result<Tc
 pub type Resolve =
     Arc<dyn Fn(String, u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> + Send + Sync>;
 
+/// Opens connections, directly or through the proxies of the environment.
 #[derive(Clone)]
 pub struct Connector {
     resolve: Resolve,
@@ -149,6 +158,7 @@ impl Connector {
         }
     }
 
+    /// Connects to the origin of `url`, or to the proxy that is responsible for it.
     pub async fn connect(
         &self,
         url: &HttpUrl,
@@ -157,13 +167,12 @@ impl Connector {
         if matches!(url.host, ResponderHost::Address(address) if !reach.permits(address)) {
             return Err(ConnectError::AddressRefused);
         }
-        if let Reach::Operator { proxy: Some(proxy) }
-        | Reach::Tenant {
-            proxy: Some(proxy), ..
-        } = reach
-        {
+
+        if let Some(proxy) = reach.configured_proxy() {
             return self.by_name(&Proxy::without_credentials(proxy), url).await;
         }
+
+        // Unlike a configured proxy, one of the environment is not trusted to check addresses.
         let stream = match (self.variables.proxy_for(url)?, reach) {
             (None, _) => direct(self.addresses(url, reach).await?).await?,
             (Some(proxy), Reach::Operator { .. }) => return self.by_name(proxy, url).await,
@@ -196,6 +205,7 @@ impl Connector {
                 .await
                 .map(|()| stream)
         };
+
         match happy_eyeballs::race(self.addresses(url, reach).await?, tunnel).await {
             None => Err(ProxyError::NameUnchecked.into()),
             // `ocsp-proxy` does not apply to other URLs.
@@ -233,6 +243,7 @@ impl Connector {
         if addresses.is_empty() {
             return Ok(addresses);
         }
+
         addresses.retain(|address| reach.permits(address.ip()));
         if addresses.is_empty() {
             Err(ConnectError::AddressRefused)

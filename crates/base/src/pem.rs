@@ -9,6 +9,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::{PemObject, SectionKind};
 use zeroize::Zeroizing;
 
+/// Why PEM text cannot be used. Blocks are counted from 1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PemError {
     #[error("block {0} is not well-formed PEM")]
@@ -36,9 +37,14 @@ pub fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemErro
 pub fn saved<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> Result<Vec<T>, PemError> {
     let converted = crate::text::from_utf16(bytes);
     let text = String::from_utf8_lossy(converted.as_ref().map_or(bytes, |text| text));
-    if bytes.starts_with(&[0x30]) && bytes.get(1) > Some(&0x80) && !text.contains("-----BEGIN ") {
+
+    // DER starts with the tag of a SEQUENCE and a length in the long form.
+    let starts_like_der = matches!(bytes, [0x30, 0x81..=0xff, ..]);
+    if starts_like_der && !text.contains("-----BEGIN ") {
         return Ok(vec![bytes.to_vec().into()]);
     }
+
+    // The parser only finds a block whose boundary is at the start of a line.
     let text = text
         .replace('\u{feff}', "\n")
         .replace("----------BEGIN ", "-----\n-----BEGIN ");
@@ -80,7 +86,7 @@ pub fn private_key(text: &[u8]) -> Result<Zeroizing<Vec<u8>>, PemError> {
     Err(PemError::Missing("PRIVATE KEY"))
 }
 
-/// With lines of 64 characters and a final newline.
+/// Encodes one block, with lines of 64 characters and a final newline.
 pub fn encode(label: &str, der: &[u8]) -> String {
     let mut text = String::with_capacity(encoded_length(label, der));
     append(&mut text, label, der);
@@ -98,7 +104,7 @@ pub fn append(text: &mut String, label: &str, der: &[u8]) {
     text.extend(["-----END ", label, "-----\n"]);
 }
 
-/// In bytes.
+/// The number of bytes that [`append`] adds.
 pub fn encoded_length(label: &str, der: &[u8]) -> usize {
     const AROUND: usize = "-----BEGIN -----\n-----END -----\n".len();
     AROUND + 2 * label.len() + der.len().div_ceil(3) * 4 + der.len().div_ceil(48)

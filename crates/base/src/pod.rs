@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::names::object::ObjectName;
 
-/// Empty variables are treated as missing.
+/// The names by which this replica is known. Empty variables are treated as missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodIdentity {
     name: Option<Arc<str>>,

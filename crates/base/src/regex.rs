@@ -52,6 +52,7 @@ impl Bounds {
     };
 }
 
+/// How an expression is matched.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Options {
     pub ignores_case: bool,
@@ -67,6 +68,7 @@ pub enum Extent {
     Whole,
 }
 
+/// Why an expression is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegexError {
     /// Includes look-around and backreferences.
@@ -80,7 +82,7 @@ pub enum RegexError {
     TooLarge(usize),
 }
 
-/// Clones share the automaton.
+/// A regular expression of limited size, whose searches are metered. Clones share the automaton.
 #[derive(Clone)]
 pub struct BoundedRegex(Arc<Parsed>);
 
@@ -95,6 +97,12 @@ struct Parsed {
     groups: usize,
     look_aheads: Option<Box<LookAheads>>,
     automaton: OnceLock<Option<NFA>>,
+}
+
+#[derive(Clone, Copy)]
+enum Dialect {
+    Plain,
+    WithLookAhead,
 }
 
 /// Positions of a match and of its first groups.
@@ -118,7 +126,7 @@ impl BoundedRegex {
     }
 
     pub fn with(text: &str, options: Options, bounds: Bounds) -> Result<Self, RegexError> {
-        Self::parse(text, options, bounds, false)
+        Self::parse(text, options, bounds, Dialect::Plain)
     }
 
     /// Like [`Self::with`], but accepts up to four of `(?=…)` and `(?!…)`, not nested.
@@ -127,44 +135,48 @@ impl BoundedRegex {
         options: Options,
         bounds: Bounds,
     ) -> Result<Self, RegexError> {
-        Self::parse(text, options, bounds, true)
+        Self::parse(text, options, bounds, Dialect::WithLookAhead)
     }
 
     fn parse(
         text: &str,
         options: Options,
         bounds: Bounds,
-        looks_ahead: bool,
+        dialect: Dialect,
     ) -> Result<Self, RegexError> {
         if text.len() > bounds.text {
             return Err(RegexError::TooLong(bounds.text));
         }
-        let look_aheads = if looks_ahead {
-            look_ahead::split(text, options, bounds)?
-        } else {
-            None
+
+        let look_aheads = match dialect {
+            Dialect::WithLookAhead => look_ahead::split(text, options, bounds)?,
+            Dialect::Plain => None,
         };
-        let hir = syntax::parse(look_aheads.as_ref().map_or(text, |it| &it.marked), options)?;
-        let inner: usize = look_aheads
-            .iter()
-            .flat_map(|it| &it.all)
-            .map(|it| it.regex.size())
-            .sum();
-        let size = syntax::size(&hir).saturating_add(2 * text.len() + inner);
+        let (outer_text, inner_size) = match &look_aheads {
+            Some(look_aheads) => (&*look_aheads.marked, look_aheads.size()),
+            None => (text, 0),
+        };
+        let hir = syntax::parse(outer_text, options)?;
+
+        let size = syntax::size(&hir).saturating_add(2 * text.len() + inner_size);
         if size > bounds.automaton {
             return Err(RegexError::TooLarge(bounds.automaton));
         }
+
+        // Literals rule out most texts without the automaton. The first one of an anchored
+        // expression is compared as a prefix, and the probe tests for the longest of the others.
         let literals = syntax::literals(&hir);
         let is_anchored = hir.properties().look_set_prefix().contains(Look::Start);
-        let prefix = literals.first().filter(|_| is_anchored);
-        let longest = literals
-            .iter()
-            .skip(is_anchored.into())
-            .max_by_key(|literal| literal.len());
+        let (prefix, others) = match literals.split_first() {
+            Some((first, others)) if is_anchored => (first.as_str(), others),
+            _ => ("", literals.as_slice()),
+        };
+        let longest = others.iter().max_by_key(|literal| literal.len());
+
         Ok(Self(Arc::new(Parsed {
             text: text.into(),
             options,
-            prefix: prefix.map_or("", String::as_str).into(),
+            prefix: prefix.into(),
             trigrams: Trigrams::of(literals.iter().map(String::as_bytes)),
             probe: longest.and_then(|literal| Probe::new(literal.as_bytes())),
             is_anchored,
@@ -193,7 +205,7 @@ impl BoundedRegex {
         &self.0.prefix
     }
 
-    /// Those that every matching text has.
+    /// The trigrams that every matching text has.
     pub fn trigrams(&self) -> Trigrams {
         self.0.trigrams
     }
@@ -201,60 +213,68 @@ impl BoundedRegex {
     /// Builds the automaton, which the first search would otherwise do.
     pub fn compile(&self) {
         self.automaton();
-        self.look_aheads().iter().for_each(|it| it.regex.compile());
+        for look_ahead in self.look_aheads() {
+            look_ahead.regex.compile();
+        }
     }
 
     fn look_aheads(&self) -> &[LookAhead] {
-        self.0.look_aheads.as_ref().map_or(&[], |it| &it.all)
+        self.0.look_aheads.as_ref().map_or(&[], |split| &split.all)
     }
 
     pub fn is_compiled(&self) -> bool {
         self.0.automaton.get().is_some()
     }
 
+    /// Whether `text` has a match. The cheapest tests come first.
     pub fn is_match(&self, text: &[u8]) -> bool {
-        // An anchored search can end long before the text does.
-        let probe = self
-            .0
-            .probe
-            .filter(|_| !self.0.is_anchored || text.len() < SHORT_SEARCH);
-        if !starts_with(text, self.prefix()) || probe.is_some_and(|probe| !probe.may_occur_in(text))
+        if !starts_with(text, self.prefix()) {
+            return false;
+        }
+
+        // The probe reads the whole text, and an anchored search can end long before the text does.
+        let is_worth_probing = !self.0.is_anchored || text.len() < SHORT_SEARCH;
+        if is_worth_probing
+            && let Some(probe) = self.0.probe
+            && !probe.may_occur_in(text)
         {
             return false;
         }
+
         let Some(nfa) = self.automaton() else {
             return false;
         };
-        let search = |limit| simulation::search(nfa, self.look_aheads(), text, &mut [], limit);
-        let quick = || search(SHORT_SEARCH).or_else(|| lazy_dfa::is_match(self, nfa, text));
-        self.look_aheads()
-            .is_empty()
-            .then(quick)
-            .flatten()
-            .or_else(|| search(usize::MAX))
-            .unwrap_or(false)
+        let simulate = |limit| simulation::search(nfa, self.look_aheads(), text, &mut [], limit);
+
+        // Only the simulation knows look-aheads. It also takes over if the lazy DFA gives up.
+        if self.look_aheads().is_empty() {
+            if let Some(found) = simulate(SHORT_SEARCH) {
+                return found;
+            }
+            if let Some(found) = lazy_dfa::is_match(self, nfa, text) {
+                return found;
+            }
+        }
+        simulate(usize::MAX).unwrap_or(false)
     }
 
     /// The first match. Slower than [`is_match`](Self::is_match).
     pub fn find(&self, text: &[u8]) -> Option<Spans> {
         let nfa = self.automaton()?;
         let mut spans = Spans::NONE;
-        let slots = nfa.group_info().slot_len().min(spans.0.len());
-        simulation::search(
-            nfa,
-            self.look_aheads(),
-            text,
-            &mut spans.0[..slots],
-            usize::MAX,
-        )?
-        .then_some(spans)
+        let slot_count = nfa.group_info().slot_len().min(spans.0.len());
+        let slots = &mut spans.0[..slot_count];
+        let found = simulation::search(nfa, self.look_aheads(), text, slots, usize::MAX)?;
+        found.then_some(spans)
     }
 
     /// The first match in `text`, then its groups up to the ninth. Groups that did not participate are empty.
     pub fn groups(&self, text: &str) -> Option<Vec<String>> {
-        let spans = self
-            .is_match(text.as_bytes())
-            .then(|| self.find(text.as_bytes()))??;
+        if !self.is_match(text.as_bytes()) {
+            return None;
+        }
+
+        let spans = self.find(text.as_bytes())?;
         let group = |group| {
             let group = spans
                 .get(group)
@@ -273,13 +293,14 @@ impl BoundedRegex {
                 .0
                 .look_aheads
                 .as_ref()
-                .map_or(&self.0.text, |it| &it.marked);
+                .map_or(&self.0.text, |split| &split.marked);
             let hir = syntax::parse(text, self.0.options).ok()?;
             Compiler::new()
                 .configure(Config::new().utf8(false))
                 .build_from_hir(&hir)
                 .ok()
         };
+
         let automaton = self.0.automaton.get_or_init(build).as_ref();
         if automaton.is_none() {
             work::spend(work::LIMIT as usize);

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::{NamedTempFile, TempPath};
 
+/// Neither the settings nor the environment name a folder for state.
 #[derive(Debug, thiserror::Error)]
 #[error("there is no home directory for keys and certificates: set --state-dir")]
 pub struct NoFolder;

@@ -17,6 +17,7 @@ thread_local! {
     static CURRENT: Cell<Allowance> = const { Cell::new(Allowance { left: u64::MAX, spare: u64::MAX }) };
 }
 
+/// The work units that a request can still spend.
 #[derive(Clone, Copy, Debug)]
 pub struct Allowance {
     left: u64,
@@ -100,10 +101,11 @@ pub(crate) fn left() -> usize {
 /// Like [`spend`], for work that only speeds up later requests. A failure does not exhaust the allowance.
 pub(crate) fn spend_spare(units: usize) -> bool {
     let current = CURRENT.get();
-    let spare = current.spare.checked_sub(units as u64);
-    spare
-        .map(|spare| CURRENT.set(Allowance { spare, ..current }))
-        .is_some()
+    let Some(spare) = current.spare.checked_sub(units as u64) else {
+        return false;
+    };
+    CURRENT.set(Allowance { spare, ..current });
+    true
 }
 
 #[cfg(test)]

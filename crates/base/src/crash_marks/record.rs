@@ -33,6 +33,7 @@ pub enum Exit {
     Fault,
 }
 
+/// The marks and refusals of one process, in memory that survives its death.
 #[derive(Clone, Copy)]
 pub struct Record<'a>(&'a [AtomicU64; WORDS]);
 
@@ -40,7 +41,16 @@ pub struct Record<'a>(&'a [AtomicU64; WORDS]);
 #[derive(Clone, Copy)]
 pub(super) struct Slot<'a>(&'a [AtomicU64; SLOT_WORDS]);
 
-/// 0 if the slot is free.
+/// What the growth of memory during a mark says about its object.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Evidence {
+    pub grew: bool,
+    pub is_convicted: bool,
+}
+
+// The words of a slot.
+
+/// The id of the marked object, or 0 if the slot is free.
 const ID: usize = 0;
 const DIGEST: usize = 1;
 const IS_PARTIAL: usize = 2;
@@ -85,8 +95,8 @@ impl Slot<'_> {
     }
 
     /// Records what the memory use says about `id`.
-    pub fn set_evidence(self, id: u64, grew: bool, is_convicted: bool) {
-        for (word, applies) in [(GREW, grew), (CONVICTED, is_convicted)] {
+    pub fn set_evidence(self, id: u64, evidence: Evidence) {
+        for (word, applies) in [(GREW, evidence.grew), (CONVICTED, evidence.is_convicted)] {
             let value = if applies { id } else { 0 };
             // An unchanged page is not written back.
             if self.0[word].load(Relaxed) != value {
@@ -123,32 +133,57 @@ impl<'a> Record<'a> {
 
     /// Removes all marks, and sets the refusals.
     pub fn reset(self, refusals: &[Refusal]) {
-        self.slots().for_each(Slot::release);
+        for slot in self.slots() {
+            slot.release();
+        }
         self.set_refusals(refusals);
         self.0[0].store(FORMAT, Relaxed);
     }
 
+    /// Each row is a refusal: its id, its digest, and the time of its retry or 0.
     fn rows(self) -> &'a [[AtomicU64; 3]] {
         &self.0[FIRST_REFUSAL..].as_chunks().0[..MAX_REFUSALS]
     }
 
     pub(super) fn set_refusals(self, refusals: &[Refusal]) {
-        let words = |it: &Refusal| {
-            [
-                it.version.id,
-                it.version.digest,
-                it.retry_at.unwrap_or(0).cast_unsigned(),
-            ]
-        };
-        for (row, words) in self
-            .rows()
-            .iter()
-            .zip(refusals.iter().map(words).chain(std::iter::repeat([0; 3])))
-        {
-            row.iter()
-                .zip(words)
-                .for_each(|(place, word)| place.store(word, Relaxed));
+        for (index, row) in self.rows().iter().enumerate() {
+            let words = match refusals.get(index) {
+                Some(Refusal { version, retry_at }) => [
+                    version.id,
+                    version.digest,
+                    retry_at.unwrap_or(0).cast_unsigned(),
+                ],
+                None => [0; 3],
+            };
+            for (place, word) in row.iter().zip(words) {
+                place.store(word, Relaxed);
+            }
         }
+    }
+
+    fn stored_refusals(self, now: i64) -> Vec<Refusal> {
+        // A retry can only be later than this if the clock was set back.
+        let latest_retry = now + PROBATION + STAGGER * SLOTS as i64;
+        self.rows()
+            .iter()
+            .map(|row| row.each_ref().map(|word| word.load(Relaxed)))
+            .filter(|[id, ..]| *id != 0)
+            .map(|[id, digest, retry_at]| Refusal {
+                version: Version { id, digest },
+                retry_at: (retry_at != 0).then(|| retry_at.cast_signed().min(latest_retry)),
+            })
+            .collect()
+    }
+
+    /// The marks that were set when the process died, narrowed down by the watcher's evidence.
+    fn suspects(self) -> Vec<Slot<'a>> {
+        let mut suspects: Vec<_> = self.slots().filter(|slot| slot.version().id != 0).collect();
+        for evidence in [CONVICTED, GREW] {
+            if suspects.iter().any(|slot| slot.has(evidence)) {
+                suspects.retain(|slot| slot.has(evidence));
+            }
+        }
+        suspects
     }
 
     /// The refusals for the next process: those of this one, and those that follow from its marks. `now` is in Unix
@@ -157,39 +192,23 @@ impl<'a> Record<'a> {
         if self.0[0].load(Relaxed) != FORMAT {
             return Vec::new();
         }
-        let rows = self
-            .rows()
-            .iter()
-            .map(|row| row.each_ref().map(|word| word.load(Relaxed)));
-        let refusal = |[id, digest, retry_at]: [u64; 3]| Refusal {
-            version: Version { id, digest },
-            // The clock may have been set back.
-            retry_at: (retry_at != 0).then(|| {
-                retry_at
-                    .cast_signed()
-                    .min(now + PROBATION + STAGGER * SLOTS as i64)
-            }),
-        };
-        let mut refusals: Vec<_> = rows.filter(|[id, ..]| *id != 0).map(refusal).collect();
-        let mut suspects: Vec<_> = self
-            .slots()
-            .filter(|it| exit != Exit::Intended && it.version().id != 0)
-            .collect();
-        for evidence in [CONVICTED, GREW] {
-            if suspects.iter().any(|slot| slot.has(evidence)) {
-                suspects.retain(|slot| slot.has(evidence));
-            }
+
+        let mut refusals = self.stored_refusals(now);
+        if exit == Exit::Intended {
+            return refusals;
         }
+
+        // Work without an object cannot be refused, but it casts doubt on the other suspects.
+        let mut suspects = self.suspects();
         let is_sole = suspects.len() == 1;
-        for (slot, place) in suspects
-            .into_iter()
-            .filter(|slot| slot.version().id != NO_OBJECT)
-            .zip(0..)
-        {
+        suspects.retain(|slot| slot.version().id != NO_OBJECT);
+
+        // A version that is known to be the cause is refused for good. The others get a retry.
+        for (place, slot) in (0..).zip(suspects) {
             let version = slot.version();
             let is_repeated = refusals.iter().any(|known| known.version == version);
             let is_proven = !slot.is_partial() && (slot.has(CONVICTED) || exit == Exit::Fault);
-            let is_cause = is_sole && is_proven || is_repeated;
+            let is_cause = (is_sole && is_proven) || is_repeated;
             let retry_at = (!is_cause).then_some(now + PROBATION + STAGGER * place);
             merge(&mut refusals, [Refusal { version, retry_at }]);
         }
@@ -205,7 +224,10 @@ pub fn merge(refusals: &mut Vec<Refusal>, others: impl IntoIterator<Item = Refus
             .find(|known| known.version == other.version)
         {
             Some(known) => {
-                known.retry_at = known.retry_at.zip(other.retry_at).map(|(a, b)| a.max(b))
+                known.retry_at = match (known.retry_at, other.retry_at) {
+                    (Some(known), Some(other)) => Some(known.max(other)),
+                    _ => None,
+                };
             }
             None => refusals.push(other),
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::MARKS;
-use super::record::{PROBATION, Record, SLOTS};
+use super::record::{Evidence, PROBATION, Record, SLOTS};
 use crate::clock::now;
 
 /// Time without progress after which a thread hangs.
@@ -20,13 +20,26 @@ const EXCESSIVE: u64 = 128 << 20;
 const BUSY: Duration = Duration::from_millis(10);
 const IDLE: Duration = Duration::from_secs(1);
 
-/// In bytes.
+/// The memory use of the process and its limit, in bytes.
 #[derive(Clone, Copy)]
 pub struct MemoryUse {
     pub used: u64,
     pub limit: Option<u64>,
 }
 
+impl MemoryUse {
+    fn evidence_since(self, baseline: u64) -> Evidence {
+        let growth = self.used.saturating_sub(baseline);
+        let is_scarce = self.limit.is_some_and(|limit| self.used >= limit / 4 * 3);
+        let convicting_growth = if is_scarce { SUSPICIOUS } else { EXCESSIVE };
+        Evidence {
+            grew: growth >= SUSPICIOUS,
+            is_convicted: growth >= convicting_growth,
+        }
+    }
+}
+
+/// What the threads with marks have done since the last sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Activity {
     Idle,
@@ -35,11 +48,13 @@ pub enum Activity {
     Hangs,
 }
 
+/// The watchdog's view of the marks: it compares each sample with the previous one.
 pub struct MarkWatch {
     record: Record<'static>,
     seen: [Seen; SLOTS],
 }
 
+/// The previous sample of a slot.
 #[derive(Clone, Copy, Default)]
 struct Seen {
     id: u64,
@@ -50,7 +65,7 @@ struct Seen {
 }
 
 impl MarkWatch {
-    /// For the calling thread. `None` before [`install`](super::install).
+    /// Makes the calling thread the watcher. Returns `None` before [`install`](super::install).
     pub fn new() -> Option<Self> {
         let marks = MARKS.get()?;
         marks.watcher.get_or_init(std::thread::current);
@@ -62,9 +77,11 @@ impl MarkWatch {
 
     /// Blocks until the next sample is due.
     pub fn wait(&self, last: Activity) {
-        let Some(marks) = MARKS.get().filter(|_| last == Activity::Idle) else {
-            return std::thread::sleep(BUSY);
+        let (Some(marks), Activity::Idle) = (MARKS.get(), last) else {
+            std::thread::sleep(BUSY);
+            return;
         };
+
         // A version that has survived its retry starts without a record.
         marks.retain(|refusal| refusal.retry_at.is_none_or(|at| now() < at + 2 * PROBATION));
         marks.is_parked.store(true, Relaxed);
@@ -79,6 +96,7 @@ impl MarkWatch {
             let steps = slot.steps();
             let has_progressed = std::mem::replace(&mut seen.steps, steps) != steps;
             let is_same = std::mem::replace(&mut seen.id, id) == id;
+
             // A slot has its id before it counts the first step.
             let is_stuck = id != 0 && is_same && !has_progressed;
             seen.without_progress = if is_stuck {
@@ -86,36 +104,31 @@ impl MarkWatch {
             } else {
                 Duration::ZERO
             };
+
             if id == 0 {
-                slot.set_evidence(id, false, false);
-                activity = if has_progressed {
-                    Activity::Applying
-                } else {
-                    activity
-                };
+                slot.set_evidence(id, Evidence::default());
+                // A mark has come and gone between two samples.
+                if has_progressed {
+                    activity = Activity::Applying;
+                }
                 continue;
             }
-            if seen.without_progress
-                >= if slot.is_partial() {
-                    PARTIAL_HANG
-                } else {
-                    HANG
-                }
-            {
+
+            let timeout = if slot.is_partial() {
+                PARTIAL_HANG
+            } else {
+                HANG
+            };
+            if seen.without_progress >= timeout {
                 slot.convict();
                 return Activity::Hangs;
             }
-            let MemoryUse { used, limit } = memory();
+
+            let memory = memory();
             if !is_same {
-                seen.baseline = used;
+                seen.baseline = memory.used;
             }
-            let growth = used.saturating_sub(seen.baseline);
-            let is_scarce = limit.is_some_and(|limit| used >= limit / 4 * 3);
-            slot.set_evidence(
-                id,
-                growth >= SUSPICIOUS,
-                growth >= if is_scarce { SUSPICIOUS } else { EXCESSIVE },
-            );
+            slot.set_evidence(id, memory.evidence_since(seen.baseline));
             activity = Activity::Applying;
         }
         activity

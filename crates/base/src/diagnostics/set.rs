@@ -15,6 +15,7 @@ fn ranked(diagnostic: Arc<Diagnostic>) -> Ranked {
     (Reverse(diagnostic.severity), diagnostic)
 }
 
+/// A persistent multiset of diagnostics, ordered by severity and indexed by object.
 #[derive(Clone, Debug, Default)]
 pub struct DiagnosticSet {
     /// How often each was inserted: a source and the compiler can report the same problem.
@@ -54,7 +55,7 @@ impl DiagnosticSet {
         self.counts.keys().map(|(_, diagnostic)| &**diagnostic)
     }
 
-    /// The most severe first.
+    /// The diagnostics of one object, the most severe first.
     pub fn about<'a>(
         &'a self,
         object: &ObjectRef,
@@ -70,7 +71,8 @@ impl DiagnosticSet {
         &'a self,
         before: &'a Self,
     ) -> (Vec<&'a Diagnostic>, Vec<&'a Diagnostic>) {
-        let (mut new, mut resolved) = (Vec::new(), Vec::new());
+        let mut new = Vec::new();
+        let mut resolved = Vec::new();
         for difference in before.counts.diff(&self.counts) {
             match difference {
                 DiffItem::Add((_, diagnostic), _) => new.push(&**diagnostic),
@@ -90,9 +92,9 @@ impl DiagnosticSet {
 impl FromIterator<Diagnostic> for DiagnosticSet {
     fn from_iter<I: IntoIterator<Item = Diagnostic>>(diagnostics: I) -> Self {
         let mut set = Self::default();
-        diagnostics
-            .into_iter()
-            .for_each(|diagnostic| set.insert(Arc::new(diagnostic)));
+        for diagnostic in diagnostics {
+            set.insert(Arc::new(diagnostic));
+        }
         set
     }
 }

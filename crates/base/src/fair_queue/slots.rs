@@ -19,7 +19,7 @@ struct State<K: Clone + Eq + Hash> {
     waiting: FairQueue<K, oneshot::Sender<Slot<K>>>,
 }
 
-/// Passes to the next waiter when it is dropped.
+/// A permit of [`FairSlots`]. It passes to the next waiter when it is dropped.
 pub struct Slot<K: Clone + Eq + Hash>(Option<(FairSlots<K>, K)>);
 
 impl<K: Clone + Eq + Hash> FairSlots<K> {
@@ -38,19 +38,21 @@ impl<K: Clone + Eq + Hash> FairSlots<K> {
     pub async fn acquire(&self, key: K) -> Option<Slot<K>> {
         let granted = {
             let mut state = self.lock();
-            if state.free > 0
-                && state
-                    .busy
-                    .get(&key)
-                    .is_none_or(|busy| *busy < state.per_key)
-            {
+            let is_within_share = state
+                .busy
+                .get(&key)
+                .is_none_or(|busy| *busy < state.per_key);
+            if state.free > 0 && is_within_share {
                 state.occupy(&key);
                 return Some(Slot(Some((self.clone(), key))));
             }
+
+            // Cancelled waiters stay in the queue until their room is needed.
             if state.waiting.len() >= state.waiting.capacity {
                 state.waiting.retain(|waiter| !waiter.is_closed());
             }
             let (waiter, granted) = oneshot::channel();
+            // A displaced sender is dropped here, so that its `acquire` returns `None`.
             state.waiting.push(key, waiter);
             granted
         };
@@ -90,6 +92,7 @@ impl<K: Clone + Eq + Hash> State<K> {
             Some(busy) if *busy > 1 => *busy -= 1,
             _ => drop(self.busy.remove(key)),
         }
+
         let next = self
             .waiting
             .pop_where(|key| self.busy.get(key).is_none_or(|busy| *busy < self.per_key))?;

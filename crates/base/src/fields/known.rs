@@ -29,6 +29,7 @@ const HASH_BITS: u32 = 10;
 /// Any odd number that gives each of the names its own hash.
 const FACTOR: u32 = 0x9755_d4c1;
 
+/// A perfect hash table from the hash of a name to its number. Free places have `u8::MAX`.
 const BY_HASH: [u8; 1 << HASH_BITS] = {
     let mut numbers = [u8::MAX; 1 << HASH_BITS];
     let mut number = 0;
@@ -56,6 +57,7 @@ pub const fn hash(name: &[u8]) -> u16 {
         name[name.len().saturating_sub(2)],
         *last,
     ];
+    // The bit 0x20 turns an ASCII letter into lower case.
     let key = (u32::from_le_bytes(sample) | 0x2020_2020).wrapping_add(name.len() as u32);
     (key.wrapping_mul(FACTOR) >> (32 - HASH_BITS)) as u16
 }

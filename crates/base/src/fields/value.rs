@@ -11,6 +11,7 @@ pub struct Value<'a> {
     pub(super) is_sensitive: bool,
 }
 
+/// The error of [`Value::to_str`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the field value is not ASCII")]
 pub struct NotAscii;

@@ -8,12 +8,14 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use http::uri::PathAndQuery;
 
+use super::{MAX_LABEL_LENGTH, MAX_NAME_LENGTH};
+
 /// In bytes.
 pub const MAX_URL: usize = 1024;
 /// The lowest unprivileged port. Of the privileged ports, only 80 and 443 are allowed.
 const FIRST_FREE_PORT: u16 = 1024;
 
-/// Omits the URL, which is untrusted and may be long.
+/// Why a URL is rejected. The message omits the URL, which is untrusted and may be long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
     #[error("the URL is longer than {MAX_URL} bytes")]
@@ -38,6 +40,7 @@ pub enum UrlError {
     Path,
 }
 
+/// The host of an [`HttpUrl`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResponderHost {
     /// Lower-case ASCII.
@@ -45,6 +48,7 @@ pub enum ResponderHost {
     Address(IpAddr),
 }
 
+/// An `http` or `https` URL without credentials or fragment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpUrl {
     pub https: bool,
@@ -55,7 +59,7 @@ pub struct HttpUrl {
 }
 
 impl HttpUrl {
-    /// For a URL that a tenant controls.
+    /// Parses a URL that a tenant controls. Most privileged ports are rejected.
     pub fn parse(url: &str) -> Result<Self, UrlError> {
         let url = Self::parse_trusted(url)?;
         match url.port {
@@ -64,7 +68,7 @@ impl HttpUrl {
         }
     }
 
-    /// For a URL of the operator.
+    /// Parses a URL of the operator, which may have any port.
     pub fn parse_trusted(url: &str) -> Result<Self, UrlError> {
         if url.len() > MAX_URL {
             return Err(UrlError::TooLong);
@@ -75,19 +79,24 @@ impl HttpUrl {
         {
             return Err(UrlError::Characters);
         }
+
         let (scheme, rest) = url.split_once("://").ok_or(UrlError::Scheme)?;
-        let https = match () {
-            () if scheme.eq_ignore_ascii_case("http") => false,
-            () if scheme.eq_ignore_ascii_case("https") => true,
-            () => return Err(UrlError::Scheme),
-        };
+        let https = scheme.eq_ignore_ascii_case("https");
+        if !https && !scheme.eq_ignore_ascii_case("http") {
+            return Err(UrlError::Scheme);
+        }
         if rest.contains('#') {
             return Err(UrlError::Fragment);
         }
+
         let authority_ends = rest.find(['/', '?']).unwrap_or(rest.len());
         let (authority, path) = rest.split_at(authority_ends);
         let (host, port) = split_authority(authority)?;
-        let port = port.map_or(Ok(if https { 443 } else { 80 }), parse_port)?;
+        let port = match port {
+            Some(port) => parse_port(port)?,
+            None if https => 443,
+            None => 80,
+        };
         Ok(Self {
             https,
             host: parse_host(host)?,
@@ -182,16 +191,19 @@ fn parse_host(text: &str) -> Result<ResponderHost, UrlError> {
     if let Ok(address) = text.parse::<Ipv4Addr>() {
         return Ok(ResponderHost::Address(address.into()));
     }
+
     let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
     let is_label = |label: &str| {
-        (1..=63).contains(&label.len())
+        (1..=MAX_LABEL_LENGTH).contains(&label.len())
             && label
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
     };
-    if name.len() > 253 || !name.split('.').all(is_label) {
+    if name.len() > MAX_NAME_LENGTH || !name.split('.').all(is_label) {
         return Err(UrlError::Host);
     }
+
+    // The system's resolver would read `127.1` or `0x7f000001` as an address.
     let last = name.rsplit('.').next().unwrap_or_default();
     if last.starts_with("0x") || last.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(UrlError::NumericHost);

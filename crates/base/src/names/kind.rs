@@ -77,6 +77,7 @@ macro_rules! kinds {
         $(#[$doc:meta])* $kind:ident: $name:literal, $plural:literal, $versions:expr, $scope:ident
         $(, route $traffic:ident)? $(, stored $module:ident)?;
     )+) => {
+        /// A kind of object that the gateway reads.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum Kind {
             $($(#[$doc])* #[serde(rename = $name)] $kind,)+

@@ -10,6 +10,7 @@ use serde::Serialize;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct ObjectName(Arc<NameParts>);
 
+/// The content of an [`ObjectName`].
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct NameParts {
     /// Empty for cluster-scoped kinds.

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use super::object::ObjectName;
 
 const SLOTS: usize = 256;
-/// That of a DNS name. Longer texts are not kept.
+/// The maximum length of a DNS name. Longer texts are not cached.
 const MAX_LENGTH: usize = 253;
 
-/// By hash. A name replaces the previous one of its slot.
+/// A cache that is indexed by hash. A name replaces the previous one of its slot.
 type Recent<T> = RefCell<[Option<T>; SLOTS]>;
 
 thread_local! {

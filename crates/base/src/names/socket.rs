@@ -3,6 +3,7 @@
 /// The size of `sun_path`, without the terminating zero.
 const MAX_PATH: usize = 107;
 
+/// Why a path cannot be the address of a Unix socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SocketPathError {
     #[error("the path of a Unix socket must be absolute, as in unix:/run/app.sock")]

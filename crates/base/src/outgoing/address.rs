@@ -41,6 +41,7 @@ const REFUSED_V6: &[(Ipv6Addr, u8)] = &[
 /// NAT64 prefix (RFC 6052), under which IPv6-only networks reach all IPv4 hosts.
 const NAT64: (Ipv6Addr, u8) = (Ipv6Addr::new(0x64, 0xff9b, 0, 0, 0, 0, 0, 0), 96);
 
+/// Whether `address` is public, or in one of the `allowed` networks.
 pub fn is_permitted(address: IpAddr, allowed: &[IpNet]) -> bool {
     let address = embedded_v4(address);
     allowed.iter().any(|network| network.contains(&address)) || is_public(address)

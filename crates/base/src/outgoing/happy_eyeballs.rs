@@ -29,9 +29,10 @@ where
         match timeout(DELAY, running.next()).await {
             Ok(Some(Ok(connected))) => return Some(Ok(connected)),
             Ok(failed) => failure = failed,
-            Err(_) => {}
+            Err(_still_connecting) => {}
         }
     }
+
     while let Some(result) = running.next().await {
         if result.is_ok() {
             return Some(result);
@@ -44,19 +45,13 @@ where
 /// Alternates between the address families, starting with the one that the resolver prefers (section 4).
 fn interleaved(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let preferred = addresses.first().map(SocketAddr::is_ipv6);
-    let mut counts = [0; 2];
-    let mut ranked: Vec<_> = addresses
+    let (first_family, second_family): (Vec<_>, Vec<_>) = addresses
         .into_iter()
-        .map(|address| {
-            let family = usize::from(Some(address.is_ipv6()) != preferred);
-            counts[family] += 1;
-            (counts[family], family, address)
-        })
-        .collect();
-    ranked.sort_unstable();
-    ranked
-        .into_iter()
+        .partition(|address| Some(address.is_ipv6()) == preferred);
+    (0..MAX_ATTEMPTS)
+        .flat_map(|turn| [first_family.get(turn), second_family.get(turn)])
+        .flatten()
+        .copied()
         .take(MAX_ATTEMPTS)
-        .map(|(.., address)| address)
         .collect()
 }

@@ -19,44 +19,34 @@ pub fn loopback_addresses() -> &'static [IpAddr] {
 }
 
 pub async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    completed(
-        host,
-        port,
-        tokio::net::lookup_host((host, port))
-            .await
-            .map(Iterator::collect),
-    )
+    let found = tokio::net::lookup_host((host, port)).await;
+    completed(host, port, found.map(Iterator::collect))
 }
 
 pub fn addresses_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    completed(
-        host,
-        port,
-        (host, port).to_socket_addrs().map(Iterator::collect),
-    )
+    let found = (host, port).to_socket_addrs();
+    completed(host, port, found.map(Iterator::collect))
 }
 
+/// Adds the missing loopback addresses to what the system `found` for a name within `localhost`.
 fn completed(
     host: &str,
     port: u16,
     found: io::Result<Vec<SocketAddr>>,
 ) -> io::Result<Vec<SocketAddr>> {
-    if !is_within(
-        &host.trim_end_matches('.').to_ascii_lowercase(),
-        "localhost",
-    ) {
+    let name = host.trim_end_matches('.').to_ascii_lowercase();
+    if !is_within(&name, "localhost") {
         return found;
     }
+
     let mut found = found.unwrap_or_default();
     // Another address is deliberate, such as that of a container with this name.
-    if found
+    let has_only_loopback = found
         .iter()
-        .all(|address| address.ip() == Ipv4Addr::LOCALHOST || address.ip() == Ipv6Addr::LOCALHOST)
-    {
-        for address in loopback_addresses()
-            .iter()
-            .map(|address| SocketAddr::new(*address, port))
-        {
+        .all(|address| address.ip() == Ipv4Addr::LOCALHOST || address.ip() == Ipv6Addr::LOCALHOST);
+    if has_only_loopback {
+        for loopback in loopback_addresses() {
+            let address = SocketAddr::new(*loopback, port);
             if !found.contains(&address) {
                 found.push(address);
             }

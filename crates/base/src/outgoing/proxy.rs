@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use crate::http_exchange::MAX_HEAD;
 use crate::names::http_url::HttpUrl;
 
+/// Why a connection through an HTTP proxy failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProxyError {
     #[error("{0} is not a supported proxy URL: expected http://[user:password@]host:port")]
@@ -53,15 +54,16 @@ impl Proxy {
     /// `[http://][user[:password]@]host[:port]`, with percent-encoded credentials.
     pub fn parse(text: &str) -> Option<Self> {
         let (scheme, rest) = text.split_once("://").unwrap_or(("http", text));
-        let (credentials, host) = rest
-            .rsplit_once('@')
-            .map_or((None, rest), |(it, host)| (Some(it), host));
+        let (credentials, host) = match rest.rsplit_once('@') {
+            Some((credentials, host)) => (Some(credentials), host),
+            None => (None, rest),
+        };
         let url = HttpUrl::parse_trusted(&format!("{scheme}://{host}"))
             .ok()
             .filter(|url| !url.https)?;
         Some(Self {
             url,
-            authorization: credentials.and_then(basic),
+            authorization: credentials.and_then(basic_authorization),
         })
     }
 
@@ -79,12 +81,11 @@ impl Proxy {
 
         // In TLS and in HTTP the client sends first, so all bytes belong to the response of the proxy.
         let mut head = Vec::new();
-        while head.len() < MAX_HEAD
-            && stream
-                .read_buf(&mut head)
-                .await
-                .is_ok_and(|length| length > 0)
-        {
+        while head.len() < MAX_HEAD {
+            if let Ok(0) | Err(_) = stream.read_buf(&mut head).await {
+                break;
+            }
+
             let mut headers = [httparse::EMPTY_HEADER; 64];
             let mut response = httparse::Response::new(&mut headers);
             match (response.parse(&head), response.code) {
@@ -98,8 +99,8 @@ impl Proxy {
     }
 }
 
-/// RFC 7617.
-fn basic(credentials: &str) -> Option<HeaderValue> {
+/// Encodes `user[:password]` for the scheme Basic (RFC 7617).
+fn basic_authorization(credentials: &str) -> Option<HeaderValue> {
     let mut decoded: Vec<u8> = percent_decode_str(credentials).collect();
     if !credentials.contains(':') {
         decoded.push(b':');

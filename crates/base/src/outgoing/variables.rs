@@ -24,14 +24,18 @@ impl Variables {
     /// The upper-case name has precedence. An empty variable counts as unset.
     pub fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
         let first = |names: [&'static str; 2]| {
-            names
-                .into_iter()
-                .find_map(|name| Some((name, variable(name).filter(|it| !it.trim().is_empty())?)))
+            names.into_iter().find_map(|name| {
+                Some((
+                    name,
+                    variable(name).filter(|value| !value.trim().is_empty())?,
+                ))
+            })
         };
         let proxy = |names| {
             first(names)
                 .map(|(name, text)| Proxy::parse(text.trim()).ok_or(ProxyError::Variable(name)))
         };
+
         let (_, exceptions) = first(["NO_PROXY", "no_proxy"]).unwrap_or_default();
         Self {
             https: proxy(["HTTPS_PROXY", "https_proxy"]),
@@ -48,19 +52,20 @@ impl Variables {
             ResponderHost::Name(name) => LOCAL_DOMAINS.iter().any(|domain| is_within(name, domain)),
             ResponderHost::Address(address) => address.to_canonical().is_loopback(),
         };
-        if is_local
-            || self
-                .exceptions
-                .iter()
-                .any(|exception| exception.covers(url))
-        {
+        let is_excepted = self
+            .exceptions
+            .iter()
+            .any(|exception| exception.covers(url));
+        if is_local || is_excepted {
             return Ok(None);
         }
+
         let proxy = if url.https { &self.https } else { &self.http };
-        proxy
-            .as_ref()
-            .map(|proxy| proxy.as_ref().map_err(|error| *error))
-            .transpose()
+        match proxy {
+            Some(Ok(proxy)) => Ok(Some(proxy)),
+            Some(Err(invalid)) => Err(*invalid),
+            None => Ok(None),
+        }
     }
 }
 
@@ -82,13 +87,8 @@ enum Hosts {
 
 impl Exception {
     fn parse(entry: &str) -> Option<Self> {
-        let address = || {
-            entry
-                .trim_matches(['[', ']'])
-                .parse::<IpAddr>()
-                .map(IpNet::from)
-        };
-        if let Some(network) = entry.parse().ok().or_else(|| address().ok()) {
+        let address = entry.trim_matches(['[', ']']).parse::<IpAddr>();
+        if let Ok(network) = entry.parse::<IpNet>().or(address.map(IpNet::from)) {
             return Some(Self {
                 hosts: Hosts::Network(network),
                 port: None,
@@ -100,19 +100,23 @@ impl Exception {
                 port: Some(socket.port()),
             });
         }
+
         let (name, port) = match entry.split_once(':') {
             Some((name, port)) => (name, Some(port.parse().ok()?)),
             None => (entry, None),
         };
-        let hosts = match name
+        let domain = name
             .trim_start_matches('*')
             .trim_end_matches('.')
-            .to_ascii_lowercase()
-        {
-            _ if name == "*" => Hosts::All,
-            name if name.is_empty() => return None,
-            name if name.starts_with('.') => Hosts::Suffix(name),
-            name => Hosts::Domain(name),
+            .to_ascii_lowercase();
+        let hosts = if name == "*" {
+            Hosts::All
+        } else if domain.is_empty() {
+            return None;
+        } else if domain.starts_with('.') {
+            Hosts::Suffix(domain)
+        } else {
+            Hosts::Domain(domain)
         };
         Some(Self { hosts, port })
     }

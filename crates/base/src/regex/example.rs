@@ -14,7 +14,10 @@ const PARSE_COST: usize = 500;
 impl BoundedRegex {
     /// A matching text of printable ASCII, with the optional parts if possible. Only first alternatives are tried.
     pub fn example(&self) -> Option<String> {
-        work::spend(PARSE_COST * self.0.text.len()).then_some(())?;
+        if !work::spend(PARSE_COST * self.0.text.len()) {
+            return None;
+        }
+
         let hir = syntax::parse(&self.0.text, self.0.options).ok()?;
         [1, 0].into_iter().find_map(|min_repetitions| {
             let mut text = String::new();
@@ -24,6 +27,7 @@ impl BoundedRegex {
     }
 }
 
+/// Appends a text that `hir` matches. Returns `None` if there is none within the maximum length.
 fn append(hir: &Hir, min_repetitions: u32, text: &mut String) -> Option<()> {
     match hir.kind() {
         HirKind::Empty | HirKind::Look(_) => {}
@@ -31,17 +35,21 @@ fn append(hir: &Hir, min_repetitions: u32, text: &mut String) -> Option<()> {
         HirKind::Class(class) => text.push(member(class)?),
         HirKind::Capture(group) => append(&group.sub, min_repetitions, text)?,
         HirKind::Alternation(all) => append(all.first()?, min_repetitions, text)?,
-        HirKind::Concat(all) => all
-            .iter()
-            .try_for_each(|part| append(part, min_repetitions, text))?,
+        HirKind::Concat(parts) => {
+            for part in parts {
+                append(part, min_repetitions, text)?;
+            }
+        }
         HirKind::Repetition(repetition) => {
             let start = text.len();
             let count = repetition.min.max(min_repetitions) as usize;
             if count > 0 {
                 append(&repetition.sub, min_repetitions, text)?;
                 let once = text.split_off(start);
-                (once.len().saturating_mul(count) <= MAX_LENGTH)
-                    .then(|| text.push_str(&once.repeat(count)))?;
+                if once.len().saturating_mul(count) > MAX_LENGTH {
+                    return None;
+                }
+                text.push_str(&once.repeat(count));
             }
         }
     }
@@ -53,10 +61,10 @@ fn member(class: &Class) -> Option<char> {
     let contains = |byte: &u8| match class {
         Class::Bytes(class) => class
             .iter()
-            .any(|it| (it.start()..=it.end()).contains(byte)),
+            .any(|range| (range.start()..=range.end()).contains(byte)),
         Class::Unicode(class) => class
             .iter()
-            .any(|it| (it.start()..=it.end()).contains(&char::from(*byte))),
+            .any(|range| (range.start()..=range.end()).contains(&char::from(*byte))),
     };
     (*b"q0")
         .into_iter()

@@ -48,19 +48,23 @@ pub(super) fn is_match(regex: &BoundedRegex, nfa: &NFA, text: &[u8]) -> Option<b
     if work::is_exhausted() {
         return None;
     }
+
     AUTOMATA.with_borrow_mut(|automata| {
-        let (before, automaton) = match automata.by_address.entry(Arc::as_ptr(&regex.0)) {
+        let (size_before, automaton) = match automata.by_address.entry(Arc::as_ptr(&regex.0)) {
             Entry::Occupied(entry) => (entry.get().size(), entry.into_mut()),
             Entry::Vacant(entry) => (0, entry.insert(Automaton::new(regex, nfa, text)?)),
         };
+
         let mut rest = text.iter();
         let clears = automaton.cache.clear_count();
         let found = automaton.search(text, &mut rest);
+        // A cleared cache gives its state ids to other states.
         if automaton.cache.clear_count() != clears {
             automaton.ends.clear();
         }
         work::spend(BYTE_COST * (text.len() - rest.len()));
-        automata.size = automata.size - before + automaton.size();
+
+        automata.size = automata.size - size_before + automaton.size();
         if automata.size > MAX_TOTAL_SIZE {
             *automata = Automata::default();
         }
@@ -68,17 +72,22 @@ pub(super) fn is_match(regex: &BoundedRegex, nfa: &NFA, text: &[u8]) -> Option<b
     })
 }
 
-/// Building a transition visits each state of the NFA at most twice.
-fn may_build(regex: &BoundedRegex, transitions: usize, text: &[u8]) -> Option<()> {
+/// Charges the work of building `transitions`. Returns `None` if the request cannot afford it.
+fn charge_transitions(regex: &BoundedRegex, transitions: usize, text: &[u8]) -> Option<()> {
+    // Building a transition visits each state of the NFA at most twice.
     let cost = transitions * regex.size() / 2;
-    let may_borrow = || text.len() >= LONG_TEXT && work::left() > cost + work::LIMIT as usize / 2;
-    (work::spend_spare(cost) || may_borrow() && work::spend(cost)).then_some(())
+    if work::spend_spare(cost) {
+        return Some(());
+    }
+
+    let may_borrow = text.len() >= LONG_TEXT && work::left() > cost + work::LIMIT as usize / 2;
+    (may_borrow && work::spend(cost)).then_some(())
 }
 
 impl Automaton {
     fn new(regex: &BoundedRegex, nfa: &NFA, text: &[u8]) -> Option<Self> {
         // Includes the start state.
-        may_build(regex, 2, text)?;
+        charge_transitions(regex, 2, text)?;
         let config = DFA::config()
             .cache_capacity(MAX_SIZE)
             .skip_cache_capacity_check(true);
@@ -99,6 +108,7 @@ impl Automaton {
         size_of::<Self>() + self.cache.memory_usage() + self.regex.size()
     }
 
+    /// Runs the DFA over `text`. `rest` keeps the unread bytes, for which the caller is not charged.
     fn search(&mut self, text: &[u8], rest: &mut std::slice::Iter<'_, u8>) -> Option<bool> {
         let Self {
             regex,
@@ -106,23 +116,26 @@ impl Automaton {
             cache,
             ends,
         } = self;
+
         let mut state = dfa.start_state_forward(cache, &Input::new(text)).ok()?;
         while !state.is_tagged() {
             let Some(&byte) = rest.next() else {
                 if !ends.contains(&state) {
-                    may_build(regex, 1, text)?;
+                    charge_transitions(regex, 1, text)?;
                     ends.insert(state);
                 }
                 return Some(dfa.next_eoi_state(cache, state).ok()?.is_match());
             };
+
             let next = dfa.next_state_untagged(cache, state, byte);
             state = if next.is_unknown() {
-                may_build(regex, 1, text)?;
+                charge_transitions(regex, 1, text)?;
                 dfa.next_state(cache, state, byte).ok()?
             } else {
                 next
             };
         }
+
         // Without quit bytes, the only other tag is that of the dead state.
         Some(state.is_match())
     }

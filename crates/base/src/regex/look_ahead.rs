@@ -26,16 +26,23 @@ pub(super) struct LookAheads {
     pub all: Vec<LookAhead>,
 }
 
-/// `None` if there are none.
+impl LookAheads {
+    /// The memory of their automata, in bytes.
+    pub fn size(&self) -> usize {
+        self.all.iter().map(|ahead| ahead.regex.size()).sum()
+    }
+}
+
+/// Cuts the look-aheads out of `text`, and leaves a mark for each. Returns `None` if it has none.
 pub(super) fn split(
     text: &str,
     options: Options,
     bounds: Bounds,
 ) -> Result<Option<LookAheads>, RegexError> {
-    let unsupported = |why: &str| RegexError::Syntax(why.into());
     if brackets(text).any(|(_, rest)| rest.starts_with("(?<=") || rest.starts_with("(?<!")) {
         return Err(unsupported("look-around is supported only as look-ahead"));
     }
+
     let mut marked = String::new();
     let mut all = Vec::new();
     let mut copied = 0;
@@ -43,25 +50,21 @@ pub(super) fn split(
     while let Some((start, _)) =
         brackets.find(|(_, rest)| rest.starts_with("(?=") || rest.starts_with("(?!"))
     {
-        let mut depth = 1;
-        let (end, _) = brackets
-            .find(|(_, rest)| {
-                depth += if rest.starts_with('(') { 1 } else { -1 };
-                depth == 0
-            })
-            .ok_or_else(|| unsupported("unclosed group"))?;
+        let end = closing_bracket(&mut brackets).ok_or_else(|| unsupported("unclosed group"))?;
         let (text_of_mark, mark) = MARKS
             .get(all.len())
             .ok_or_else(|| unsupported("it has more than 4 look-aheads"))?;
+
         let is_negated = text[start..].starts_with("(?!");
         let inner = Options {
             ignores_case: options.ignores_case,
             ..Options::default()
         };
-        let regex = BoundedRegex::with(&text[start + 3..end], inner, bounds)?;
+        let regex = BoundedRegex::with(&text[start + "(?=".len()..end], inner, bounds)?;
         if !is_negated && regex.group_count() > 0 {
             return Err(unsupported("a group in (?=…) cannot capture: write (?:…)"));
         }
+
         // Empty groups keep the numbers of the later ones.
         marked += &format!(
             "{}(?:{text_of_mark}{})",
@@ -78,22 +81,47 @@ pub(super) fn split(
     if all.is_empty() {
         return Ok(None);
     }
-    // Flags would not reach the look-aheads, and the others would pass for marks.
-    let has_flags = self::brackets(text).any(|(_, rest)| {
-        let kind = rest
-            .strip_prefix("(?")
-            .filter(|kind| !(options.ignores_case && kind.starts_with("i)")));
-        kind.is_some_and(|kind| !kind.starts_with([':', '=', '!', '<', 'P']))
-    });
-    if has_flags || [r"\b{", r"\<", r"\>"].iter().any(|it| text.contains(it)) {
+
+    // Flags would not reach the look-aheads, and these word boundaries would pass for marks.
+    let has_boundaries = [r"\b{", r"\<", r"\>"]
+        .iter()
+        .any(|boundary| text.contains(boundary));
+    if has_flags(text, options) || has_boundaries {
         return Err(unsupported(
             "look-ahead is not supported together with flags, \\< or \\>",
         ));
     }
+
     Ok(Some(LookAheads {
         marked: (marked + &text[copied..]).into(),
         all,
     }))
+}
+
+fn unsupported(why: &str) -> RegexError {
+    RegexError::Syntax(why.into())
+}
+
+/// Advances to the end of the group that was just opened, and returns its position.
+fn closing_bracket<'a>(brackets: &mut impl Iterator<Item = (usize, &'a str)>) -> Option<usize> {
+    let mut depth = 1;
+    for (at, rest) in brackets {
+        depth += if rest.starts_with('(') { 1 } else { -1 };
+        if depth == 0 {
+            return Some(at);
+        }
+    }
+    None
+}
+
+/// Whether `text` sets flags, except for a `(?i)` that only repeats the `options`.
+fn has_flags(text: &str, options: Options) -> bool {
+    let mut kinds = brackets(text).filter_map(|(_, rest)| rest.strip_prefix("(?"));
+    kinds.any(|kind| {
+        let is_group = kind.starts_with([':', '=', '!', '<', 'P']);
+        let is_redundant = options.ignores_case && kind.starts_with("i)");
+        !is_group && !is_redundant
+    })
 }
 
 /// The position of each `(` and `)` that is neither escaped nor in a class, with the text from there.
@@ -105,6 +133,7 @@ fn brackets(text: &str) -> impl Iterator<Item = (usize, &str)> {
             (true, ..) => {}
             (_, '\\', _) => is_escaped = true,
             (_, '[', None) => class = Some(at),
+            // A `]` does not end the class if it is its first member, or ends `[:alpha:]`.
             (_, ']', Some(start))
                 if !matches!(&text[start..at], "[" | "[^") && !text[..at].ends_with(':') =>
             {

@@ -21,6 +21,8 @@ impl Probe {
         if !work::spend(text.len() / 4) {
             return false;
         }
+
+        // Each slice starts at the offset of one byte, so that a step tests one start position.
         let [a, b, c, d] = self
             .0
             .map(|(at, _)| text.get(usize::from(at)..).unwrap_or_default());

@@ -36,7 +36,7 @@ struct Scratch {
 #[derive(Default)]
 struct Threads {
     states: Vec<StateID>,
-    /// The same number for each state.
+    /// The capture positions of each thread, one after the other. All have the same number.
     slots: Vec<u32>,
 }
 
@@ -70,10 +70,12 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Whether an assertion holds at a position. If it marks a look-ahead, that is searched there.
     fn holds(self, look: Look, at: usize) -> bool {
-        let Some(ahead) = self.look_aheads.iter().find(|it| it.mark == look) else {
+        let Some(ahead) = self.look_aheads.iter().find(|ahead| ahead.mark == look) else {
             return self.nfa.look_matcher().matches(look, self.text, at);
         };
+
         let found = ahead.regex.automaton().and_then(|nfa| {
             let search = Search {
                 nfa,
@@ -98,8 +100,11 @@ impl Scratch {
         slots: &mut [u32],
         limit: usize,
     ) -> Option<bool> {
-        let (limit, mut cost, mut found) = (limit.min(work::left()), START_COST, Some(false));
+        let limit = limit.min(work::left());
+        let mut cost = START_COST;
+        let mut found = Some(false);
         self.start(search.nfa, first, slots.len());
+
         for at in from..=search.text.len() {
             if cost > limit {
                 found = None;
@@ -108,10 +113,12 @@ impl Scratch {
             if self.advance(search, at, slots, &mut cost) {
                 found = Some(true);
             }
-            if self.next.states.is_empty() || found == Some(true) && slots.is_empty() {
+            // If positions are wanted, a preferred thread can still replace the match.
+            if self.next.states.is_empty() || (found == Some(true) && slots.is_empty()) {
                 break;
             }
         }
+
         work::spend(cost);
         found
     }
@@ -145,15 +152,22 @@ impl Scratch {
         stack.clear();
         *round += 1;
         *cost += BYTE_COST;
-        let (width, byte) = (found.len(), text.get(at).copied());
+
+        let width = found.len();
+        let byte = text.get(at).copied();
         for (index, &first) in current.states.iter().enumerate() {
             let slots = &mut current.slots[index * width..][..width];
+
+            // Follow the transitions that read no byte, depth first and in the order of preference.
+            // Each state that consumes the byte leaves a thread for the next round.
             let mut following = Some(first);
             while let Some(id) = following.take().or_else(|| resume(stack, slots)) {
                 *cost += STATE_COST;
+                // A preferred thread has been in this state at this position.
                 if std::mem::replace(&mut visited[id.as_usize()], *round) == *round {
                     continue;
                 }
+
                 let mut consumed = None;
                 match nfa.state(id) {
                     State::ByteRange { trans } => {
@@ -195,6 +209,7 @@ impl Scratch {
                         return true;
                     }
                 }
+
                 if let Some(state) = consumed {
                     *cost += width;
                     next.push(state, slots);

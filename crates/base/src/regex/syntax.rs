@@ -1,11 +1,12 @@
 //! Parsing of an expression, and what is known about it without its automaton.
 
 use std::fmt::Display;
+use std::mem;
 
 use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{self, Ast, Flag};
 use regex_syntax::hir::translate::TranslatorBuilder;
-use regex_syntax::hir::{Class, Hir, HirKind, Look};
+use regex_syntax::hir::{Class, ClassBytes, Hir, HirKind, Look};
 
 use super::{Extent, Options, RegexError};
 
@@ -24,12 +25,9 @@ pub(super) fn parse(text: &str, options: Options) -> Result<Hir, RegexError> {
     let ast = Parser::new()
         .parse(text)
         .map_err(|error| invalid(error.kind()))?;
-    ast::visit(
-        &ast,
-        QuickToTranslate {
-            nesting_left: MAX_AVERAGE_DEPTH * text.len() + FREE_NESTING,
-        },
-    )?;
+    let nesting_left = MAX_AVERAGE_DEPTH * text.len() + FREE_NESTING;
+    ast::visit(&ast, QuickToTranslate { nesting_left })?;
+
     let mut translator = TranslatorBuilder::new()
         .unicode(false)
         .utf8(false)
@@ -38,7 +36,8 @@ pub(super) fn parse(text: &str, options: Options) -> Result<Hir, RegexError> {
     let hir = translator
         .translate(text, &ast)
         .map_err(|error| invalid(error.kind()))?;
-    // Not in the text, where a `)` could end the group around it.
+
+    // The anchors are not added to the text, where a `)` could end the group around it.
     Ok(match options.extent {
         Extent::Anywhere => hir,
         Extent::Start => Hir::concat(vec![Hir::look(Look::Start), hir]),
@@ -87,6 +86,7 @@ pub(super) fn size(hir: &Hir) -> usize {
     size_of_states(hir).saturating_add(FIXED_SIZE)
 }
 
+/// Estimates the bytes of the states that Thompson's construction builds for `hir`.
 fn size_of_states(hir: &Hir) -> usize {
     let sum = |parts: &[Hir]| {
         parts
@@ -95,6 +95,7 @@ fn size_of_states(hir: &Hir) -> usize {
             .fold(0, usize::saturating_add)
     };
     let branch = |edges: usize| STATE_SIZE + EDGE_SIZE * (edges + 1);
+
     match hir.kind() {
         HirKind::Empty | HirKind::Look(_) => STATE_SIZE,
         HirKind::Literal(literal) => STATE_SIZE * literal.0.len(),
@@ -125,29 +126,34 @@ pub(super) fn literals(hir: &Hir) -> Vec<String> {
     complete
 }
 
+/// Extends the `current` literal with `hir`. A part that can match several texts completes it.
 fn push_literals(hir: &Hir, complete: &mut Vec<String>, current: &mut String) {
-    let pushed = match hir.kind() {
-        HirKind::Empty | HirKind::Look(_) => return,
-        HirKind::Capture(group) => return push_literals(&group.sub, complete, current),
+    match hir.kind() {
+        HirKind::Empty | HirKind::Look(_) => {}
+        HirKind::Capture(group) => push_literals(&group.sub, complete, current),
         HirKind::Concat(parts) => {
-            return parts
-                .iter()
-                .for_each(|part| push_literals(part, complete, current));
+            for part in parts {
+                push_literals(part, complete, current);
+            }
         }
-        HirKind::Literal(literal) => str::from_utf8(&literal.0)
-            .ok()
-            .map(|text| current.push_str(text)),
-        HirKind::Class(Class::Bytes(class)) => {
-            let mut bytes = class.iter().flat_map(|range| range.start()..=range.end());
-            let first = bytes.next().filter(u8::is_ascii);
-            let letter = first.filter(|first| bytes.all(|byte| byte.eq_ignore_ascii_case(first)));
-            letter.map(|letter| current.push(letter.to_ascii_lowercase().into()))
-        }
+        HirKind::Literal(literal) => match str::from_utf8(&literal.0) {
+            Ok(text) => current.push_str(text),
+            Err(_) => complete.push(mem::take(current)),
+        },
+        HirKind::Class(Class::Bytes(class)) => match single_letter(class) {
+            Some(letter) => current.push(letter),
+            None => complete.push(mem::take(current)),
+        },
         HirKind::Class(Class::Unicode(_)) | HirKind::Repetition(_) | HirKind::Alternation(_) => {
-            None
+            complete.push(mem::take(current));
         }
-    };
-    if pushed.is_none() {
-        complete.push(std::mem::take(current));
     }
+}
+
+/// The letter of a class such as `[Aa]`, which is what a literal becomes if case is ignored.
+fn single_letter(class: &ClassBytes) -> Option<char> {
+    let mut bytes = class.iter().flat_map(|range| range.start()..=range.end());
+    let first = bytes.next().filter(u8::is_ascii)?;
+    let is_single = bytes.all(|byte| byte.eq_ignore_ascii_case(&first));
+    is_single.then_some(first.to_ascii_lowercase().into())
 }

@@ -9,6 +9,7 @@ impl Trigrams {
         let mut words = [0; 4];
         for text in texts {
             for bytes in text.windows(3) {
+                // Fold the case, then hash to one of the 256 bits (Fibonacci hashing).
                 let folded = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0]) | 0x20_2020;
                 let bit = folded.wrapping_mul(0x9e37_79b1) >> 24;
                 words[bit as usize / 64] |= 1 << (bit % 64);
