@@ -52,6 +52,7 @@ pub fn set_sizes(queue: usize, are_small: bool) {
     SIZES.set(Sizes { queue, are_small });
 }
 
+/// How many bytes to read at once: `usual`, or less while the queues are shortened.
 #[inline]
 pub fn read_size(usual: usize) -> usize {
     match SIZES.get().queue {
@@ -65,7 +66,8 @@ pub fn set_short_queues(are_short: bool) {
     ARE_QUEUES_SHORT.set(are_short);
 }
 
-/// For each new connection. By default the kernel queues megabytes for a peer that does not read.
+/// Shortens the send queue of a new connection if memory requires it. By default the kernel queues
+/// megabytes for a peer that does not read.
 pub fn size_queue(stream: &TcpStream) {
     if ARE_QUEUES_SHORT.get() || SIZES.get() != AMPLE {
         limit_unsent(stream);
@@ -99,7 +101,9 @@ impl Queues {
     /// memory is scarce, because it limits the throughput.
     #[inline]
     pub fn follow(&mut self, socket: Option<&TcpStream>) {
-        if let Some(socket) = socket.filter(|_| self.sizes != SIZES.get()) {
+        if let Some(socket) = socket
+            && self.sizes != SIZES.get()
+        {
             self.apply(socket, SIZES.get());
         }
     }
@@ -108,11 +112,12 @@ impl Queues {
     fn apply(&mut self, socket: &TcpStream, sizes: Sizes) {
         self.sizes = sizes;
         limit_unsent(socket);
+
         let Some(state) = tcp_state(socket.as_raw_fd()) else {
             return;
         };
         let is_near = Duration::from_micros(state.tcpi_rtt.into()) < NEAR;
-        if self.is_capped || sizes.are_small || is_near && sizes != AMPLE {
+        if self.is_capped || sizes.are_small || (is_near && sizes != AMPLE) {
             // The kernel doubles it. With room for less than two segments, the sender would wait for delayed
             // acknowledgements.
             let size = sizes.queue.max(state.tcpi_snd_mss);

@@ -23,6 +23,7 @@ pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     // A small frame must not wait for the acknowledgement of the one before it.
     stream.set_nodelay(true)?;
     size_queue(&stream);
+
     if address.port() == ADMIN_PORT.load(Ordering::Relaxed) {
         let source = canonical(stream.local_addr()?);
         if source.ip().is_loopback() || source.ip() == address.ip().to_canonical() {

@@ -25,6 +25,7 @@ mod footprint;
 #[cfg(test)]
 mod tests;
 
+/// The open client connections of one worker.
 #[derive(Default)]
 pub struct Connections {
     open: RefCell<Slab<Rc<OpenConnection>>>,
@@ -43,8 +44,9 @@ pub struct OpenConnection {
     evicted: Cell<bool>,
     is_shed: Cell<bool>,
     is_retired: Cell<bool>,
-    /// Its key and the busy connections of its worker, while it is counted.
+    /// Its key in [`Connections`], while it is counted.
     key: Cell<Option<usize>>,
+    /// The number of busy connections of its worker.
     busy: Rc<Cell<usize>>,
     /// The TCP socket, which the task of the connection owns.
     socket: Option<RawFd>,
@@ -65,6 +67,7 @@ struct Candidates {
     networks: BinaryHeap<Network>,
 }
 
+/// The connections of one client network.
 #[derive(Default, PartialEq, Eq)]
 struct Network {
     connections: usize,
@@ -96,17 +99,16 @@ impl Connections {
         self.open.borrow().len()
     }
 
-    /// Those with a request in progress.
+    /// The number of connections with a request in progress.
     pub fn busy(&self) -> usize {
         self.busy.get()
     }
 
     /// Whether one has had requests in progress without a pause since `time`.
     pub fn is_any_busy_since(&self, time: Tick) -> bool {
-        self.open
-            .borrow()
-            .iter()
-            .any(|(_, it)| it.idle_since.get().is_none() && it.busy_since.get() <= time)
+        self.open.borrow().iter().any(|(_, connection)| {
+            connection.idle_since.get().is_none() && connection.busy_since.get() <= time
+        })
     }
 
     /// The connection must be [removed](Self::remove) before its task yields without `socket`.
@@ -117,9 +119,8 @@ impl Connections {
         deadlines: &Deadlines,
     ) -> Rc<OpenConnection> {
         let connection = OpenConnection::new(network, socket, self.busy.clone(), deadlines);
-        connection
-            .key
-            .set(Some(self.open.borrow_mut().insert(connection.clone())));
+        let key = self.open.borrow_mut().insert(connection.clone());
+        connection.key.set(Some(key));
         connection
     }
 
@@ -128,30 +129,19 @@ impl Connections {
         let Some(key) = connection.key.take() else {
             return false;
         };
-        self.busy
-            .set(self.busy.get() - usize::from(connection.idle_since.get().is_none()));
+        if connection.idle_since.get().is_none() {
+            self.busy.set(self.busy.get() - 1);
+        }
         self.open.borrow_mut().try_remove(key).is_some()
     }
 
     /// All connections; the first to close is last. Takes a system call for each.
     pub fn footprints(&self) -> Vec<(Footprint, Weak<OpenConnection>)> {
-        let measure = |connection: &Rc<OpenConnection>| {
-            let server = connection.server.borrow().as_ref().and_then(Weak::upgrade);
-            let footprint = Footprint::of(
-                connection.socket,
-                server.as_ref().map_or(0, |server| server.held()),
-            );
-            // An idle WebSocket has no server, and is no reason to refuse the requests of its backend.
-            connection
-                .held
-                .set(footprint.bytes - if server.is_some() { 0 } else { OPEN });
-            (footprint, Rc::downgrade(connection))
-        };
         let mut all: Vec<_> = self
             .open
             .borrow()
             .iter()
-            .map(|(_, connection)| measure(connection))
+            .map(|(_, connection)| (connection.measure(), Rc::downgrade(connection)))
             .collect();
         all.sort_by_key(|(footprint, _)| (footprint.is_stalled, footprint.rank));
         all
@@ -159,16 +149,16 @@ impl Connections {
 
     /// Resets a connection with all its requests. Returns `false` if it is closing already.
     pub fn shed(&self, connection: &OpenConnection) -> bool {
-        let is_open = self.remove(connection);
-        if is_open {
-            connection
-                .socket
-                .into_iter()
-                .for_each(footprint::discard_at_close);
-            connection.is_shed.set(true);
-            connection.evict();
+        if !self.remove(connection) {
+            return false;
         }
-        is_open
+
+        if let Some(socket) = connection.socket {
+            footprint::discard_at_close(socket);
+        }
+        connection.is_shed.set(true);
+        connection.evict();
+        true
     }
 
     /// Closes a connection that was idle before `now`. `false` if there is none.
@@ -180,15 +170,17 @@ impl Connections {
                 networks: find_idle(&self.open.borrow(), now),
             };
         }
+
         while let Some(mut network) = candidates.networks.pop() {
-            while let Some((Reverse(since), number)) = network.idle.pop() {
+            while let Some((Reverse(since), key)) = network.idle.pop() {
                 // It may have become busy or closed since the search.
-                let found = self.open.borrow().get(number).cloned();
-                if let Some(connection) =
-                    found.filter(|connection| connection.idle_since.get() == Some(since))
+                let found = self.open.borrow().get(key).cloned();
+                if let Some(connection) = found
+                    && connection.idle_since.get() == Some(since)
                 {
                     self.remove(&connection);
                     connection.evict();
+                    // The network competes again, with one connection less.
                     network.connections -= 1;
                     candidates.networks.push(network);
                     return true;
@@ -201,14 +193,15 @@ impl Connections {
 
 fn find_idle(open: &Slab<Rc<OpenConnection>>, now: Tick) -> BinaryHeap<Network> {
     let mut networks: HashMap<IpAddr, Network> = HashMap::new();
-    for (number, connection) in open {
+    for (key, connection) in open {
         let network = networks.entry(connection.network.get()).or_default();
         network.connections += 1;
         // A client that has just connected keeps its connection for at least the rest of the tick.
         if let Some(since) = connection.idle_since.get().filter(|since| *since < now) {
-            network.idle.push((Reverse(since), number));
+            network.idle.push((Reverse(since), key));
         }
     }
+
     let mut networks: Vec<_> = networks
         .into_values()
         .filter(|network| !network.idle.is_empty())
@@ -267,12 +260,11 @@ impl OpenConnection {
     }
 
     pub fn set_idle(&self) {
-        if self
+        let was_busy = self
             .idle_since
             .replace(Some(self.deadlines.now()))
-            .is_none()
-            && self.key.get().is_some()
-        {
+            .is_none();
+        if was_busy && self.key.get().is_some() {
             self.busy.set(self.busy.get() - 1);
         }
     }
@@ -282,6 +274,17 @@ impl OpenConnection {
         self.server.replace(Some(server));
     }
 
+    /// Estimates the memory of the connection, and records it for [`Self::held`].
+    fn measure(&self) -> Footprint {
+        let server = self.server.borrow().as_ref().and_then(Weak::upgrade);
+        let in_server = server.as_ref().map_or(0, |server| server.held());
+        let footprint = Footprint::of(self.socket, in_server);
+
+        // An idle WebSocket has no server, and is no reason to refuse the requests of its backend.
+        let exempt = if server.is_some() { 0 } else { OPEN };
+        self.held.set(footprint.bytes - exempt);
+        footprint
+    }
     /// Estimated bytes of its requests, as of the last [`Connections::footprints`].
     pub fn held(&self) -> usize {
         self.held.get()

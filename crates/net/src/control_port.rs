@@ -36,9 +36,10 @@ fn is_stopped(stop: &Stop) -> bool {
     *stop.borrow() || stop.has_changed().is_err()
 }
 
+/// A listening port of the control plane, with its connection limit and its stop signal.
 pub struct ControlPort {
     pub listener: TcpListener,
-    /// For the log.
+    /// The name of the port in the log.
     pub name: &'static str,
     /// Further connections wait in the kernel's queue.
     pub max_connections: usize,
@@ -57,12 +58,14 @@ impl ControlPort {
             max_connections,
             mut stop,
         } = self;
+
         // A standard listener sees the whole queue; the runtime's one may have an outdated state.
         let queue = listener
             .as_fd()
             .try_clone_to_owned()
             .map(std::net::TcpListener::from);
         let listener = LimitedListener::new(listener, max_connections, name);
+
         let mut tasks = JoinSet::new();
         loop {
             let (stream, permit) = tokio::select! {
@@ -78,10 +81,12 @@ impl ControlPort {
             });
         }
         drop(listener);
+
         // The kernel resets queued connections if no other process has the socket.
         for stream in queue.into_iter().flat_map(take_queued) {
             tasks.spawn(connection(stream, stop.clone()));
         }
+
         let drained = async { while tasks.join_next().await.is_some() {} };
         if timeout(DRAIN_TIMEOUT, drained).await.is_err() {
             tracing::info!(

@@ -67,9 +67,10 @@ struct Table {
     /// Time of the last sweep. While the interval is paused: of the last whole tick that was read. `None` before the
     /// interval first runs.
     known: Cell<Option<Instant>>,
-    stopped: Cell<bool>,
+    /// Whether the interval is paused, so that `now` lags behind the clock.
+    is_paused: Cell<bool>,
     entries: RefCell<Slab<Entry>>,
-    start: Notify,
+    resumed: Notify,
 }
 
 impl Table {
@@ -99,24 +100,28 @@ impl Deadlines {
         let mut interval = interval(TICK);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.0.known.set(Some(interval.tick().await));
+
         loop {
             interval.tick().await;
             let passed = self.0.passed().clamp(1, MAX_TICKS_AT_ONCE);
             self.0.known.set(Some(Instant::now()));
             let due = self.advance(passed);
             let again = at_tick().map(|duration| self.now().after(duration));
-            // Resumes one tick before the next deadline.
+
+            // Pause until one tick before the next deadline, unless that is about to come anyway.
             let next = due.into_iter().chain(again).min();
             let pause = next.map(|at| at.since(self.now()).saturating_sub(TICK));
             if pause.is_some_and(|pause| pause <= TICK) {
                 continue;
             }
-            self.0.stopped.set(true);
+            self.0.is_paused.set(true);
+            let resumed = self.0.resumed.notified();
             match pause {
-                Some(pause) => _ = tokio::time::timeout(pause, self.0.start.notified()).await,
-                None => self.0.start.notified().await,
+                Some(pause) => _ = tokio::time::timeout(pause, resumed).await,
+                None => resumed.await,
             }
-            self.start();
+
+            self.resume();
             if let Some(known) = self.0.known.get() {
                 interval.reset_at(known + TICK);
             }
@@ -125,7 +130,7 @@ impl Deadlines {
 
     pub fn now(&self) -> Tick {
         let now = self.0.now.get();
-        if self.0.stopped.get() {
+        if self.0.is_paused.get() {
             Tick(now.0.saturating_add(self.0.passed()))
         } else {
             now
@@ -134,29 +139,31 @@ impl Deadlines {
 
     /// Resumes the interval, so that `at_tick` runs soon.
     pub fn wake(&self) {
-        if self.start() {
-            self.0.start.notify_one();
+        if self.resume() {
+            self.0.resumed.notify_one();
         }
     }
 
     /// Resumes the interval. Returns whether it was paused.
-    fn start(&self) -> bool {
-        if !self.0.stopped.get() {
+    fn resume(&self) -> bool {
+        let table = &self.0;
+        if !table.is_paused.get() {
             return false;
         }
-        let passed = self.0.passed();
-        self.0
+
+        let passed = table.passed();
+        table
             .now
-            .set(Tick(self.0.now.get().0.saturating_add(passed)));
-        let ticks = TICK.saturating_mul(u32::try_from(passed).unwrap_or(u32::MAX));
+            .set(Tick(table.now.get().0.saturating_add(passed)));
+
         // The rest of a tick counts towards the next one.
-        self.0.known.set(
-            self.0
-                .known
-                .get()
-                .and_then(|known| known.checked_add(ticks)),
-        );
-        self.0.stopped.set(false);
+        let whole_ticks = TICK.saturating_mul(u32::try_from(passed).unwrap_or(u32::MAX));
+        let known = table
+            .known
+            .get()
+            .and_then(|known| known.checked_add(whole_ticks));
+        table.known.set(known);
+        table.is_paused.set(false);
         true
     }
 
@@ -181,6 +188,7 @@ impl Deadlines {
     pub fn advance(&self, ticks: u64) -> Option<Tick> {
         let now = Tick(self.now().0.saturating_add(ticks));
         self.0.now.set(now);
+
         // Wakers run after the table is unlocked, because they may use it.
         let mut due = Vec::new();
         let mut next = Tick::NEVER;
@@ -191,7 +199,10 @@ impl Deadlines {
             }
             next = next.min(entry.at);
         }
-        due.into_iter().for_each(Waker::wake);
+
+        for waker in due {
+            waker.wake();
+        }
         (next < Tick::NEVER).then_some(next)
     }
 }
@@ -208,6 +219,7 @@ impl Deadline {
         if self.table.now() >= self.at {
             return Poll::Ready(());
         }
+
         let mut entries = self.table.0.entries.borrow_mut();
         match self.slot.and_then(|slot| entries.get_mut(slot)) {
             Some(entry) => {
@@ -222,6 +234,8 @@ impl Deadline {
             }
         }
         drop(entries);
+
+        // The interval may be paused beyond this deadline.
         self.table.wake();
         Poll::Pending
     }
@@ -253,6 +267,7 @@ pin_project! {
     }
 }
 
+/// The error of a [`Timeout`] whose deadline has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("timed out")]
 pub struct Elapsed;

@@ -37,7 +37,7 @@ impl Closing {
     }
 }
 
-/// Clones share their state.
+/// The signal that makes all connections of a worker drain. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Drain(Rc<State>);
 
@@ -68,10 +68,12 @@ impl Drain {
             .iter()
             .map(|(_, waker)| waker.clone())
             .collect();
-        wakers.into_iter().for_each(Waker::wake);
+        for waker in wakers {
+            waker.wake();
+        }
     }
 
-    /// For a connection that does not count towards the connection limit.
+    /// Watches the signal for a connection that does not count towards the connection limit.
     pub fn watch(&self) -> DrainWatch {
         self.watch_for(OpenConnection::uncounted())
     }

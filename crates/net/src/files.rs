@@ -7,11 +7,11 @@ const CONTROL_PORTS: usize = 128;
 /// Descriptors that a worker has without traffic: its runtime, its pipe and the usual listeners.
 const OF_IDLE_WORKER: usize = 8;
 
-/// The limit of the process.
+/// The number of files that the process may open.
 #[derive(Clone, Copy, Debug)]
 pub struct FileLimit(pub usize);
 
-/// The part of one worker.
+/// One worker's share of the [`FileLimit`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WorkerFiles {
     /// For client connections, and one for each request in flight.

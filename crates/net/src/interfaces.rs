@@ -15,6 +15,7 @@ pub fn addresses() -> io::Result<Vec<IpAddr>> {
     if unsafe { libc::getifaddrs(&raw mut first) } != 0 {
         return Err(io::Error::last_os_error());
     }
+
     let mut addresses = Vec::new();
     let mut next = first;
     // SAFETY: the entries are valid until the list is freed, which happens once and last. Each has a terminated name,
@@ -26,6 +27,7 @@ pub fn addresses() -> io::Result<Vec<IpAddr>> {
             if address.is_null() || CStr::from_ptr(entry.ifa_name) == SERVICES {
                 continue;
             }
+
             match i32::from((*address).sa_family) {
                 libc::AF_INET => {
                     let address = address.cast::<libc::sockaddr_in>().read_unaligned();

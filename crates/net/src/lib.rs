@@ -1,4 +1,10 @@
-//! Sockets: listening, accepting, the PROXY protocol, relaying, draining and timeouts. The only crate with `unsafe`.
+//! Sockets: listening, accepting, the PROXY protocol, QUIC, relaying, draining and timeouts. Nearly
+//! all `unsafe` code of the gateway is here.
+//!
+//! Start with the life of a client connection: [`listen`] opens the port, [`connections`] counts
+//! and evicts, [`deadlines`] times out, and [`drain`] closes. [`memory`], [`buffers`] and
+//! [`windows`] keep the connections within the memory limit. Most types belong to one worker
+//! thread, so they use `Rc` and `Cell` instead of locks.
 
 #![allow(unsafe_code)]
 

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 /// Pause after a failed `accept`, for example when no file descriptor is left.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// A TCP listener that only accepts while it is below its connection limit.
 pub struct LimitedListener {
     listener: TcpListener,
     permits: Arc<Semaphore>,

@@ -16,6 +16,13 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 /// Length of the accept queue of each socket.
 const BACKLOG: i32 = 4096;
 
+/// Whether other sockets may bind the same address (`SO_REUSEPORT`).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PortUse {
+    Exclusive,
+    Shared,
+}
+
 /// Binds `count` sockets to one address. They refuse connections until [`claim`] or [`start`]. With port 0 the system
 /// chooses one port for all of them.
 ///
@@ -24,14 +31,16 @@ const BACKLOG: i32 = 4096;
 pub fn bind(mut address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {
     // With SO_REUSEPORT two gateways of one user would silently share a port, so try without it first.
     if address.port() != 0 {
-        drop(open(address, false)?);
+        drop(open(address, PortUse::Exclusive)?);
     }
-    let next = |_| {
-        let socket = open(address, true)?;
+
+    let mut sockets = Vec::new();
+    for _ in 0..count {
+        let socket = open(address, PortUse::Shared)?;
         address.set_port(socket.local_addr()?.port());
-        Ok(socket)
-    };
-    (0..count).map(next).collect()
+        sockets.push(socket);
+    }
+    Ok(sockets)
 }
 
 /// Binds `count` further sockets to a port of this gateway. They get no connections before [`start`].
@@ -39,7 +48,7 @@ pub fn bind(mut address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener
 /// # Errors
 /// Another process listens on the address, or this process may not bind it.
 pub fn reserve(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {
-    (0..count).map(|_| open(address, true)).collect()
+    (0..count).map(|_| open(address, PortUse::Shared)).collect()
 }
 
 /// Binds `count` sockets next to one that another process opened with `SO_REUSEPORT`. They get no connections before
@@ -52,7 +61,7 @@ pub fn join(socket: &TcpListener, count: usize) -> io::Result<Vec<TcpListener>> 
     // With another value the new sockets would take IPv4 connections from other sockets.
     let only_v6 = address.is_ipv6() && SockRef::from(socket).only_v6()?;
     (0..count)
-        .map(|_| bind_one(address, true, only_v6))
+        .map(|_| bind_one(address, PortUse::Shared, only_v6))
         .collect()
 }
 
@@ -83,9 +92,9 @@ pub fn has_queued(socket: &impl AsFd) -> bool {
     matches!(poll(&mut sockets, Some(&Timespec::default())), Ok(1..))
 }
 
-fn open(address: SocketAddr, shared: bool) -> io::Result<TcpListener> {
+fn open(address: SocketAddr, port_use: PortUse) -> io::Result<TcpListener> {
     with_ipv4_fallback(address, |address| {
-        bind_one(address, shared, !address.ip().is_unspecified())
+        bind_one(address, port_use, !address.ip().is_unspecified())
     })
 }
 
@@ -95,7 +104,7 @@ fn with_ipv4_fallback<T>(
     bind: impl Fn(SocketAddr) -> io::Result<T>,
 ) -> io::Result<T> {
     match bind(address) {
-        Err(e) if address.ip().is_unspecified() && address.is_ipv6() && is_no_ipv6(&e) => {
+        Err(error) if address.ip().is_unspecified() && address.is_ipv6() && is_no_ipv6(&error) => {
             bind((Ipv4Addr::UNSPECIFIED, address.port()).into())
         }
         other => other,
@@ -109,30 +118,31 @@ fn with_ipv4_fallback<T>(
 ///
 /// Another process uses the address, or this process may not bind it.
 pub fn bind_datagrams(address: SocketAddr, count: usize) -> io::Result<Vec<UdpSocket>> {
-    let open =
-        || with_ipv4_fallback(address, |address| bind_udp(address, true)).map(UdpSocket::from);
-    (0..count).map(|_| open()).collect()
+    let bind = |address| bind_udp(address, PortUse::Shared).map(UdpSocket::from);
+    (0..count)
+        .map(|_| with_ipv4_fallback(address, bind))
+        .collect()
 }
 
-pub(super) fn bind_udp(address: SocketAddr, shared: bool) -> io::Result<Socket> {
+pub(super) fn bind_udp(address: SocketAddr, port_use: PortUse) -> io::Result<Socket> {
     let socket = Socket::new(
         Domain::for_address(address),
         Type::DGRAM,
         Some(Protocol::UDP),
     )?;
-    socket.set_reuse_port(shared)?;
+    socket.set_reuse_port(port_use == PortUse::Shared)?;
     bind_socket(&socket, address, !address.ip().is_unspecified())?;
     Ok(socket)
 }
 
-fn bind_one(address: SocketAddr, shared: bool, only_v6: bool) -> io::Result<TcpListener> {
+fn bind_one(address: SocketAddr, port_use: PortUse, only_v6: bool) -> io::Result<TcpListener> {
     let socket = Socket::new(
         Domain::for_address(address),
         Type::STREAM,
         Some(Protocol::TCP),
     )?;
     socket.set_reuse_address(true)?;
-    socket.set_reuse_port(shared)?;
+    socket.set_reuse_port(port_use == PortUse::Shared)?;
     // Accepted sockets inherit the option on Linux, which saves a system call for each connection.
     socket.set_tcp_nodelay(true)?;
     bind_socket(&socket, address, only_v6)?;

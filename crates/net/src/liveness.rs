@@ -14,7 +14,7 @@ const PROBES: u32 = 20;
 /// Time without an acknowledgement after which a host counts as gone.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// Must not be used after its socket is closed.
+/// Checks whether the peer of a socket is reachable. It must not outlive the socket.
 #[derive(Clone, Copy)]
 pub struct Probe(RawFd);
 
@@ -37,9 +37,11 @@ impl Probe {
             // Without them, only the timeouts apply.
             let _ = socket.set_tcp_keepalive(&probes);
         }
+
         tcp_state(self.0).is_some_and(|state| {
-            let is_asking = state.tcpi_retransmits > 0 || state.tcpi_probes > 1;
-            is_asking && Duration::from_millis(state.tcpi_last_ack_recv.into()) >= SILENCE
+            let awaits_acknowledgement = state.tcpi_retransmits > 0 || state.tcpi_probes > 1;
+            awaits_acknowledgement
+                && Duration::from_millis(state.tcpi_last_ack_recv.into()) >= SILENCE
         })
     }
 }

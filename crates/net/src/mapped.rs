@@ -11,6 +11,7 @@ pub fn zeroed_words<const N: usize>(file: &File) -> io::Result<&'static [AtomicU
     let length = size_of::<[AtomicU64; N]>();
     // Unlike a hole, this fails now if the disk is full.
     file.write_all_at(&vec![0; length], 0)?;
+
     let access = libc::PROT_READ | libc::PROT_WRITE;
     // SAFETY: a new mapping at an address that the kernel selects affects no existing memory.
     let address = unsafe {
@@ -26,6 +27,7 @@ pub fn zeroed_words<const N: usize>(file: &File) -> io::Result<&'static [AtomicU
     if address == libc::MAP_FAILED {
         return Err(io::Error::last_os_error());
     }
+
     // SAFETY: the mapping is page-aligned, has this length and is never removed. Atomics are valid with any content,
     // and may be changed by others.
     Ok(unsafe { &*address.cast() })

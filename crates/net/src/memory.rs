@@ -15,6 +15,8 @@ const SOCKET: u64 = 4096;
 /// The part of the program that must stay in memory under load, in bytes.
 const HOT_CODE: u64 = 16 << 20;
 
+/// Measures the memory of this process, in bytes.
+///
 /// Keeps its files open, because it must work when no descriptor is free. Without `/proc`, all results are 0.
 pub struct MemoryProbe {
     statm: Option<File>,
@@ -37,16 +39,12 @@ impl MemoryProbe {
         }
     }
 
-    /// Without most pages of the program's file, which the kernel drops before it kills a process.
+    /// Resident memory, without most pages of the program's file: the kernel drops those before it
+    /// kills a process.
     pub fn resident(&self) -> u64 {
         read(self.statm.as_ref(), |text| {
-            let mut sizes = text
-                .split(' ')
-                .skip(1)
-                .map(|pages| Some(pages.parse::<u64>().ok()? * page_size()));
-            let all = sizes.next()??;
-            let of_files = sizes.next()??;
-            Some(all.saturating_sub(of_files.saturating_sub(HOT_CODE)))
+            let Resident { all, file_backed } = Resident::parse(text)?;
+            Some(all.saturating_sub(file_backed.saturating_sub(HOT_CODE)))
         })
     }
 
@@ -70,7 +68,23 @@ impl MemoryProbe {
     }
 }
 
-/// That of rustix crashes under valgrind.
+/// The second and third field of `/proc/PID/statm`, in bytes.
+struct Resident {
+    all: u64,
+    file_backed: u64,
+}
+
+impl Resident {
+    fn parse(statm: &str) -> Option<Self> {
+        let field = |index| Some(statm.split(' ').nth(index)?.parse::<u64>().ok()? * page_size());
+        Some(Self {
+            all: field(1)?,
+            file_backed: field(2)?,
+        })
+    }
+}
+
+/// Uses libc, because the function of rustix crashes under valgrind.
 fn page_size() -> u64 {
     // SAFETY: The function has no preconditions.
     u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096)
@@ -94,13 +108,9 @@ fn numbers_after(text: &str, label: &str) -> impl Iterator<Item = u64> {
 /// Memory of the receive and send queues. `None` if `descriptor` is not an open socket.
 pub fn socket_buffers(descriptor: RawFd) -> Option<u64> {
     let values = socket_counters(descriptor)?;
-    let parts = [libc::SK_MEMINFO_RMEM_ALLOC, libc::SK_MEMINFO_WMEM_QUEUED];
-    Some(
-        parts
-            .into_iter()
-            .map(|part| u64::from(values[part as usize]))
-            .sum(),
-    )
+    let receive_queue = values[libc::SK_MEMINFO_RMEM_ALLOC as usize];
+    let send_queue = values[libc::SK_MEMINFO_WMEM_QUEUED as usize];
+    Some(u64::from(receive_queue) + u64::from(send_queue))
 }
 
 /// The values of `SO_MEMINFO`, indexed by `SK_MEMINFO_*`.

@@ -16,7 +16,7 @@ use tokio::task::{spawn_local, yield_now};
 /// Between two polls of the sockets. With 4, others wait a fifth less, and handshakes cost up to 6 % more.
 const STEPS: usize = 8;
 
-/// One for each worker.
+/// Limits the handshake steps of one worker between two polls of its sockets.
 pub struct Pace {
     turns: Rc<Semaphore>,
     taken: Cell<usize>,
@@ -32,10 +32,12 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Each poll of `future` is a step.
+    /// Runs `future`, and waits for a turn before each poll of it.
     pub async fn run<F: Future>(&self, mut future: Pin<&mut F>) -> F::Output {
         loop {
             self.take_turn().await;
+
+            // Poll the future once. When it wakes the task, it has to queue for a new turn.
             let mut was_polled = false;
             let step = poll_fn(|cx| {
                 if mem::replace(&mut was_polled, true) {
@@ -50,13 +52,15 @@ impl Pace {
         }
     }
 
-    /// For a single step, which must follow at once.
+    /// Waits for the turn of a single step, which must follow at once.
     pub async fn take_turn(&self) {
         // The semaphore is never closed.
         let Ok(turn) = self.turns.acquire().await else {
             return;
         };
         turn.forget();
+
+        // The last step of a round returns the turns of all.
         self.taken.set((self.taken.get() + 1) % STEPS);
         if self.taken.get() == 0 {
             let turns = self.turns.clone();

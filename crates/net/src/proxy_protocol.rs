@@ -29,6 +29,7 @@ pub struct Proxied {
     pub destination: SocketAddr,
 }
 
+/// The format of a header that the gateway sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProxyVersion {
     /// Text format.
@@ -69,6 +70,7 @@ async fn read_version_2(
     stream: &mut TcpStream,
     header: &mut Vec<u8>,
 ) -> Result<(), ProxyProtocolError> {
+    // After the signature come the command, the address family, and the length of the rest.
     let mut rest = [0; 4];
     stream.read_exact(&mut rest).await?;
     let [_, _, high, low] = rest;
@@ -76,6 +78,7 @@ async fn read_version_2(
     if length > MAX_VERSION_2 {
         return Err(ProxyProtocolError::TooLong);
     }
+
     header.extend(rest);
     let begin = header.len();
     header.resize(begin + length, 0);
@@ -96,6 +99,7 @@ async fn read_version_1(
         if room == 0 {
             return Err(ProxyProtocolError::TooLong);
         }
+
         let window = ahead.get_mut(..room).unwrap_or_default();
         let seen = stream.peek(window).await?;
         let line = window.get(..seen).unwrap_or_default();
@@ -108,6 +112,7 @@ async fn read_version_1(
                 io::ErrorKind::UnexpectedEof.into(),
             ));
         }
+
         let taken = window.get_mut(..take).unwrap_or_default();
         stream.read_exact(taken).await?;
         header.extend_from_slice(taken);
@@ -129,6 +134,7 @@ pub fn parse(header: &[u8]) -> Result<Option<Proxied>, ProxyProtocolError> {
     if length != header.len() {
         return Err(ProxyProtocolError::Malformed);
     }
+
     match parsed.proxied_address() {
         None => Ok(None),
         Some(address) if address.protocol == Protocol::Stream => Ok(Some(Proxied {
@@ -149,6 +155,7 @@ impl Proxied {
         } else {
             (mapped(client), mapped(destination))
         };
+
         let header = ProxyHeader::with_address(ProxiedAddress::stream(client, destination));
         let mut bytes = Vec::with_capacity(MAX_VERSION_1);
         let encoded = match version {

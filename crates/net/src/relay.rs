@@ -23,6 +23,7 @@ use crate::stall::Stall;
 /// Below this many bytes per read, copying is cheaper than splicing.
 const BULK: usize = 16 << 10;
 
+/// One end of a [`Relay`].
 pub trait RelayStream: AsyncRead + AsyncWrite + Unpin {
     /// The socket, if the stream adds neither a protocol nor a buffer to it.
     fn plain(&self) -> Option<&TcpStream>;
@@ -39,15 +40,16 @@ pub trait RelayStream: AsyncRead + AsyncWrite + Unpin {
     }
 }
 
+/// Copies bytes between `a` and `b` in both directions.
 pub struct Relay<A, B> {
     pub a: A,
     pub b: B,
     a_to_b: Direction,
     b_to_a: Direction,
-    /// Of `a` and `b`.
+    /// The sizes of the kernel's queues for `a` and `b`.
     queues: [Queues; 2],
     idle: Duration,
-    silence: Deadline,
+    idle_deadline: Deadline,
     closing: Stall,
     deadlines: Deadlines,
 }
@@ -67,7 +69,7 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
             b_to_a: Direction::new(second),
             queues: Default::default(),
             idle,
-            silence: deadlines.deadline(idle),
+            idle_deadline: deadlines.deadline(idle),
             closing: Stall::new(idle),
             deadlines: deadlines.clone(),
         }
@@ -86,34 +88,36 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
         if a_to_b.is_ready() && b_to_a.is_ready() {
             return self.poll_sent(cx).map(Ok);
         }
+
+        // Only a bulk transfer fills the kernel's queues, so only it follows the memory limit.
         if self.a_to_b.last_read.max(self.b_to_a.last_read) >= BULK {
             self.queues[0].follow(self.a.socket());
             self.queues[1].follow(self.b.socket());
         }
         if self.passed() != before {
-            self.silence.reset(self.idle);
+            self.idle_deadline.reset(self.idle);
         }
+
+        // A slow peer still takes data from the kernel's queue long after the last write.
         loop {
-            ready!(self.silence.poll_passed(cx));
+            ready!(self.idle_deadline.poll_passed(cx));
             match self.a.time_left(self.idle).max(self.b.time_left(self.idle)) {
                 Duration::ZERO => return Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
-                left => self.silence.reset(left),
+                left => self.idle_deadline.reset(left),
             }
         }
     }
 
-    /// Only a peer that closed its own direction first can still be reading.
+    /// Waits until the kernel has sent what is queued. Only a peer that closed its own direction
+    /// first can still be reading.
     fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let (to_b, to_a) = self.passed();
-        let large = [(self.a.socket(), to_a), (self.b.socket(), to_b)].map(|(socket, passed)| {
-            socket
-                .filter(|_| passed > UNTRACKED)
-                .map(|socket| (socket, socket.unsent()))
-        });
-        let Some((socket, unsent)) = large.into_iter().flatten().find(|(_, unsent)| *unsent > 0)
-        else {
+        let backlog_of_a = backlog(self.a.socket(), to_a);
+        let backlog_of_b = backlog(self.b.socket(), to_b);
+        let Some((socket, unsent)) = backlog_of_a.or(backlog_of_b) else {
             return Poll::Ready(());
         };
+
         // The last direction has left its FIN to the end of the socket. Fails if the connection is lost.
         let _ = socket2::SockRef::from(socket).shutdown(Shutdown::Write);
         poll_emptied(cx, socket, unsent, &mut self.closing, &self.deadlines).map(drop)
@@ -123,6 +127,18 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
     pub fn passed(&self) -> (u64, u64) {
         (self.a_to_b.passed, self.b_to_a.passed)
     }
+}
+
+/// Returns the socket and its unsent bytes, if it has any. Short transfers are not checked.
+#[inline]
+fn backlog(socket: Option<&TcpStream>, passed: u64) -> Option<(&TcpStream, u64)> {
+    let socket = socket?;
+    if passed <= UNTRACKED {
+        return None;
+    }
+
+    let unsent = socket.unsent();
+    (unsent > 0).then_some((socket, unsent))
 }
 
 struct Direction {
@@ -153,6 +169,7 @@ impl Direction {
         }
     }
 
+    /// Copies from `source` to `sink`. Ready when the source has ended and the sink is shut down.
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -161,14 +178,17 @@ impl Direction {
         opposite: State,
     ) -> Poll<io::Result<()>> {
         loop {
+            // Nothing more is read before the sink has taken what is left of the last read.
             while let Some(rest @ [_, ..]) = self.waiting.get(self.written..) {
                 let written = ready!(write(cx, sink, rest))?;
                 self.written += written;
                 self.passed += written as u64;
             }
             if self.written > 0 {
-                (self.waiting, self.written) = (Vec::new(), 0);
+                self.waiting = Vec::new();
+                self.written = 0;
             }
+
             match self.state {
                 State::Closed => return Poll::Ready(Ok(())),
                 // Dropping the socket sends the FIN without another system call.
@@ -200,16 +220,19 @@ impl Direction {
         sink: &mut impl RelayStream,
         buffer: &mut [u8],
     ) -> Poll<io::Result<()>> {
+        // After a large read, more is likely to follow. It can then stay in the kernel.
         if self.last_read >= BULK
-            && let Some((source, sink)) = source.plain().zip(sink.plain())
+            && let (Some(source), Some(sink)) = (source.plain(), sink.plain())
         {
             ready!(source.poll_read_ready(cx))?;
             if let Some(Spliced { written, rest }) = splice::transfer(source, sink)? {
                 self.passed += written as u64;
-                (self.last_read, self.waiting) = (written + rest.len(), rest);
+                self.last_read = written + rest.len();
+                self.waiting = rest;
                 return Poll::Ready(Ok(()));
             }
         }
+
         let mut room = ReadBuf::new(buffer);
         ready!(Pin::new(source).poll_read(cx, &mut room))?;
         let mut rest = room.filled();
@@ -217,6 +240,7 @@ impl Direction {
         if rest.is_empty() {
             self.state = State::Closing;
         }
+
         while !rest.is_empty() {
             let Poll::Ready(written) = write(cx, sink, rest)? else {
                 self.waiting = rest.to_vec();

@@ -19,14 +19,14 @@ const MAX_UNSENT: u32 = 32 * 1024;
 /// In bytes per second: the slowest reader for which [`reading_time`] is sufficient.
 const SLOW_READER: u64 = 16 * 1024;
 
-/// The defaults are for connections without a queue of their own.
+/// The kernel's send queue of a connection. The defaults are for connections without one.
 pub trait SendQueue {
     /// Bytes that wait for the window of the peer or of the network.
     fn unsent(&self) -> u64 {
         0
     }
 
-    /// Those, and the bytes in transit.
+    /// The unsent bytes, and those in transit.
     fn unacknowledged(&self) -> u64 {
         0
     }
@@ -76,21 +76,20 @@ fn queue_length(socket: &TcpStream, request: libc::Ioctl) -> u64 {
 /// Returns the rest of `timeout`, counted from when the kernel last sent new data. A slow peer takes data from the queue
 /// long after the last write.
 pub fn time_left(socket: &TcpStream, timeout: Duration) -> Duration {
-    let info = tcp_info(socket.as_raw_fd()).filter(|info| info.tcpi_retransmits == 0);
-    info.map_or(Duration::ZERO, |info| {
-        timeout.saturating_sub(Duration::from_millis(info.tcpi_last_data_sent.into()))
-    })
+    match tcp_info(socket.as_raw_fd()) {
+        // A retransmission is no sign that the peer takes data.
+        Some(info) if info.tcpi_retransmits == 0 => {
+            timeout.saturating_sub(Duration::from_millis(info.tcpi_last_data_sent.into()))
+        }
+        _ => Duration::ZERO,
+    }
 }
 
 /// Time since the kernel last sent or received data.
 pub(crate) fn quiet_time(socket: RawFd) -> Option<Duration> {
-    tcp_info(socket).map(|info| {
-        Duration::from_millis(
-            info.tcpi_last_data_sent
-                .min(info.tcpi_last_data_recv)
-                .into(),
-        )
-    })
+    let info = tcp_info(socket)?;
+    let milliseconds = info.tcpi_last_data_sent.min(info.tcpi_last_data_recv);
+    Some(Duration::from_millis(milliseconds.into()))
 }
 
 fn tcp_info(socket: RawFd) -> Option<libc::tcp_info> {
@@ -127,6 +126,8 @@ pub fn poll_emptied(
     if queued == 0 || queue.is_lost() {
         return Poll::Ready(queued == 0);
     }
+
+    // A stall is judged by a position that grows, so the shrinking length is turned into one.
     stall
         .poll(cx, deadlines, || u64::MAX / 2 - queued)
         .map(|()| false)

@@ -53,17 +53,21 @@ fn add_shared(sockets: &mut Vec<ActivatedSocket>, count: usize) -> io::Result<()
     let mut added = Vec::new();
     for (index, first) in sockets.iter().enumerate() {
         let address = first.socket.local_addr()?;
-        let same = |other: &&ActivatedSocket| {
+        let has_same_address = |other: &&ActivatedSocket| {
             other
                 .socket
                 .local_addr()
                 .is_ok_and(|other| other == address)
         };
-        let is_known = sockets.iter().take(index).any(|other| same(&other));
-        let missing = count.saturating_sub(sockets.iter().filter(same).count());
-        if is_known || missing == 0 || !socket_reuseport(&first.socket)? {
+        let is_handled = sockets
+            .iter()
+            .take(index)
+            .any(|other| has_same_address(&other));
+        let missing = count.saturating_sub(sockets.iter().filter(has_same_address).count());
+        if is_handled || missing == 0 || !socket_reuseport(&first.socket)? {
             continue;
         }
+
         match listen::join(&first.socket, missing) {
             Ok(more) => {
                 added.extend(more.into_iter().map(|socket| ActivatedSocket {
@@ -78,6 +82,7 @@ fn add_shared(sockets: &mut Vec<ActivatedSocket>, count: usize) -> io::Result<()
             }
         }
     }
+
     sockets.extend(added);
     Ok(())
 }

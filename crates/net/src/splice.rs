@@ -18,6 +18,7 @@ thread_local! {
     static PIPE: Cell<Option<(PipeReader, PipeWriter)>> = const { Cell::new(None) };
 }
 
+/// The result of one [`transfer`].
 pub struct Spliced {
     /// Bytes that the sink accepted.
     pub written: usize,
@@ -31,6 +32,7 @@ pub fn transfer(source: impl AsFd, sink: impl AsFd) -> io::Result<Option<Spliced
     let Some((mut reader, writer)) = PIPE.take().or_else(open_pipe) else {
         return Ok(None);
     };
+
     // An error drops the pipe with its content.
     let taken = step(source, &writer, read_size(LENGTH))?;
     let written = if taken > 0 {
@@ -38,6 +40,7 @@ pub fn transfer(source: impl AsFd, sink: impl AsFd) -> io::Result<Option<Spliced
     } else {
         0
     };
+
     let mut rest = vec![0; taken - written];
     reader.read_exact(&mut rest)?;
     PIPE.set(Some((reader, writer)));

@@ -22,7 +22,7 @@ pub struct Stall {
 struct Wait {
     next_sample: Deadline,
     started: Tick,
-    /// The last sample that showed progress.
+    /// The position and the time of the last sample that showed progress.
     mark: Option<(u64, Tick)>,
 }
 
@@ -51,21 +51,24 @@ impl Stall {
             })
         });
         ready!(wait.next_sample.poll_passed(cx));
+
         let position = progress();
         let now = deadlines.now();
-        let mark = wait
-            .mark
-            .filter(|(mark, _)| position < mark.saturating_add(MIN_PROGRESS));
-        let (_, since) = *wait.mark.insert(mark.unwrap_or((position, now)));
-        let Some(left) = self
-            .limit
-            .checked_sub(now.since(since))
-            .filter(|left| !left.is_zero())
-        else {
-            return Poll::Ready(());
+        let last_progress = match wait.mark {
+            Some((marked, since)) if position < marked.saturating_add(MIN_PROGRESS) => since,
+            _ => {
+                wait.mark = Some((position, now));
+                now
+            }
         };
-        wait.next_sample
-            .reset((now.since(wait.started) / 2).min(MAX_PAUSE).min(left));
+        let left = self.limit.saturating_sub(now.since(last_progress));
+        if left.is_zero() {
+            return Poll::Ready(());
+        }
+
+        // The longer the wait has lasted, the rarer the samples become.
+        let pause = (now.since(wait.started) / 2).min(MAX_PAUSE);
+        wait.next_sample.reset(pause.min(left));
         wait.next_sample.poll_passed(cx)
     }
 }

@@ -8,6 +8,7 @@ pub const SMALL: u64 = 4096;
 /// One of this many rounds starts with the stream that has waited longest.
 const ROUNDS: u8 = 16;
 
+/// The priority parameters of a response (RFC 9218, section 4).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Priority {
     /// From 0, the most urgent, to 7.
@@ -104,13 +105,15 @@ impl Turns {
             };
             (place.class(), last_turn, place.id)
         });
+
+        // Now and then the stream that has waited longest goes first, so that none starves.
         self.rounds = (self.rounds + 1) % ROUNDS;
         if self.rounds == 0
             && let Some((longest, _)) = waiting
                 .iter()
                 .map(place)
                 .enumerate()
-                .min_by_key(|(_, it)| it.last_turn)
+                .min_by_key(|(_, place)| place.last_turn)
         {
             waiting[..=longest].rotate_right(1);
         }

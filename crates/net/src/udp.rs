@@ -20,13 +20,13 @@ pub fn dropped(socket: &impl AsFd) -> Option<u32> {
 /// Empties the receive buffer of a non-blocking socket, and returns the number of its datagrams.
 pub fn discard_buffered(socket: &impl AsFd) -> usize {
     let socket = SockRef::from(socket);
-    let results = (0..MAX_BUFFERED).map(|_| {
-        socket
-            .recv(&mut [MaybeUninit::uninit()])
-            .map_err(|error| error.kind())
-    });
-    results
-        .take_while(|result| *result != Err(ErrorKind::WouldBlock))
-        .flatten()
-        .count()
+    let mut discarded = 0;
+    for _ in 0..MAX_BUFFERED {
+        match socket.recv(&mut [MaybeUninit::uninit()]) {
+            Ok(_) => discarded += 1,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+            Err(_) => {}
+        }
+    }
+    discarded
 }

@@ -45,7 +45,7 @@ pub fn set_budget(bytes: usize) {
 /// The round trip to the application at the other end. The kernel only knows that to the next TCP proxy.
 #[derive(Clone, Copy, Debug)]
 pub enum Path {
-    /// A question was sent at this time.
+    /// The frame that measures the round trip was sent at this time, and is not yet acknowledged.
     Asked(Instant),
     Near,
     Distant(Duration),

@@ -36,6 +36,7 @@ impl<T: HoldsMemory> HoldsMemory for RefCell<T> {
     }
 }
 
+/// The estimated memory of a connection, and its place in the order of shedding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footprint {
     pub bytes: usize,
@@ -49,17 +50,20 @@ impl Footprint {
         let queued = socket.and_then(socket_buffers).unwrap_or(0) as usize;
         // The backend's side of a stalled exchange is full too.
         let queued = queued + queued.min(BLOCKED);
-        let quiet = socket
-            .filter(|_| OPEN + held + queued > SMALL)
-            .and_then(quiet_time)
-            .unwrap_or_default();
+        let bytes = OPEN + held + queued;
+
+        // A small connection never counts as stalled.
+        let quiet = match socket {
+            Some(socket) if bytes > SMALL => quiet_time(socket).unwrap_or_default(),
+            _ => Duration::ZERO,
+        };
         let ranked = if quiet < MOVING {
             queued.min(MOVING_RANK)
         } else {
             queued
         };
         Self {
-            bytes: OPEN + held + queued,
+            bytes,
             is_stalled: quiet >= STALLED,
             rank: OPEN + held + ranked,
         }

@@ -31,15 +31,17 @@ pub(super) fn observe<S>(stream: S) -> (ObservedStream<S>, Activity) {
 impl Activity {
     /// Completes when no byte has passed for [`LAST_REQUEST`] and the client does not wait for a response.
     pub async fn idle(&mut self) {
-        while self
-            .0
-            .wait_for(|last| *last == LastSender::Server)
-            .await
-            .is_ok()
-            && timeout(LAST_REQUEST, self.0.changed())
-                .await
-                .is_ok_and(|changed| changed.is_ok())
-        {}
+        loop {
+            let responded = self.0.wait_for(|last| *last == LastSender::Server);
+            if responded.await.is_err() {
+                return;
+            }
+
+            // Any further byte starts the wait again.
+            let Ok(Ok(())) = timeout(LAST_REQUEST, self.0.changed()).await else {
+                return;
+            };
+        }
     }
 }
 

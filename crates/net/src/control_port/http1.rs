@@ -24,6 +24,7 @@ const HEAD: usize = 16 * 1024;
 /// Time for the last response after [`Timeouts::lifetime`].
 pub(super) const GRACE: Duration = Duration::from_secs(60);
 
+/// The time limits of a connection.
 #[derive(Clone, Copy)]
 pub struct Timeouts {
     /// For a request head, and for an idle connection.
@@ -49,11 +50,10 @@ pub async fn serve<F, B>(
         let stop = stop.clone();
         async move {
             let mut response = answer.await;
-            if is_stopped(&stop)
-                || timeouts
-                    .lifetime
-                    .is_some_and(|lifetime| opened.elapsed() >= lifetime)
-            {
+            let is_too_old = timeouts
+                .lifetime
+                .is_some_and(|lifetime| opened.elapsed() >= lifetime);
+            if is_stopped(&stop) || is_too_old {
                 response
                     .headers_mut()
                     .insert(CONNECTION, HeaderValue::from_static("close"));
@@ -61,6 +61,7 @@ pub async fn serve<F, B>(
             Ok::<_, Infallible>(response)
         }
     });
+
     let (stream, mut activity) = observe(stream);
     let connection = Builder::new()
         .timer(TokioTimer::new())
@@ -68,6 +69,9 @@ pub async fn serve<F, B>(
         .max_buf_size(HEAD)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = pin!(connection);
+
+    // Without a further request, no response can announce the drain. The connection then closes
+    // when it has been idle for a while.
     let idle = async {
         tokio::select! {
             () = stopped(&mut draining) => {}
@@ -85,6 +89,8 @@ pub async fn serve<F, B>(
         }
         let _ = connection.await;
     };
+
+    // A client that keeps the connection busy cannot extend its lifetime beyond the grace period.
     tokio::select! {
         () = served => {}
         () = sleep_for(timeouts.lifetime.map(|lifetime| lifetime + GRACE)) => {}

@@ -14,10 +14,10 @@ fn limit_with(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let machine =
         read("/proc/meminfo".as_ref()).and_then(|text| numbers_after(&text, "MemTotal:").next());
     let mut limits = Vec::from_iter(machine.map(|kibibytes| kibibytes.saturating_mul(1024)));
-    for line in read("/proc/self/cgroup".as_ref())
-        .unwrap_or_default()
-        .lines()
-    {
+
+    // Each line is `ID:CONTROLLERS:PATH`. Version 2 lists no controllers.
+    let memberships = read("/proc/self/cgroup".as_ref()).unwrap_or_default();
+    for line in memberships.lines() {
         let [_, controllers, group] = line.splitn(3, ':').collect::<Vec<_>>()[..] else {
             continue;
         };
@@ -29,6 +29,7 @@ fn limit_with(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             }
             _ => continue,
         };
+
         // A container may see its own group at the mount point, whatever its path is.
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
             let texts = files

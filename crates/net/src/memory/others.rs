@@ -10,18 +10,20 @@ use std::os::unix::process::parent_id;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use super::{page_size, read};
+use super::{Resident, read};
 
 /// Never change it: an upgrade mixes versions.
 const NAME: &str = "portcullis-sockets";
 /// The file is created before any connection is accepted, so its descriptor is low.
 const SEARCHED: usize = 4096;
 
+/// Measures the other processes of the gateway, and publishes the figure of this one to them.
 pub struct OtherProcesses {
     own: Option<File>,
     by_id: BTreeMap<u32, Process>,
 }
 
+#[derive(Default)]
 struct Process {
     statm: Option<File>,
     sockets: Option<File>,
@@ -37,11 +39,10 @@ impl OtherProcesses {
 
     /// Publishes the bytes in the sockets of this process.
     pub fn publish(&self, sockets: u64) {
-        // Without it, the others use the previous figure.
-        let _ = self
-            .own
-            .as_ref()
-            .map(|file| file.write_all_at(&sockets.to_ne_bytes(), 0));
+        if let Some(file) = &self.own {
+            // If this fails, the others use the previous figure.
+            let _ = file.write_all_at(&sockets.to_ne_bytes(), 0);
+        }
     }
 
     /// Finds the parent process and its other children.
@@ -52,35 +53,32 @@ impl OtherProcesses {
             .flatten()
             .flatten();
         let lists: Vec<_> = threads
-            .filter_map(|it| fs::read_to_string(it.path().join("children")).ok())
+            .filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok())
             .collect();
+
         let children = lists
             .iter()
             .flat_map(|list| list.split_whitespace())
             .filter_map(|id| id.parse().ok());
-        self.watch(
-            children
-                .filter(|id| *id != std::process::id())
-                .chain([parent]),
-        );
+        let siblings = children.filter(|id| *id != std::process::id());
+        self.watch(siblings.chain([parent]));
     }
 
     fn watch(&mut self, ids: impl Iterator<Item = u32>) {
         let mut known = std::mem::take(&mut self.by_id);
         for id in ids {
-            let mut process = known.remove(&id).unwrap_or(Process {
-                statm: None,
-                sockets: None,
-            });
-            process.statm = process
-                .statm
-                .or_else(|| File::open(format!("/proc/{id}/statm")).ok());
-            process.sockets = process.sockets.or_else(|| published_by(id));
+            let mut process = known.remove(&id).unwrap_or_default();
+            if process.statm.is_none() {
+                process.statm = File::open(format!("/proc/{id}/statm")).ok();
+            }
+            if process.sockets.is_none() {
+                process.sockets = published_by(id);
+            }
             self.by_id.insert(id, process);
         }
     }
 
-    /// In bytes, without the pages that they may share with this process.
+    /// Their total memory in bytes, without the pages that they may share with this process.
     pub fn memory(&self) -> u64 {
         self.by_id.values().map(Process::memory).sum()
     }
@@ -89,20 +87,18 @@ impl OtherProcesses {
 impl Process {
     fn memory(&self) -> u64 {
         let private = read(self.statm.as_ref(), |text| {
-            let mut pages = text
-                .split(' ')
-                .skip(1)
-                .map(|pages| pages.parse::<u64>().ok());
-            pages.next()??.checked_sub(pages.next()??)
+            let Resident { all, file_backed } = Resident::parse(text)?;
+            all.checked_sub(file_backed)
         });
+
+        // The file outlives its process, so it only counts while that has memory.
         let mut sockets = [0; 8];
-        // The file outlives its process.
-        let _ = self
-            .sockets
-            .as_ref()
-            .filter(|_| private > 0)
-            .map(|file| file.read_at(&mut sockets, 0));
-        (private * page_size()).saturating_add(u64::from_ne_bytes(sockets).min(1 << 48))
+        if private > 0
+            && let Some(file) = &self.sockets
+        {
+            let _ = file.read_at(&mut sockets, 0);
+        }
+        private.saturating_add(u64::from_ne_bytes(sockets).min(1 << 48))
     }
 }
 

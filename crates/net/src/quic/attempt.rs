@@ -16,10 +16,10 @@ use super::router::Router;
 /// more round trips.
 const INITIAL_WINDOW: u64 = 32 * 1200;
 
-/// Without an answer, the client repeats its packet.
+/// A client's attempt to connect. If it is dropped without an answer, the client repeats it.
 pub struct Attempt {
     router: Rc<Router>,
-    /// Until it is answered. Boxed, because it waits in the future of a connection.
+    /// `None` once it is answered. Boxed, because it waits in the future of a connection.
     incoming: Option<Box<Incoming>>,
     peer: SocketAddr,
 }
@@ -33,7 +33,7 @@ impl Attempt {
         }
     }
 
-    /// May be forged. The handshake only completes from this address, and thereby validates it.
+    /// The client address, which may be forged. Only a completed handshake validates it.
     pub fn peer(&self) -> SocketAddr {
         self.peer
     }
@@ -50,16 +50,10 @@ impl Attempt {
         let Some(incoming) = self.incoming.take() else {
             return;
         };
-        match self
-            .router
-            .with_buffer(|quic, buffer| quic.retry(*incoming, buffer))
-        {
-            Ok(transmit) => self.router.reply(&transmit),
-            Err(repeated) => self
-                .router
-                .quic
-                .borrow_mut()
-                .ignore(repeated.into_incoming()),
+        let router = &self.router;
+        match router.with_buffer(|quic, buffer| quic.retry(*incoming, buffer)) {
+            Ok(transmit) => router.reply(&transmit),
+            Err(repeated) => router.quic.borrow_mut().ignore(repeated.into_incoming()),
         }
     }
 
@@ -67,11 +61,10 @@ impl Attempt {
         let Some(incoming) = self.incoming.take() else {
             return;
         };
-        self.router.reply(
-            &self
-                .router
-                .with_buffer(|quic, buffer| quic.refuse(*incoming, buffer)),
-        );
+        let refusal = self
+            .router
+            .with_buffer(|quic, buffer| quic.refuse(*incoming, buffer));
+        self.router.reply(&refusal);
     }
 
     /// Answers the ClientHello, which is the expensive step of a handshake.
@@ -80,20 +73,10 @@ impl Attempt {
     /// The packet is invalid or too old, or TLS refuses the ClientHello.
     pub fn accept(mut self, limits: &TransportLimits) -> Result<QuicConnection, ConnectionError> {
         let incoming = self.incoming.take().ok_or(ConnectionError::LocallyClosed)?;
-        let mut congestion = CubicConfig::default();
-        congestion.initial_window(INITIAL_WINDOW);
-        let mut transport = TransportConfig::default();
-        transport
-            .max_concurrent_bidi_streams(limits.bidirectional_streams.into())
-            .max_concurrent_uni_streams(limits.unidirectional_streams.into())
-            .stream_receive_window(limits.stream_window.into())
-            .receive_window(limits.connection_window.into())
-            .congestion_controller_factory(Arc::new(congestion))
-            .max_idle_timeout(limits.idle_timeout.try_into().ok())
-            .datagram_receive_buffer_size(None);
         let router = &self.router;
         let mut config = self.router.config.clone();
-        config.transport_config(transport.into());
+        config.transport_config(transport_config(limits));
+
         let accepted = router.with_buffer(|quic, buffer| {
             quic.accept(*incoming, Instant::now(), buffer, Some(config.into()))
                 .map_err(Box::new)
@@ -101,16 +84,30 @@ impl Attempt {
         match accepted {
             Ok((handle, quic)) => Ok(QuicConnection::new(router, handle, quic, limits)),
             Err(error) => {
-                error
-                    .response
-                    .iter()
-                    .for_each(|transmit| router.reply(transmit));
+                if let Some(transmit) = &error.response {
+                    router.reply(transmit);
+                }
                 Err(error.cause)
             }
         }
     }
 }
 
+fn transport_config(limits: &TransportLimits) -> Arc<TransportConfig> {
+    let mut congestion = CubicConfig::default();
+    congestion.initial_window(INITIAL_WINDOW);
+
+    let mut transport = TransportConfig::default();
+    transport
+        .max_concurrent_bidi_streams(limits.bidirectional_streams.into())
+        .max_concurrent_uni_streams(limits.unidirectional_streams.into())
+        .stream_receive_window(limits.stream_window.into())
+        .receive_window(limits.connection_window.into())
+        .congestion_controller_factory(Arc::new(congestion))
+        .max_idle_timeout(limits.idle_timeout.try_into().ok())
+        .datagram_receive_buffer_size(None);
+    Arc::new(transport)
+}
 impl Drop for Attempt {
     fn drop(&mut self) {
         if let Some(incoming) = self.incoming.take() {

@@ -10,6 +10,7 @@ const MAX_WAIT: Duration = Duration::from_millis(20);
 /// 8.2.2). It is also far below the congestion window of the client.
 const MAX_RECEIVED: usize = 1200;
 
+/// Decides whether the pending packets of a connection are sent now or with the next response.
 #[derive(Default)]
 pub struct Bundling {
     /// Bytes since packets were last sent.
@@ -38,6 +39,7 @@ impl Bundling {
         if mem::take(&mut self.has_requests) && !self.is_waiting {
             self.deadline = Some(now + MAX_WAIT);
         }
+
         let is_needed = self.is_urgent
             || has_data
             || self.received >= MAX_RECEIVED

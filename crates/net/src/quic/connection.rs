@@ -27,6 +27,7 @@ const SENDS_PER_TURN: usize = 4;
 /// Pause while the send buffer of the socket is full.
 const BLOCKED_PAUSE: Duration = Duration::from_millis(1);
 
+/// A connection with a client. The task that owns it runs its timers and sends its packets.
 pub struct QuicConnection {
     state: Rc<RefCell<QuicState>>,
     router: Rc<Router>,
@@ -70,6 +71,7 @@ impl QuicConnection {
             if updated.is_ok() && !self.state.borrow().quic.is_handshaking() {
                 return Poll::Ready(Ok(self.handshake_data()));
             }
+            // After a failure, this sends the CONNECTION_CLOSE.
             self.flush(cx);
             updated?;
             Poll::Pending
@@ -90,40 +92,42 @@ impl QuicConnection {
             state.bundling.is_urgent |= state.quic.poll_timeout().is_some_and(|due| due <= now);
             state.quic.handle_timeout(now);
         }
+
         while let Some(event) = state.quic.poll_endpoint_events() {
             // The handle must not be reused before this connection is dropped.
-            if !event.is_drained()
-                && let Some(reply) = self
-                    .router
-                    .quic
-                    .borrow_mut()
-                    .handle_event(self.handle, event)
-            {
+            if event.is_drained() {
+                continue;
+            }
+            let mut endpoint = self.router.quic.borrow_mut();
+            if let Some(reply) = endpoint.handle_event(self.handle, event) {
                 state.quic.handle_event(reply);
             }
         }
+
         state.dispatch_events();
-        state.closed.clone().map_or(Ok(()), Err)
+        match &state.closed {
+            Some(reason) => Err(reason.clone()),
+            None => Ok(()),
+        }
     }
 
     /// Sends pending packets, and registers the task to be woken for further work.
     pub fn flush(&mut self, cx: &mut Context<'_>) {
         let now = Instant::now();
-        let waits_until = self
-            .state
-            .borrow_mut()
-            .may_wait(now)
-            .filter(|_| self.blocked.is_none());
-        let has_more = waits_until.is_none() && (0..SENDS_PER_TURN).all(|_| self.send(now));
+        let may_wait_until = self.state.borrow_mut().may_wait(now);
+        // Datagrams that the socket has refused do not wait for a response as well.
+        let waits_until = if self.blocked.is_none() {
+            may_wait_until
+        } else {
+            None
+        };
+        let has_more = waits_until.is_none() && self.send_for_one_turn(now);
+
         let mut state = self.state.borrow_mut();
         state.task = Some(cx.waker().clone());
-        let due = if let Some(until) = waits_until {
-            Some(
-                state
-                    .quic
-                    .poll_timeout()
-                    .map_or(until, |due| due.min(until)),
-            )
+        let wake_at = if let Some(until) = waits_until {
+            let timeout = state.quic.poll_timeout();
+            Some(timeout.map_or(until, |timeout| timeout.min(until)))
         } else {
             let open_streams = state.quic.streams().send_streams();
             state.bundling.sent(open_streams);
@@ -133,29 +137,38 @@ impl QuicConnection {
                 state.quic.poll_timeout()
             }
         };
-        // Nearly every packet postpones the timeout. Waking too early is cheaper than moving the timer each time.
-        let due =
-            due.filter(|due| self.timer.is_elapsed() || *due < self.timer.deadline().into_std());
-        let is_due = due.is_some_and(|due| {
-            self.timer.as_mut().reset(due.into());
-            Pin::new(&mut tokio::task::unconstrained(&mut self.timer))
-                .poll(cx)
-                .is_ready()
-        });
-        if has_more || is_due {
+
+        let timer = match wake_at {
+            Some(due) => arm_timer(&mut self.timer, due, cx),
+            None => Poll::Pending,
+        };
+        if has_more || timer.is_ready() {
             state.send_now();
         }
+    }
+
+    /// Returns whether the turn ended before the datagrams did.
+    #[inline]
+    fn send_for_one_turn(&mut self, now: Instant) -> bool {
+        for _ in 0..SENDS_PER_TURN {
+            if !self.send(now) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Returns whether datagrams were sent.
     fn send(&mut self, now: Instant) -> bool {
         let socket = &self.router.socket;
-        if self.blocked.is_some() {
-            return self
-                .blocked
-                .take_if(|blocked| socket.send(&blocked.0, &blocked.1).is_ok())
-                .is_some();
+        if let Some((transmit, datagrams)) = self.blocked.as_deref() {
+            let is_sent = socket.send(transmit, datagrams).is_ok();
+            if is_sent {
+                self.blocked = None;
+            }
+            return is_sent;
         }
+
         let mut buffer = self.router.buffer.borrow_mut();
         buffer.clear();
         let next =
@@ -202,18 +215,22 @@ impl QuicConnection {
 
     /// Changes the priority of a stream that was accepted.
     pub fn set_priority(&self, stream: u64, priority: Priority) {
-        let (state, Ok(id)) = (&mut *self.state.borrow_mut(), VarInt::from_u64(stream)) else {
+        let state = &mut *self.state.borrow_mut();
+        let Ok(id) = VarInt::from_u64(stream).map(StreamId::from) else {
             return;
         };
-        if state.quic.send_stream(id.into()).stopped().is_ok() {
-            // Streams whose handle was dropped may be among them.
-            if state.priorities.len() as u64 > 2 * state.quic.max_concurrent_streams(Dir::Bi) {
-                state
-                    .priorities
-                    .retain(|id, _| state.quic.send_stream(*id).stopped().is_ok());
-            }
-            state.priorities.insert(StreamId::from(id), priority);
+        // `stopped` fails for a stream that is closed or was never opened.
+        if state.quic.send_stream(id).stopped().is_err() {
+            return;
         }
+
+        // Dropping a handle leaves its entry, so closed streams are removed when there are many.
+        if state.priorities.len() as u64 > 2 * state.quic.max_concurrent_streams(Dir::Bi) {
+            state
+                .priorities
+                .retain(|id, _| state.quic.send_stream(*id).stopped().is_ok());
+        }
+        state.priorities.insert(id, priority);
     }
 
     /// Bytes written on all streams.
@@ -249,6 +266,7 @@ impl QuicConnection {
         state.set_closed(ConnectionError::LocallyClosed);
         state.bundling.is_urgent = true;
         drop(state);
+
         self.blocked = None;
         self.send(now);
     }
@@ -270,6 +288,18 @@ impl QuicConnection {
     }
 }
 
+/// Makes `timer` wake the task at `due` or earlier. Ready if that time has already come.
+#[inline]
+fn arm_timer(timer: &mut Pin<Box<Sleep>>, due: Instant, cx: &mut Context<'_>) -> Poll<()> {
+    // Nearly every packet postpones the timeout. Waking too early is cheaper than moving the timer
+    // each time.
+    if !timer.is_elapsed() && timer.deadline().into_std() <= due {
+        return Poll::Pending;
+    }
+
+    timer.as_mut().reset(due.into());
+    Pin::new(&mut tokio::task::unconstrained(timer)).poll(cx)
+}
 impl Drop for QuicConnection {
     fn drop(&mut self) {
         self.state

@@ -52,6 +52,14 @@ impl GroupSecret {
         Ok(Self(bytes))
     }
 
+    fn reset_key(&self) -> hmac::Key {
+        hmac::Key::new(hmac::HMAC_SHA256, self.derive(b"reset").as_ref())
+    }
+
+    fn token_key(&self) -> hkdf::Prk {
+        hkdf::Prk::new_less_safe(hkdf::HKDF_SHA256, self.derive(b"token").as_ref())
+    }
+
     fn derive(&self, purpose: &[u8]) -> hmac::Tag {
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), purpose)
     }
@@ -63,6 +71,7 @@ impl fmt::Debug for GroupSecret {
     }
 }
 
+/// The QUIC server on one socket of one worker.
 pub struct QuicEndpoint {
     router: Rc<Router>,
     ids: Ids,
@@ -72,8 +81,9 @@ pub struct QuicEndpoint {
 /// Numbers of datagrams that were not handled.
 #[derive(Default)]
 pub struct Losses {
-    /// By the kernel, because the receive buffer was full.
+    /// The kernel dropped these, because the receive buffer was full.
     pub dropped: u64,
+    /// These belong to a connection of another socket.
     pub misrouted: u64,
     pub panicked: u64,
 }
@@ -87,18 +97,17 @@ impl QuicEndpoint {
         } = socket;
         let socket = Socket::new(socket)?;
         let ids = Ids(number);
-        let reset_key = hmac::Key::new(hmac::HMAC_SHA256, secret.derive(b"reset").as_ref());
-        let token_key =
-            hkdf::Prk::new_less_safe(hkdf::HKDF_SHA256, secret.derive(b"token").as_ref());
-        let mut endpoint = EndpointConfig::new(Arc::new(reset_key));
+
+        let mut endpoint = EndpointConfig::new(Arc::new(secret.reset_key()));
         endpoint
             .cid_generator(move || Box::new(ids))
             .supported_versions(vec![VERSION_1])
             .min_reset_interval(RESET_INTERVAL);
-        let mut config = ServerConfig::new(tls, Arc::new(token_key));
+        let mut config = ServerConfig::new(tls, Arc::new(secret.token_key()));
         config
             .incoming_buffer_size(EARLY_BYTES)
             .incoming_buffer_size_total(ALL_EARLY_BYTES);
+
         let discovers_mtu = !socket.may_fragment();
         let quic = quinn_proto::Endpoint::new(
             endpoint.into(),
@@ -106,14 +115,13 @@ impl QuicEndpoint {
             discovers_mtu,
             None,
         );
-        let (connections, buffer, window_growth) = Default::default();
         let router = Rc::new(Router {
             socket,
             quic: RefCell::new(quic),
             config,
-            connections,
-            buffer,
-            window_growth,
+            connections: RefCell::default(),
+            buffer: RefCell::default(),
+            window_growth: Rc::default(),
         });
         Ok(Self {
             router,
@@ -129,16 +137,21 @@ impl QuicEndpoint {
             self.router.socket.receive(&mut self.batch).await?;
             let has_handshakes = Cell::new(false);
             self.handle_batch(&mut losses, |attempt| {
-                has_handshakes.set(admit(attempt) | has_handshakes.get())
+                if admit(attempt) {
+                    has_handshakes.set(true);
+                }
             });
             if !self.batch.is_full() {
                 return Ok(losses);
             }
+
             losses.dropped += u64::from(self.router.socket.take_dropped());
             if !has_handshakes.get() {
                 break;
             }
         }
+
+        // More datagrams are queued, so the next call would not give other tasks a turn.
         tokio::task::yield_now().await;
         Ok(losses)
     }
@@ -148,11 +161,11 @@ impl QuicEndpoint {
         for (metadata, datagram) in self.batch.datagrams() {
             if self.ids.is_misrouted(datagram) {
                 losses.misrouted += 1;
-            } else if catch_unwind(AssertUnwindSafe(|| {
-                self.handle(now, metadata, datagram, &admit)
-            }))
-            .is_err()
-            {
+                continue;
+            }
+
+            let handle = AssertUnwindSafe(|| self.handle(now, metadata, datagram, &admit));
+            if catch_unwind(handle).is_err() {
                 losses.panicked += 1;
             }
         }
@@ -172,6 +185,7 @@ impl QuicEndpoint {
                 buffer,
             )
         });
+
         match event {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 self.deliver(handle, event, datagram.len())
@@ -190,6 +204,7 @@ impl QuicEndpoint {
         let Some(mut state) = connections.get(&handle).map(|state| state.borrow_mut()) else {
             return;
         };
+
         state.wake();
         state.bundling.received += length;
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| state.quic.handle_event(event))) {

@@ -10,6 +10,7 @@ use super::socket::Socket;
 use super::state::QuicState;
 use super::window::TotalGrowth;
 
+/// The socket of an endpoint, and the table that leads datagrams to its connections.
 pub struct Router {
     pub socket: Socket,
     pub quic: RefCell<quinn_proto::Endpoint>,

@@ -17,6 +17,7 @@ const MAX_DATAGRAM: usize = 2048;
 /// Datagrams per system call. Together they must be shorter than 64 KiB.
 const MAX_SEGMENTS: usize = 32;
 
+/// The non-blocking UDP socket of an endpoint.
 pub struct Socket {
     /// Not registered for writing, because each sent datagram would cause an event.
     io: AsyncFd<UdpSocket>,
@@ -27,6 +28,7 @@ pub struct Socket {
 /// The send buffer of the socket is full.
 pub struct Blocked;
 
+/// Buffers for the datagrams of one `recvmmsg`.
 pub struct DatagramBatch {
     buffers: Box<[[u8; MAX_DATAGRAM]; BATCH_SIZE]>,
     metadata: [RecvMeta; BATCH_SIZE],
@@ -82,8 +84,10 @@ impl Socket {
 
     /// Datagrams that the kernel has dropped since the last call.
     pub fn take_dropped(&self) -> u32 {
-        udp::dropped(self.io.get_ref())
-            .map_or(0, |total| total.wrapping_sub(self.dropped.replace(total)))
+        match udp::dropped(self.io.get_ref()) {
+            Some(total) => total.wrapping_sub(self.dropped.replace(total)),
+            None => 0,
+        }
     }
 
     pub async fn receive(&self, batch: &mut DatagramBatch) -> io::Result<()> {
@@ -92,14 +96,13 @@ impl Socket {
             .buffers
             .each_mut()
             .map(|buffer| IoSliceMut::new(buffer));
-        batch.count =
-            match self
-                .state
-                .recv(self.io.get_ref().into(), &mut buffers, &mut batch.metadata)
-            {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
-                received => received?,
-            };
+        let socket = self.io.get_ref().into();
+        batch.count = match self.state.recv(socket, &mut buffers, &mut batch.metadata) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
+            received => received?,
+        };
+
+        // A batch that is not full has emptied the queue of the socket.
         if !batch.is_full() {
             readiness.clear_ready();
         }
@@ -117,6 +120,7 @@ impl Socket {
             segment_size: transmit.segment_size,
             src_ip: transmit.src_ip,
         };
+
         match self.state.try_send(self.io.get_ref().into(), &datagrams) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Err(Blocked),
             Err(error) => {

@@ -17,6 +17,7 @@ use crate::turns::{Place, Priority, Turns};
 pub const MIN_SEND_BUFFER: u64 = 256 << 10;
 const MAX_SEND_BUFFER: u64 = 4 << 20;
 
+/// The protocol state of a connection, and the tasks that wait for it.
 pub struct QuicState {
     pub quic: quinn_proto::Connection,
     /// The task of the connection, while it sleeps.
@@ -43,6 +44,7 @@ pub struct QuicState {
     pub closed: Option<ConnectionError>,
 }
 
+/// A send stream that waits for room, or for the client to stop it.
 pub struct Writer {
     pub waker: Waker,
     pub place: Place,
@@ -64,15 +66,14 @@ impl HoldsMemory for QuicState {
 
 impl QuicState {
     pub fn new(quic: quinn_proto::Connection, receive_window: ReceiveWindow) -> Self {
-        let (readers, writers, writable, turns, priorities) = Default::default();
         Self {
             quic,
             task: None,
-            readers,
-            writers,
-            writable,
-            turns,
-            priorities,
+            readers: AHashMap::default(),
+            writers: AHashMap::default(),
+            writable: AHashSet::default(),
+            turns: Turns::default(),
+            priorities: AHashMap::default(),
             written: 0,
             receive_window,
             streams_without_response: 0,
@@ -119,23 +120,24 @@ impl QuicState {
     /// Wakes the streams that can continue.
     pub fn dispatch_events(&mut self) {
         self.quic.set_send_window(self.send_buffer());
+
         let mut writers = Vec::new();
         while let Some(event) = self.quic.poll() {
             match event {
                 Event::Stream(StreamEvent::Opened { dir: Dir::Uni }) => self.has_uni_event = true,
                 Event::Stream(StreamEvent::Readable { id }) => {
                     self.has_uni_event |= id.dir() == Dir::Uni;
-                    self.readers.remove(&id).into_iter().for_each(Waker::wake);
+                    if let Some(reader) = self.readers.remove(&id) {
+                        reader.wake();
+                    }
                 }
                 Event::Stream(StreamEvent::Writable { id }) => {
                     let Some(mut writer) = self.writers.remove(&id) else {
                         continue;
                     };
-                    writer.place.priority = self
-                        .priorities
-                        .get(&id)
-                        .copied()
-                        .unwrap_or(writer.place.priority);
+                    if let Some(changed) = self.priorities.get(&id) {
+                        writer.place.priority = *changed;
+                    }
                     self.writable.insert(id);
                     writers.push(writer);
                 }
@@ -143,7 +145,8 @@ impl QuicState {
                     self.has_uni_event |= id.dir() == Dir::Uni;
                     self.has_stops = true;
                     self.bundling.is_urgent = true;
-                    // RFC 9000, section 3.5. Fails if it was reset before.
+                    // STOP_SENDING is answered with RESET_STREAM (RFC 9000, section 3.5). This
+                    // fails if the stream was reset before.
                     let _ = self.quic.send_stream(id).reset(error_code);
                     writers.extend(self.writers.remove(&id));
                 }
@@ -151,18 +154,23 @@ impl QuicState {
                 _ => {}
             }
         }
+
         // The first one may fill the send buffer again, so they take turns.
         if writers.len() > 1 {
             self.turns.order(&mut writers, |writer| writer.place);
         }
-        writers.into_iter().for_each(|writer| writer.waker.wake());
+        for writer in writers {
+            writer.waker.wake();
+        }
     }
 
     pub fn set_closed(&mut self, reason: ConnectionError) {
         self.closed.get_or_insert(reason);
-        self.readers.drain().for_each(|(_, reader)| reader.wake());
-        self.writers
-            .drain()
-            .for_each(|(_, writer)| writer.waker.wake());
+        for (_, reader) in self.readers.drain() {
+            reader.wake();
+        }
+        for (_, writer) in self.writers.drain() {
+            writer.waker.wake();
+        }
     }
 }

@@ -20,7 +20,7 @@ use libc::{BPF_RET, BPF_W, sock_filter};
 use quinn_proto::{ConnectionId, ConnectionIdGenerator, InvalidCid};
 
 use super::options;
-use crate::listen::bind_udp;
+use crate::listen::{PortUse, bind_udp};
 
 /// Distinguishes these IDs from the random ones in the first packets of clients. The layout of IDs must never
 /// change: a supervisor also steers for generations of later versions.
@@ -36,13 +36,13 @@ pub const BUFFER: usize = 4 << 20;
 /// Fails if any socket is bound to `address`. With `SO_REUSEPORT`, sockets of another process would become part of
 /// the group and shift its numbers.
 pub fn check_unused(address: SocketAddr) -> io::Result<()> {
-    bind_udp(address, false).map(drop)
+    bind_udp(address, PortUse::Exclusive).map(drop)
 }
 
 /// Binds the next socket of the group. It must stay open as long as the group is used, because the kernel gives the
 /// number of a closed socket to the last one.
 pub fn join(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = bind_udp(address, true)?;
+    let socket = bind_udp(address, PortUse::Shared)?;
     socket.set_recv_buffer_size(BUFFER)?;
     socket.set_send_buffer_size(BUFFER)?;
     Ok(socket.into())
@@ -50,44 +50,59 @@ pub fn join(address: SocketAddr) -> io::Result<UdpSocket> {
 
 /// Leads new connections to the sockets with the numbers `accepting`. `member` is any socket of the group.
 pub fn steer(member: &UdpSocket, accepting: Range<u16>) -> io::Result<()> {
-    let statement = |code: u32, k| sock_filter {
-        code: code as u16,
-        jt: 0,
-        jf: 0,
-        k,
-    };
-    let load = |size, offset| statement(BPF_LD | BPF_ABS | size, offset);
-    let skip_if = |test, k, jt| sock_filter {
-        jt,
-        ..statement(BPF_JMP | test, k)
-    };
-    let skip_unless = |test, k, jf| sock_filter {
-        jf,
-        ..statement(BPF_JMP | test, k)
-    };
-    let select = statement(BPF_RET | BPF_A, 0);
-    let by_id = |id: u32| {
-        let unless_marked = skip_unless(BPF_JEQ, u32::from_be_bytes(MARK), 2);
-        [
-            load(BPF_W, id),
-            unless_marked,
-            load(BPF_H, id + MARK.len() as u32),
-            select,
-        ]
-    };
-    // The accumulator has the first four bytes of the ID, which the client chose at random.
-    let spread = [
-        statement(BPF_ALU | BPF_MOD, accepting.len() as u32),
-        statement(BPF_ALU | BPF_ADD, accepting.start.into()),
-        select,
-    ];
-    let [short, long] =
-        [ID_IN_SHORT_HEADER, ID_IN_LONG_HEADER].map(|id| [&by_id(id)[..], &spread].concat());
+    let short = select_socket(ID_IN_SHORT_HEADER, &accepting);
+    let long = select_socket(ID_IN_LONG_HEADER, &accepting);
+
+    // The first bit of a packet says which form its header has, and thus where the ID is.
     let by_form = [
         load(BPF_B, 0),
         skip_if(BPF_JSET, LONG_HEADER.into(), short.len() as u8),
     ];
     options::attach_to_group(member, &mut [&by_form[..], &short, &long].concat())
+}
+
+/// The BPF instructions that return the socket number for the connection ID at `id_offset`.
+fn select_socket(id_offset: u32, accepting: &Range<u16>) -> [sock_filter; 7] {
+    let return_accumulator = statement(BPF_RET | BPF_A, 0);
+    [
+        // An ID of the gateway has the number of its socket after the mark.
+        load(BPF_W, id_offset),
+        skip_unless(BPF_JEQ, u32::from_be_bytes(MARK), 2),
+        load(BPF_H, id_offset + MARK.len() as u32),
+        return_accumulator,
+        // Otherwise the accumulator has four bytes that the client chose at random. They spread new
+        // connections over the accepting sockets.
+        statement(BPF_ALU | BPF_MOD, accepting.len() as u32),
+        statement(BPF_ALU | BPF_ADD, accepting.start.into()),
+        return_accumulator,
+    ]
+}
+
+fn statement(code: u32, operand: u32) -> sock_filter {
+    sock_filter {
+        code: code as u16,
+        jt: 0,
+        jf: 0,
+        k: operand,
+    }
+}
+
+fn load(size: u32, offset: u32) -> sock_filter {
+    statement(BPF_LD | BPF_ABS | size, offset)
+}
+
+fn skip_if(test: u32, operand: u32, instructions: u8) -> sock_filter {
+    sock_filter {
+        jt: instructions,
+        ..statement(BPF_JMP | test, operand)
+    }
+}
+
+fn skip_unless(test: u32, operand: u32, instructions: u8) -> sock_filter {
+    sock_filter {
+        jf: instructions,
+        ..statement(BPF_JMP | test, operand)
+    }
 }
 
 /// Connection IDs of the socket with this number.

@@ -19,6 +19,7 @@ const MAX_READ: usize = 16 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Aborted;
 
+/// The direction of a stream from the client.
 pub struct RecvStream {
     state: Rc<RefCell<QuicState>>,
     id: StreamId,
@@ -26,6 +27,7 @@ pub struct RecvStream {
     holds_window: bool,
 }
 
+/// The direction of a stream to the client.
 pub struct SendStream {
     state: Rc<RefCell<QuicState>>,
     id: StreamId,
@@ -79,11 +81,14 @@ impl RecvStream {
         Poll::Ready(Ok(Some(data).filter(|data| !data.is_empty())))
     }
 
+    /// Takes the data that has arrived in order, up to [`MAX_READ`]. The result can be empty.
     fn read(&mut self) -> Result<Bytes, Aborted> {
         let mut state = self.state.borrow_mut();
         if state.closed.is_some() {
             return Err(Aborted);
         }
+
+        // The first chunk is kept apart, because a single one needs neither a list nor a copy.
         let mut stream = state.quic.recv_stream(self.id);
         let mut chunks = stream.read(true).map_err(|_| Aborted)?;
         let mut first = Bytes::new();
@@ -104,14 +109,16 @@ impl RecvStream {
                 Err(ReadError::Reset(_)) => return Err(Aborted),
             }
         }
+
         if chunks.finalize().should_transmit() {
-            // At the end of a request, the frame is usually stream credit.
+            // At the end of a request, the frame is usually stream credit, which can wait.
             if self.is_finished {
                 state.wake()
             } else {
                 state.send_now()
             }
         }
+
         if others.is_empty() {
             return Ok(first);
         }
@@ -151,7 +158,7 @@ impl SendStream {
         }
     }
 
-    /// For the start of the stream. A change through the connection takes precedence.
+    /// Sets the initial priority. A change through the connection takes precedence.
     pub fn set_priority(&mut self, priority: Priority) {
         self.place.priority = priority;
     }
@@ -171,6 +178,7 @@ impl SendStream {
         data: &mut Bytes,
     ) -> Poll<Result<usize, Aborted>> {
         let mut state = self.state.borrow_mut();
+
         // QUIC sends small responses first, and all others in turns. It must not know their urgencies, because the
         // data of a stream that never gets a turn would stay in the send buffer.
         self.place.wanted = data.len();
@@ -178,11 +186,9 @@ impl SendStream {
             // Fails if the stream is closed, which the write reports.
             let _ = state.quic.send_stream(self.id).set_priority(-1);
         }
-        match state
-            .quic
-            .send_stream(self.id)
-            .write_chunks(slice::from_mut(data))
-        {
+
+        let mut stream = state.quic.send_stream(self.id);
+        match stream.write_chunks(slice::from_mut(data)) {
             Ok(written) => {
                 let had_response = self.has_response();
                 if let Some(priority) = state.priorities.get(&self.id) {
@@ -190,6 +196,7 @@ impl SendStream {
                 }
                 state.turns.take(&mut self.place, written.bytes);
                 self.place.wanted = data.len();
+
                 state.written += written.bytes as u64;
                 self.position = state.written;
                 state.streams_without_response -= usize::from(self.has_response() && !had_response);
@@ -197,6 +204,7 @@ impl SendStream {
                 Poll::Ready(Ok(written.bytes))
             }
             Err(WriteError::Blocked) => {
+                // This registers the task as a writer, which is also woken when there is room.
                 drop(state);
                 self.poll_stopped(cx).map(Err)
             }

@@ -13,6 +13,7 @@ const MAX_GROWTH: u64 = 256 << 20;
 /// The growth of all connections of an endpoint.
 pub type TotalGrowth = Rc<Cell<u64>>;
 
+/// The flow-control window of a connection. Dropping it returns its growth to the endpoint.
 pub struct ReceiveWindow {
     initial: u64,
     stream_window: u64,
@@ -46,6 +47,7 @@ impl ReceiveWindow {
             MAX_GROWTH - self.total.get()
         };
         let growth = needed.saturating_sub(self.initial + self.growth).min(room);
+
         self.growth += growth;
         self.total.set(self.total.get() + growth);
         (growth > 0).then_some(self.initial + self.growth)
