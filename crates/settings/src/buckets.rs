@@ -5,7 +5,7 @@ use serde_json::Value as Json;
 use super::field::Unit;
 use super::value::Scalar;
 
-/// Finite and not negative.
+/// The upper bound of a bucket. It is finite and not negative.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bound(pub f64);
 

@@ -11,260 +11,351 @@ use super::Settings;
 use super::choices::{ForwardClientCert, TlsVersion};
 use super::schema::{FIELDS, field};
 
+/// A setting whose value is valid for its type, but out of range or at odds with another setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BrokenRule {
     pub key: &'static str,
     pub reason: &'static str,
 }
 
-pub(super) fn broken_rules(settings: &Settings) -> Vec<BrokenRule> {
-    let s = settings;
-    let mut broken = Vec::new();
-    let mut rule = |key, holds: bool, reason| {
-        if !holds {
-            broken.push(BrokenRule { key, reason });
-        }
-    };
+/// Collects the rules that do not hold.
+#[derive(Default)]
+struct Rules {
+    broken: Vec<BrokenRule>,
+}
 
-    for key in s.replacements().filter_map(Result::err) {
-        rule(
+impl Rules {
+    fn require(&mut self, key: &'static str, holds: bool, reason: &'static str) {
+        if !holds {
+            self.report(key, reason);
+        }
+    }
+
+    fn report(&mut self, key: &'static str, reason: &'static str) {
+        self.broken.push(BrokenRule { key, reason });
+    }
+}
+
+/// Returns the rules that make the settings invalid, in the order in which they are reported.
+pub(super) fn broken_rules(settings: &Settings) -> Vec<BrokenRule> {
+    let mut rules = Rules::default();
+    check_replacements(settings, &mut rules);
+    check_not_zero(settings, &mut rules);
+    check_no_spaces(settings, &mut rules);
+    check_forwarded_headers(settings, &mut rules);
+    check_annotations_prefix(settings, &mut rules);
+    check_resource_limits(settings, &mut rules);
+    check_responses(settings, &mut rules);
+    check_protocols(settings, &mut rules);
+    check_addresses_and_urls(settings, &mut rules);
+    check_workload_ca(settings, &mut rules);
+    check_single_words(settings, &mut rules);
+    check_distinct_ports(settings, &mut rules);
+    rules.broken
+}
+
+fn check_replacements(settings: &Settings, rules: &mut Rules) {
+    for key in settings.replacements().filter_map(Result::err) {
+        rules.report(
             key,
-            false,
             "needs an old and a new value, as docs/annotations.md describes for the annotation",
         );
     }
+}
+
+fn check_not_zero(settings: &Settings, rules: &mut Rules) {
     for (key, count) in [
-        ("max-handshakes", s.max_handshakes),
-        ("max-connections", s.max_connections),
-        ("ocsp-concurrency", s.ocsp_concurrency),
-        ("otel-max-queuesize", s.otel_max_queuesize),
-        ("otel-max-export-batch-size", s.otel_max_export_batch_size),
-        ("client-max-header-count", s.client_max_header_count),
+        ("max-handshakes", settings.max_handshakes),
+        ("max-connections", settings.max_connections),
+        ("ocsp-concurrency", settings.ocsp_concurrency),
+        ("otel-max-queuesize", settings.otel_max_queuesize),
+        (
+            "otel-max-export-batch-size",
+            settings.otel_max_export_batch_size,
+        ),
+        ("client-max-header-count", settings.client_max_header_count),
         (
             "http2-max-concurrent-streams",
-            s.http2_max_concurrent_streams as usize,
+            settings.http2_max_concurrent_streams as usize,
         ),
     ] {
-        rule(key, count > 0, "must be 1 or more");
+        rules.require(key, count > 0, "must be 1 or more");
     }
+
     for (key, time) in [
-        ("restart-timeout", s.restart_timeout),
-        ("ssl-session-timeout", s.ssl_session_timeout),
-        ("tls-handshake-timeout", s.tls_handshake_timeout),
-        ("ocsp-timeout", s.ocsp_timeout),
-        ("rate-limit-server-timeout", s.rate_limit_server_timeout),
-        ("client-header-timeout", s.client_header_timeout),
-        ("client-body-timeout", s.client_body_timeout),
+        ("restart-timeout", settings.restart_timeout),
+        ("ssl-session-timeout", settings.ssl_session_timeout),
+        ("tls-handshake-timeout", settings.tls_handshake_timeout),
+        ("ocsp-timeout", settings.ocsp_timeout),
+        (
+            "rate-limit-server-timeout",
+            settings.rate_limit_server_timeout,
+        ),
+        ("client-header-timeout", settings.client_header_timeout),
+        ("client-body-timeout", settings.client_body_timeout),
         (
             "proxy-protocol-header-timeout",
-            s.proxy_protocol_header_timeout,
+            settings.proxy_protocol_header_timeout,
         ),
-        ("ca-workload-cert-ttl", s.ca_workload_cert_ttl),
-        ("ca-max-workload-cert-ttl", s.ca_max_workload_cert_ttl),
-        ("ca-secret-cert-ttl", s.ca_secret_cert_ttl),
-        ("proxy-connect-timeout", s.proxy_connect_timeout),
-        ("proxy-read-timeout", s.proxy_read_timeout),
-        ("proxy-send-timeout", s.proxy_send_timeout),
-        ("hbone-idle-timeout", s.hbone_idle_timeout),
+        ("ca-workload-cert-ttl", settings.ca_workload_cert_ttl),
+        (
+            "ca-max-workload-cert-ttl",
+            settings.ca_max_workload_cert_ttl,
+        ),
+        ("ca-secret-cert-ttl", settings.ca_secret_cert_ttl),
+        ("proxy-connect-timeout", settings.proxy_connect_timeout),
+        ("proxy-read-timeout", settings.proxy_read_timeout),
+        ("proxy-send-timeout", settings.proxy_send_timeout),
+        ("hbone-idle-timeout", settings.hbone_idle_timeout),
     ] {
-        rule(key, time > Duration::ZERO, "must be longer than 0");
+        rules.require(key, time > Duration::ZERO, "must be longer than 0");
     }
+}
+
+fn check_no_spaces(settings: &Settings, rules: &mut Rules) {
     for (key, name) in [
-        ("ingress-class", &s.ingress_class),
-        ("controller-class", &s.controller_class),
-        ("pem-namespace", &s.pem_namespace),
-        ("annotations-prefix", &s.annotations_prefix),
+        ("ingress-class", &settings.ingress_class),
+        ("controller-class", &settings.controller_class),
+        ("pem-namespace", &settings.pem_namespace),
+        ("annotations-prefix", &settings.annotations_prefix),
         (
             "validating-webhook-configuration",
-            &s.validating_webhook_configuration,
+            &settings.validating_webhook_configuration,
         ),
-        ("election-id", &s.election_id),
-        ("mesh-root-namespace", &s.mesh_root_namespace),
-        ("mesh-trust-domain", &s.mesh_trust_domain),
-        ("ca-storage-namespace", &s.ca_storage_namespace),
-        ("ca-trust-domain", &s.ca_trust_domain),
+        ("election-id", &settings.election_id),
+        ("mesh-root-namespace", &settings.mesh_root_namespace),
+        ("mesh-trust-domain", &settings.mesh_trust_domain),
+        ("ca-storage-namespace", &settings.ca_storage_namespace),
+        ("ca-trust-domain", &settings.ca_trust_domain),
     ] {
-        rule(
+        rules.require(
             key,
             !name.contains(char::is_whitespace),
             "must not contain spaces",
         );
     }
+}
 
+fn check_forwarded_headers(settings: &Settings, rules: &mut Rules) {
     use ForwardClientCert::{AlwaysForwardOnly, AppendForward, ForwardOnly};
-    rule(
-        "forward-client-cert-cidr",
-        !s.forward_client_cert_cidr.is_empty()
-            || !matches!(
-                s.forward_client_cert,
-                AlwaysForwardOnly | AppendForward | ForwardOnly
-            ),
-        "must contain at least one network, because `forward-client-cert` forwards the header of clients",
+
+    let forwards_client_header = matches!(
+        settings.forward_client_cert,
+        AlwaysForwardOnly | AppendForward | ForwardOnly
     );
-    rule(
+    rules.require(
+        "forward-client-cert-cidr",
+        !forwards_client_header || !settings.forward_client_cert_cidr.is_empty(),
+        "must contain at least one network, because `forward-client-cert` forwards the header of \
+         clients",
+    );
+    rules.require(
         "forwarded-for-header",
-        HeaderName::from_bytes(s.forwarded_for_header.as_bytes()).is_ok(),
+        HeaderName::from_bytes(settings.forwarded_for_header.as_bytes()).is_ok(),
         "must be a valid header name",
     );
-    rule(
+}
+
+fn check_annotations_prefix(settings: &Settings, rules: &mut Rules) {
+    rules.require(
         "annotations-prefix",
-        !s.annotations_prefix.contains('/'),
+        !settings.annotations_prefix.contains('/'),
         "must not contain a slash",
     );
-    rule(
+}
+
+fn check_resource_limits(settings: &Settings, rules: &mut Rules) {
+    rules.require(
         "memory-limit",
-        s.memory_limit.is_none_or(|limit| limit >= 64 << 20),
+        settings.memory_limit.is_none_or(|limit| limit >= 64 << 20),
         "must be 0 or at least 64m",
     );
-    rule("workers", s.workers <= MAX_WORKERS, "must be at most 1024");
-    rule(
+    rules.require(
+        "workers",
+        settings.workers <= MAX_WORKERS,
+        "must be at most 1024",
+    );
+    rules.require(
         "client-max-header-bytes",
-        s.client_max_header_bytes >= 4096,
+        settings.client_max_header_bytes >= 4096,
         "must be at least 4k",
     );
+}
+
+fn check_responses(settings: &Settings, rules: &mut Rules) {
     for (key, code) in [
-        ("limit-req-status-code", s.limit_req_status_code),
-        ("limit-conn-status-code", s.limit_conn_status_code),
+        ("limit-req-status-code", settings.limit_req_status_code),
+        ("limit-conn-status-code", settings.limit_conn_status_code),
         (
             "global-rate-limit-status-code",
-            s.global_rate_limit_status_code,
+            settings.global_rate_limit_status_code,
         ),
     ] {
-        rule(key, matches!(code, 400..=599), "must be from 400 to 599");
+        rules.require(key, matches!(code, 400..=599), "must be from 400 to 599");
     }
+
     for (key, level, range) in [
-        ("gzip-level", s.gzip_level, 1..=9),
-        ("brotli-level", s.brotli_level, 1..=11),
-        ("zstd-level", s.zstd_level, 1..=19),
+        ("gzip-level", settings.gzip_level, 1..=9),
+        ("brotli-level", settings.brotli_level, 1..=11),
+        ("zstd-level", settings.zstd_level, 1..=19),
     ] {
-        rule(
+        rules.require(
             key,
             range.contains(&level),
             "must be 1 to 9 for gzip, 1 to 11 for brotli, or 1 to 19 for zstd",
         );
     }
-    rule(
+
+    rules.require(
         "hide-headers",
-        s.hide_headers
+        settings
+            .hide_headers
             .iter()
             .all(|name| HeaderName::from_bytes(name.as_bytes()).is_ok()),
         "must be valid header names",
     );
-    rule(
+    rules.require(
         "custom-http-errors",
-        s.custom_http_errors
+        settings
+            .custom_http_errors
             .iter()
             .all(|status| matches!(status, 300..=599)),
         "must be status codes from 300 to 599",
     );
+
     for (key, code) in [
-        ("http-redirect-code", s.http_redirect_code),
-        ("redirect-port-code", s.redirect_port_code),
+        ("http-redirect-code", settings.http_redirect_code),
+        ("redirect-port-code", settings.redirect_port_code),
     ] {
-        rule(
+        rules.require(
             key,
             matches!(code, 301 | 302 | 303 | 307 | 308),
             "must be 301, 302, 303, 307 or 308",
         );
     }
-    rule(
+}
+
+fn check_protocols(settings: &Settings, rules: &mut Rules) {
+    rules.require(
         "share-ports",
-        !(s.share_ports && s.use_http3),
+        !(settings.share_ports && settings.use_http3),
         "cannot be combined with use-http3",
     );
-    rule(
+    rules.require(
         "ssl-protocols",
-        !s.ssl_protocols.is_empty(),
+        !settings.ssl_protocols.is_empty(),
         "must contain at least one version",
     );
-    rule(
+    rules.require(
         "acme-challenges",
-        !s.acme_challenges.is_empty(),
+        !settings.acme_challenges.is_empty(),
         "must contain at least one type",
     );
-    rule(
+    rules.require(
         "use-http3",
-        !s.use_http3 || s.ssl_protocols.contains(&TlsVersion::Tls13),
+        !settings.use_http3 || settings.ssl_protocols.contains(&TlsVersion::Tls13),
         "must be false unless `ssl-protocols` contains TLSv1.3",
     );
+
     // QUIC keeps a table entry for each stream that a client may open.
-    rule(
+    rules.require(
         "http3-max-concurrent-streams",
-        matches!(s.http3_max_concurrent_streams, 1..=10_000),
+        matches!(settings.http3_max_concurrent_streams, 1..=10_000),
         "must be from 1 to 10000",
     );
-    rule(
+    rules.require(
         "http3-advertised-port",
-        s.http3_advertised_port != Some(0),
+        settings.http3_advertised_port != Some(0),
         "must be 1 or more",
     );
-    rule(
+}
+
+fn check_addresses_and_urls(settings: &Settings, rules: &mut Rules) {
+    rules.require(
         "bind-address",
-        !s.bind_address.is_empty(),
+        !settings.bind_address.is_empty(),
         "must contain at least one address",
     );
-    rule(
+    rules.require(
         "no-tls-redirect-locations",
-        s.no_tls_redirect_locations
+        settings
+            .no_tls_redirect_locations
             .iter()
             .all(|path| path.starts_with('/')),
         "must be paths that start with a slash",
     );
-    if let Some(host) = &s.otlp_collector_host {
+
+    if let Some(host) = &settings.otlp_collector_host {
+        // The appended port makes the host invalid if it already has a port or a scheme.
         let is_bare = canonical_host(&format!("{host}:1")).is_ok();
-        rule(
+        rules.require(
             "otlp-collector-host",
             is_bare,
             "must be a name or an address (IPv6 in brackets), without scheme and port",
         );
     }
-    if let Some(proxy) = &s.ocsp_proxy {
-        rule("ocsp-proxy", !proxy.https, "must start with http://");
+
+    if let Some(proxy) = &settings.ocsp_proxy {
+        rules.require("ocsp-proxy", !proxy.https, "must start with http://");
     }
-    rule(
+    rules.require(
         "ocsp-responder-overrides",
-        s.ocsp_responder_overrides
+        settings
+            .ocsp_responder_overrides
             .keys()
             .all(|url| url.contains("://") && !url.contains('@')),
         "must be pairs of URLs without user names and passwords",
     );
-    rule(
+}
+
+fn check_workload_ca(settings: &Settings, rules: &mut Rules) {
+    rules.require(
         "ca-secret-cert-ttl",
-        s.ca_secret_cert_ttl >= Duration::from_secs(3600),
+        settings.ca_secret_cert_ttl >= Duration::from_secs(3600),
         "must be 1h or more, because certificates are renewed after half of their lifetime, and at least 10 minutes before they expire",
     );
-    rule(
+    rules.require(
         "ca-jwt-issuers",
-        s.ca_jwt_issuers
+        settings
+            .ca_jwt_issuers
             .values()
             .all(|keys| !keys.contains("://") || keys.starts_with("https://")),
         "must be pairs of an issuer and a file or HTTPS URL",
     );
-    if let Some(pseudonym) = &s.via {
+}
+
+fn check_single_words(settings: &Settings, rules: &mut Rules) {
+    if let Some(pseudonym) = &settings.via {
         let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-        rule(
+        rules.require(
             "via",
             pseudonym.bytes().all(is_token),
             "must contain only letters, digits, `-`, `.` and `_`",
         );
     }
-    if let Some(namespace) = &s.watch_namespace {
-        rule(
+
+    if let Some(namespace) = &settings.watch_namespace {
+        rules.require(
             "watch-namespace",
             !namespace.contains([',', '/', ' ']),
             "must be a single namespace",
         );
     }
+}
 
-    for (index, (key, port)) in s.listeners().enumerate() {
-        let is_taken = s.listeners().take(index).any(|(_, other)| other == port);
-        rule(
+/// Of two settings with the same port, the later one is reported.
+fn check_distinct_ports(settings: &Settings, rules: &mut Rules) {
+    for (index, (key, port)) in settings.listeners().enumerate() {
+        let is_taken = settings
+            .listeners()
+            .take(index)
+            .any(|(_, other)| other == port);
+        rules.require(
             key,
             !is_taken,
             "must differ from the ports in other settings",
         );
     }
-    broken
 }
 
 /// Returns the settings with variables that lack their value, each with a message that names them.
@@ -274,17 +365,22 @@ pub(super) fn unsupported_variables(settings: &Settings) -> Vec<(&'static str, S
     let mut found = Vec::new();
     for field in FIELDS {
         let name = field.key.strip_prefix("global-").unwrap_or(field.key);
-        let Some(place) = Place::of_annotation(name).or((name == LOG).then_some(Place::Log)) else {
-            continue;
+        let place = match Place::of_annotation(name) {
+            Some(place) => place,
+            None if name == LOG => Place::Log,
+            None => continue,
         };
+
         let value = (field.get)(settings);
         let text = value.as_str().unwrap_or_default();
         let gaps = place.gaps(text, &own);
-        found.extend((!gaps.listed.is_empty()).then(|| (field.key, gaps.to_string())));
+        if !gaps.listed.is_empty() {
+            found.push((field.key, gaps.to_string()));
+        }
+
         // The other settings are invalid with an unknown variable.
-        if let Some(unknown) = places::unknown(text, &own)
-            .sentences()
-            .filter(|_| name == LOG)
+        if name == LOG
+            && let Some(unknown) = places::unknown(text, &own).sentences()
         {
             found.push((
                 LOG,
@@ -299,38 +395,39 @@ pub(super) fn unsupported_variables(settings: &Settings) -> Vec<(&'static str, S
 pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
     let mut warnings = Vec::new();
     let mut warn = |key, reason| warnings.push(BrokenRule { key, reason });
-    let s = settings;
-    let has_api_server = s.source.capabilities().api_server;
+    let has_api_server = settings.source.capabilities().api_server;
+
     for (key, is_on) in [
-        ("use-forwarded-headers", s.use_forwarded_headers),
-        ("enable-real-ip", s.enable_real_ip),
+        ("use-forwarded-headers", settings.use_forwarded_headers),
+        ("enable-real-ip", settings.enable_real_ip),
     ] {
         // With the PROXY protocol, the client address is known.
-        if is_on && s.proxy_real_ip_cidr.is_empty() && !s.use_proxy_protocol {
+        if is_on && settings.proxy_real_ip_cidr.is_empty() && !settings.use_proxy_protocol {
             let reason = "has no effect on the client address, and address lists must allow both the load balancer \
                           and the client: add the network of the load balancer to `proxy-real-ip-cidr`";
             warn(key, reason);
         }
     }
-    if s.use_geoip2
-        && s.maxmind_edition_ids
-            .iter()
-            .any(|it| geoip::block_for(it, &s.geoip2_dir).is_none())
-    {
+
+    let has_variables =
+        |edition: &String| geoip::block_for(edition, &settings.geoip2_dir).is_some();
+    if settings.use_geoip2 && !settings.maxmind_edition_ids.iter().all(has_variables) {
         let reason = "has an edition without variables: use one that docs/geoip.md lists, such as GeoLite2-City";
         warn("maxmind-edition-ids", reason);
     }
-    if s.enable_opentelemetry && s.otlp_collector_host.is_none() {
+
+    if settings.enable_opentelemetry && settings.otlp_collector_host.is_none() {
         warn(
             "enable-opentelemetry",
             "has no effect without `otlp-collector-host`",
         );
     }
-    if s.use_http3 && s.use_proxy_protocol {
+    if settings.use_http3 && settings.use_proxy_protocol {
         let reason =
             "has no effect with `use-proxy-protocol`, because QUIC cannot carry the client address";
         warn("use-http3", reason);
     }
+
     if settings.validating_webhook_key.is_some()
         != settings.validating_webhook_certificate.is_some()
     {
@@ -339,6 +436,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
             "must be set together with `validating-webhook-key`",
         );
     }
+
     if settings.configmap.is_some() && !has_api_server {
         warn(
             "configmap",
@@ -351,6 +449,7 @@ pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
             "requires `state-dir` with the directory source, because the CA stores its key there",
         );
     }
+
     if settings.watch_namespace.is_some() && settings.watch_namespace_selector.is_some() {
         let reason =
             "has no effect together with `watch-namespace`, except to exclude that namespace";
@@ -358,10 +457,13 @@ pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
     }
     if !has_api_server {
         let default = Settings::default();
-        let given = KUBERNETES_ONLY.iter().filter_map(|key| field(key));
-        let given = given.filter(|field| (field.get)(settings) != (field.get)(&default));
-        given.for_each(|field| warn(field.key, "has no effect with the directory source"));
+        for field in KUBERNETES_ONLY.iter().filter_map(|key| field(key)) {
+            if field.differs(settings, &default) {
+                warn(field.key, "has no effect with the directory source");
+            }
+        }
     }
+
     if settings
         .proxy_real_ip_cidr
         .iter()

@@ -21,7 +21,7 @@ impl Lifetime {
 
     #[inline]
     pub fn is_over(self, requests: u32, age: impl FnOnce() -> Duration) -> bool {
-        requests >= self.requests || self.time != Duration::MAX && age() >= self.time
+        requests >= self.requests || (self.time != Duration::MAX && age() >= self.time)
     }
 }
 
@@ -36,7 +36,7 @@ impl Settings {
             .map_or_else(|| self.is_nginx(), |stated| stated.0)
     }
 
-    /// For connections and Ingresses. Other routes are tolerant only if the setting has a value.
+    /// Whether connections and Ingresses use `tolerant-http`. Other routes only do if it is set.
     pub fn is_tolerant(&self) -> bool {
         self.tolerant_http
             .map_or_else(|| self.is_nginx(), |stated| stated.0)
@@ -47,21 +47,20 @@ impl Settings {
             .map_or_else(|| self.is_nginx(), |stated| stated.0)
     }
 
-    /// `log-format-upstream`.
+    /// The format of `log-format-upstream`. For ingress-nginx, its quoting follows nginx.
     pub fn log_line(&self) -> Option<LogLineFormat> {
         let format = self.log_format_upstream.as_ref()?;
-        Some(
-            self.is_nginx()
-                .then(|| format.as_nginx_string())
-                .flatten()
-                .unwrap_or_else(|| format.clone()),
-        )
+        if self.is_nginx()
+            && let Some(unquoted) = format.as_nginx_string()
+        {
+            return Some(unquoted);
+        }
+        Some(format.clone())
     }
 
     pub fn requests_per_client_connection(&self) -> u32 {
-        self.keep_alive_requests
-            .or(self.is_nginx().then_some(1000))
-            .unwrap_or(u32::MAX)
+        let default = if self.is_nginx() { 1000 } else { u32::MAX };
+        self.keep_alive_requests.unwrap_or(default)
     }
 
     pub fn upstream_lifetime(&self) -> Lifetime {

@@ -1,4 +1,8 @@
 //! Metadata of a setting: name, class, unit and documentation. The table in `schema` defines one for each setting.
+//!
+//! The [`Class`] in that row is what decides between a dynamic change and a restart. It is
+//! declared, never inferred from the values. [`Settings::diff`] attaches it to each change, and
+//! [`reload`](crate::reload) acts on it.
 
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value as Json;
@@ -12,7 +16,7 @@ use super::value::{Invalid, Raw};
 pub enum Class {
     /// Applies immediately, without closing connections.
     Dynamic,
-    /// Requires a new generation, for this reason.
+    /// Requires a new generation. The text gives users the reason.
     Restart(&'static str),
 }
 
@@ -56,7 +60,7 @@ impl ChangeCounts {
     }
 }
 
-/// Row of the table in `schema`.
+/// Describes one setting, and accesses its value in [`Settings`] without knowing its type.
 #[derive(Debug)]
 pub struct Field {
     /// Key in the settings file and the ConfigMap, and name of the flag.
@@ -64,7 +68,7 @@ pub struct Field {
     /// Markdown, one paragraph.
     pub doc: &'static str,
     pub class: Class,
-    /// Hosts, backends or certificates may depend on it.
+    /// Whether hosts, backends or certificates may depend on it, so that a change compiles them.
     pub is_compiled: bool,
     pub unit: Unit,
     /// A valid value other than the default.
@@ -85,9 +89,14 @@ impl Field {
             self.key.to_ascii_uppercase().replace('-', "_")
         )
     }
+
+    /// Whether this setting has different values in `a` and `b`.
+    pub(crate) fn differs(&self, a: &Settings, b: &Settings) -> bool {
+        (self.get)(a) != (self.get)(b)
+    }
 }
 
-/// Difference between two [`Settings`].
+/// One setting that differs between two [`Settings`], with the class of that change.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct SettingChange {
     pub key: &'static str,
@@ -97,7 +106,7 @@ pub struct SettingChange {
     pub new: Json,
 }
 
-/// As `"class": "dynamic"`, or `"class": "restart", "reason": …`.
+/// Writes `"class": "dynamic"`, or `"class": "restart", "reason": …`.
 impl Serialize for Class {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut entries = vec![("class", self.as_str())];

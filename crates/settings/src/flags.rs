@@ -13,6 +13,7 @@ use super::load::Inputs;
 use super::schema::{FIELDS, field};
 use super::value::{Raw, Scalar, Unit};
 
+/// The parsed command line of `portcullis serve`.
 #[derive(Clone, Debug, Default)]
 pub struct ServeArgs {
     /// Settings file. `None` if the flag is not set.
@@ -98,6 +99,7 @@ impl ServeArgs {
             Some((name.into_string().ok()?, value.into_string().ok()?))
         };
         let environment: Vec<_> = variables.into_iter().filter_map(text).collect();
+
         let variable = environment
             .iter()
             .find(|(name, value)| name == SETTINGS_VARIABLE && !value.is_empty());
@@ -136,6 +138,7 @@ impl Args for ServeArgs {
             .action(ArgAction::Append)
             .value_parser(path)
             .help("Folders or files with manifests and certificates, like --manifests");
+
         command
             .arg(paths)
             .arg(settings)
@@ -152,25 +155,20 @@ impl Args for ServeArgs {
 impl FromArgMatches for ServeArgs {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let settings = matches.get_one::<PathBuf>("settings").cloned();
-        let given = |name: &'static str| {
-            let ids = (name == "manifests")
-                .then_some(PATHS)
-                .into_iter()
-                .chain([name]);
-            let values: Vec<String> = ids
-                .filter_map(|id| matches.try_get_many(id).ok()?)
-                .flatten()
-                .cloned()
-                .collect();
-            (!values.is_empty()).then(|| (name, Raw::Text(values.join(","))))
-        };
+
+        // Of two values for a setting the later one applies, so the defaults come first.
         let mut flags = Vec::new();
         if matches.get_flag(INGRESS_NGINX_DEFAULTS) {
             let defaults = ingress_nginx::DEFAULTS.iter();
             flags.extend(defaults.map(|(key, value)| (*key, Raw::Text((*value).to_owned()))));
         }
-        flags.extend(FIELDS.iter().filter_map(|field| given(field.key)));
-        flags.extend(ingress_nginx::all_flags().filter_map(|(name, _)| given(name)));
+        let own = FIELDS.iter().map(|field| field.key);
+        let foreign = ingress_nginx::all_flags().map(|(name, _)| name);
+        for name in own.chain(foreign) {
+            if let Some(value) = flag_value(matches, name) {
+                flags.push((name, value));
+            }
+        }
         Ok(Self { settings, flags })
     }
 
@@ -178,6 +176,22 @@ impl FromArgMatches for ServeArgs {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+/// Joins all values of a flag into one list. Positional paths count as `--manifests`.
+fn flag_value(matches: &ArgMatches, name: &str) -> Option<Raw> {
+    let ids: &[&str] = if name == "manifests" {
+        &[PATHS, name]
+    } else {
+        &[name]
+    };
+    let values: Vec<String> = ids
+        .iter()
+        .filter_map(|id| matches.try_get_many(id).ok()?)
+        .flatten()
+        .cloned()
+        .collect();
+    (!values.is_empty()).then(|| Raw::Text(values.join(",")))
 }
 
 /// Rejects the second word of `--switch false`, which would otherwise enable the switch.
@@ -191,11 +205,13 @@ fn path(text: &str) -> Result<String, String> {
 }
 
 fn flag(field: &'static Field) -> Arg {
+    // The value is parsed here only to reject it early. `load` gets the text.
     let set = field.set;
     let check = move |text: &str| match set(&mut Settings::default(), &Raw::Text(text.to_owned())) {
         Ok(()) => Ok(text.to_owned()),
         Err(invalid) => Err(format!("expected {}", invalid.expected)),
     };
+
     let arg = Arg::new(field.key)
         .long(field.key)
         .value_parser(check)
@@ -206,6 +222,7 @@ fn flag(field: &'static Field) -> Arg {
         key if key.ends_with("-port") => "PORT",
         _ => "VALUE",
     });
+
     match field.key {
         "manifests" | "bind-address" => arg.action(ArgAction::Append),
         // Like in Kubernetes, the last one applies. The Helm chart appends `extraArgs` to its own.
@@ -250,6 +267,7 @@ fn help(field: &Field) -> String {
     } else {
         ""
     };
+
     format!(
         "{} [default: {default}{restart}] [env: {}]",
         field.doc.replace('`', ""),

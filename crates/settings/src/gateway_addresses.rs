@@ -7,6 +7,7 @@ use serde_json::Value as Json;
 use super::field::Unit;
 use super::value::Scalar;
 
+/// The setting `gateway-addresses`: where Gateways get their addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum GatewayAddresses {
     /// Gateways share the ports and addresses of this gateway with Ingresses.
@@ -28,6 +29,7 @@ impl Scalar for GatewayAddresses {
             SERVICE => return Some(Self::Service),
             _ => {}
         }
+
         let parts = text.split([',', ' ']).filter(|part| !part.is_empty());
         let networks: Option<Vec<_>> = parts.map(|part| IpNet::read(part, unit)).collect();
         networks
@@ -65,9 +67,10 @@ pub struct PortMapping {
 
 impl Scalar for PortMapping {
     fn read(text: &str, _: Unit) -> Option<Self> {
-        let (text, protocol) = text
-            .strip_suffix("/udp")
-            .map_or((text, PortProtocol::Tcp), |it| (it, PortProtocol::Udp));
+        let (text, protocol) = match text.strip_suffix("/udp") {
+            Some(ports) => (ports, PortProtocol::Udp),
+            None => (text, PortProtocol::Tcp),
+        };
         let (listener, local) = text.split_once(':').unwrap_or((text, text));
         let port = |text: &str| text.parse().ok().filter(|port| *port != 0);
         Some(Self {

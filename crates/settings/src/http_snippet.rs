@@ -11,7 +11,10 @@ use super::Settings;
 use super::ingress_nginx::{HttpParts, Treatment, is_harmless};
 use super::value::{Invalid, Raw, Unit, Value};
 
-/// Snippets with the same text are equal.
+/// The most refused definitions that get a notice.
+const MAX_REPORTED: usize = 100;
+
+/// The text of `http-snippet`, and what it defines. Snippets with the same text are equal.
 #[derive(Clone, Debug, Default)]
 pub struct HttpSnippet {
     written: String,
@@ -42,15 +45,38 @@ impl HttpSnippet {
             .map_or(&[], |definitions| &definitions.names)
     }
 
-    /// Of everything that is neither a definition nor inherited.
+    /// What becomes of the directives that are neither definitions nor inherited.
     pub(super) fn treatments(&self) -> Vec<Treatment> {
         HttpParts::of(&self.written).treatments
+    }
+
+    /// Makes every server inherit `directives`, and returns what of them cannot be applied.
+    fn set_inherited(&mut self, directives: String) -> Vec<Treatment> {
+        let origin = Origin::Setting {
+            dispensable: |name| name == "error_page",
+            variables: self.variables(),
+        };
+        match Snippet::parse(&directives, Context::Server, origin) {
+            Ok(snippet) if snippet.zones.iter().all(|zone| self.has_zone(zone)) => {
+                self.inherited = directives;
+                let why = "`error_page` must name a URL or a named location";
+                vec![Treatment::Unsupported(why.into()); snippet.left_out.len()]
+            }
+            // The only other inherited directive is `limit_req`, which restricts access.
+            _ => {
+                self.inherited = String::new();
+                let why = "`limit_req` is invalid, or its zone is not defined";
+                vec![Treatment::Unenforced(why.into())]
+            }
+        }
     }
 }
 
 impl Settings {
-    /// Reads the definitions, which depend on several settings. They can read the variables that `snippets`, each with its key, assign. One
-    /// that is not supported is left out, which closes only what reads its variable.
+    /// Reads the definitions of `http-snippet` and of the GeoIP settings, and returns the problems.
+    ///
+    /// Definitions can read the variables that `snippets` assign; those are given with their keys.
+    /// An unsupported definition is left out, which closes only what reads its variable.
     pub(super) fn define<'a>(
         &mut self,
         snippets: impl Iterator<Item = (&'a str, &'a Raw)>,
@@ -60,6 +86,7 @@ impl Settings {
             inherited,
             ..
         } = HttpParts::of(&self.http_snippet.written);
+
         let mut directives = Vec::new();
         let mut problems = Vec::new();
         for block in definitions {
@@ -68,75 +95,60 @@ impl Settings {
                 None => problems.push("a definition is not valid nginx configuration".into()),
             }
         }
-        // Of editions with the same variable the last one applies, unless `http-snippet` defines it.
-        for edition in self
-            .maxmind_edition_ids
-            .iter()
-            .rev()
-            .filter(|_| self.use_geoip2)
-        {
-            let Some(mut block) = geoip::block_for(edition, &self.geoip2_dir) else {
+        if self.use_geoip2 {
+            self.add_geoip_definitions(&mut directives);
+        }
+
+        let (definitions, refused) = read_definitions(&directives, snippets);
+        for (name, why) in refused.iter().take(MAX_REPORTED) {
+            problems.push(format!("the definition of `{name}`: {why}"));
+        }
+        for (name, inputs) in definitions.dependent() {
+            let inputs = inputs.join("` and `$");
+            problems.push(format!(
+                "`${name}`, except in an Ingress whose snippets assign `${inputs}`"
+            ));
+        }
+        self.http_snippet.definitions = (!directives.is_empty()).then(|| definitions.into());
+
+        // The inherited directives come last, because they can use the zones and variables.
+        let unsupported = problems
+            .into_iter()
+            .map(|why| Treatment::Unsupported(why.into()));
+        unsupported
+            .chain(self.http_snippet.set_inherited(inherited))
+            .collect()
+    }
+
+    /// Adds a `geoip2` block for each edition. Of editions with the same variable the last one
+    /// applies, unless `http-snippet` defines it.
+    fn add_geoip_definitions(&self, directives: &mut Vec<syntax::Directive>) {
+        for edition in self.maxmind_edition_ids.iter().rev() {
+            let Some(mut geoip) = geoip::block_for(edition, &self.geoip2_dir) else {
                 continue;
             };
-            let defines = |it: &syntax::Directive, name: &String| {
-                it.arguments.last() == Some(name)
-                    || it.block.iter().flatten().any(|it| it.name == *name)
-            };
-            let is_new =
-                |entry: &syntax::Directive| !directives.iter().any(|it| defines(it, &entry.name));
-            block
-                .block
-                .iter_mut()
-                .for_each(|entries| entries.retain(is_new));
-            directives.push(block);
+            if let Some(entries) = &mut geoip.block {
+                entries.retain(|entry| !is_defined(&entry.name, directives));
+            }
+            directives.push(geoip);
         }
-        let is_empty = directives.is_empty();
-        let (definitions, refused) = read_definitions(&directives, snippets);
-        problems.extend(
-            refused
-                .iter()
-                .take(100)
-                .map(|(name, why)| format!("the definition of `{name}`: {why}")),
-        );
-        problems.extend(definitions.dependent().map(|(name, inputs)| {
-            format!(
-                "`${name}`, except in an Ingress whose snippets assign `${}`",
-                inputs.join("` and `$")
-            )
-        }));
-        let mut treatments: Vec<_> = problems
-            .into_iter()
-            .map(|why| Treatment::Unsupported(why.into()))
-            .collect();
-
-        let http = &mut self.http_snippet;
-        http.definitions = (!is_empty).then(|| definitions.into());
-        let origin = Origin::Setting {
-            dispensable: |name| name == "error_page",
-            variables: http.variables(),
-        };
-        http.inherited = match Snippet::parse(&inherited, Context::Server, origin) {
-            Ok(snippet) if snippet.zones.iter().all(|zone| http.has_zone(zone)) => {
-                let why = "`error_page` must name a URL or a named location";
-                treatments.extend(
-                    snippet
-                        .left_out
-                        .iter()
-                        .map(|_| Treatment::Unsupported(why.into())),
-                );
-                inherited
-            }
-            _ => {
-                treatments.push(Treatment::Unenforced(
-                    "`limit_req` is invalid, or its zone is not defined".into(),
-                ));
-                String::new()
-            }
-        };
-        treatments
     }
 }
 
+/// `map` and `geo` name their variable in the last argument, and `geoip2` in its entries.
+fn is_defined(variable: &str, directives: &[syntax::Directive]) -> bool {
+    directives.iter().any(|directive| {
+        let mut entries = directive.block.iter().flatten();
+        directive
+            .arguments
+            .last()
+            .is_some_and(|last| last == variable)
+            || entries.any(|entry| entry.name == variable)
+    })
+}
+
+/// Returns the definitions, and the names of the refused ones with the reason.
+///
 /// A variable whose `set` is left out is unknown, so that no definition takes it for empty.
 fn read_definitions<'a>(
     directives: &[syntax::Directive],
@@ -156,26 +168,30 @@ fn read_definitions<'a>(
         .iter()
         .flat_map(|(text, _)| Snippet::variables_in(text))
         .collect();
+
+    // Snippets and definitions read each other's variables, so leaving out one can invalidate
+    // another. Repeat until no further variable is lost.
     loop {
-        let read = Definitions::read(directives.to_vec(), assigned.clone());
+        let (definitions, refused) = Definitions::read(directives.to_vec(), assigned.clone());
+        if directives.is_empty() {
+            return (definitions, refused);
+        }
+
         let before = assigned.len();
-        for (text, context) in snippets.iter().filter(|_| !directives.is_empty()) {
+        for (text, context) in &snippets {
             let origin = Origin::Setting {
                 dispensable: is_harmless,
-                variables: &read.0.names,
+                variables: &definitions.names,
             };
             // A snippet that is refused is reported, and decides itself what that closes.
-            let Ok(Snippet {
-                variables: kept, ..
-            }) = Snippet::parse(text, *context, origin)
-            else {
+            let Ok(snippet) = Snippet::parse(text, *context, origin) else {
                 continue;
             };
             let declared = Snippet::variables_in(text);
-            assigned.retain(|name| kept.contains(name) || !declared.contains(name));
+            assigned.retain(|name| snippet.variables.contains(name) || !declared.contains(name));
         }
         if assigned.len() == before {
-            return read;
+            return (definitions, refused);
         }
     }
 }

@@ -31,6 +31,7 @@ pub enum Treatment {
     Unenforced(Cow<'static, str>),
 }
 
+/// A row in the tables of keys and flags. With a value, it gives a [`Treatment`].
 #[derive(Clone, Copy, Debug)]
 enum Rule {
     NotNeeded(&'static str),
@@ -50,12 +51,15 @@ impl Rule {
     fn apply(self, value: &Raw) -> Treatment {
         match self {
             Self::NotNeeded(why) => Treatment::NotNeeded(why),
-            Self::Differs(here, _) if is(value, "") || here.iter().any(|it| is(value, it)) => {
+            Self::Differs(ours, _)
+                if is(value, "") || ours.iter().any(|default| is(value, default)) =>
+            {
                 Treatment::NotNeeded("this is the default behavior")
             }
             Self::Differs(_, why) => Treatment::Unsupported(why.into()),
+            // For the remaining rules, switching a missing feature off needs no warning.
             _ if is_off(value) => Treatment::NotNeeded("it is always off"),
-            Self::Unsupported(here, _) if is(value, here) => {
+            Self::Unsupported(ours, _) if is(value, ours) => {
                 Treatment::NotNeeded("this is the default behavior")
             }
             Self::Unsupported(_, why) => Treatment::Unsupported(why.into()),

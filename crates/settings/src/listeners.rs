@@ -11,7 +11,8 @@ impl Settings {
         let ip = self.admin_bind_address;
         let port = self.admin_port;
         let loopback = Ipv4Addr::LOCALHOST.into();
-        let is_needed = self.share_ports || is_in_pod && !ip.is_unspecified() && !ip.is_loopback();
+        let excludes_loopback = !ip.is_unspecified() && !ip.is_loopback();
+        let is_needed = self.share_ports || (is_in_pod && excludes_loopback);
         let second = (is_needed && ip != loopback && port != 0).then_some(loopback);
         [ip].into_iter()
             .chain(second)
@@ -20,6 +21,7 @@ impl Settings {
 
     /// Returns the configured ports with their settings. Excludes ports that the system selects (0).
     pub fn listeners(&self) -> impl Iterator<Item = (&'static str, u16)> {
+        let ca_bundle_port = if self.ca { self.ca_bundle_port } else { None };
         let listeners = [
             ("http-port", Some(self.http_port)),
             ("https-port", Some(self.https_port)),
@@ -28,7 +30,7 @@ impl Settings {
             ("mesh-port", self.mesh_port),
             ("hbone-port", self.hbone_port),
             ("ca-port", self.ca.then_some(self.ca_port)),
-            ("ca-bundle-port", self.ca_bundle_port.filter(|_| self.ca)),
+            ("ca-bundle-port", ca_bundle_port),
             (
                 "validating-webhook",
                 self.validating_webhook.map(|address| address.port()),

@@ -8,7 +8,7 @@ mod document;
 pub mod report;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Reason, Severity};
@@ -22,9 +22,10 @@ use super::ingress_nginx::{self, Treatment};
 use super::openssl;
 use super::schema::{FIELDS, field};
 use super::snippet;
-use super::value::Raw;
+use super::value::{Invalid, Raw};
 pub use report::{LoadError, Notice, Origin, SettingError, SettingProblem};
 
+/// The sources of settings. Each [`load`](Self::load) reads the file again.
 #[derive(Clone, Debug, Default)]
 pub struct Inputs {
     /// From the command line, by settings key.
@@ -45,6 +46,7 @@ pub struct ConfigMapSettings {
     pub data: BTreeMap<String, String>,
 }
 
+/// Valid settings, with the notices about values that may not have the intended effect.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Loaded {
     pub settings: Settings,
@@ -80,6 +82,8 @@ impl Inputs {
             in_force: self.in_force.as_deref(),
             ..Merge::default()
         };
+
+        // A later value replaces an earlier one, so the source with the lowest precedence is first.
         if let Some(config_map) = &self.config_map {
             let origin = Origin::ConfigMap(config_map.name.clone());
             for (key, value) in &config_map.data {
@@ -87,20 +91,7 @@ impl Inputs {
             }
         }
         if let Some(file) = &self.file {
-            let text = text::read_to_string(file).map_err(|source| LoadError::Read {
-                file: file.clone(),
-                source,
-            })?;
-            let name = Arc::new(file.clone());
-            let document = document::parse(file, &text)?;
-            let origin = if document.is_manifest {
-                Origin::Manifest
-            } else {
-                Origin::File
-            };
-            for entry in document.entries {
-                merge.entry(&origin(name.clone(), entry.line), &entry.key, &entry.value);
-            }
+            merge.file(file)?;
         }
         for (name, value) in &self.environment {
             merge.variable(name, value);
@@ -108,10 +99,12 @@ impl Inputs {
         for (key, value) in &self.flags {
             merge.entry(&Origin::Flag, key, value);
         }
+
         merge.finish()
     }
 }
 
+/// The state of one [`Inputs::load`].
 #[derive(Default)]
 struct Merge<'a> {
     settings: Settings,
@@ -120,29 +113,59 @@ struct Merge<'a> {
     origins: BTreeMap<&'static str, Origin>,
     notices: Vec<Notice>,
     problems: Vec<SettingProblem>,
-    /// They wait for the variables of `http-snippet`, which any source can set.
-    snippets: Vec<(Origin, &'static Field, Raw)>,
+    /// Snippets wait for the variables of `http-snippet`, which any source can set.
+    snippets: Vec<DeferredSnippet>,
+}
+
+struct DeferredSnippet {
+    origin: Origin,
+    field: &'static Field,
+    value: Raw,
+}
+
+/// What takes the place of an invalid value in a ConfigMap.
+enum Fallback {
+    Default,
+    LastValue,
+    /// The setting restricts access and has no usable value, so all routes are closed.
+    Closed,
 }
 
 impl Merge<'_> {
+    fn file(&mut self, file: &Path) -> Result<(), LoadError> {
+        let text = text::read_to_string(file).map_err(|source| LoadError::Read {
+            file: file.to_owned(),
+            source,
+        })?;
+        let document = document::parse(file, &text)?;
+
+        let name = Arc::new(file.to_owned());
+        for entry in document.entries {
+            let origin = if document.is_manifest {
+                Origin::Manifest(name.clone(), entry.line)
+            } else {
+                Origin::File(name.clone(), entry.line)
+            };
+            self.entry(&origin, &entry.key, &entry.value);
+        }
+        Ok(())
+    }
+
+    /// Adds a key that is a setting, a key or flag of ingress-nginx, or unknown.
     fn entry(&mut self, origin: &Origin, key: &str, value: &Raw) {
         if let Some(field) = field(key) {
-            return self.set(origin, field, value);
+            self.set(origin, field, value);
+            return;
         }
+
         let treatment = match origin {
             Origin::Flag => ingress_nginx::flag(key, value),
             _ => ingress_nginx::key(key, value),
         };
-        let Some(treatment) = treatment else {
-            return self.fault(
-                origin,
-                key,
-                SettingError::Unknown {
-                    nearest: nearest(key),
-                },
-            );
-        };
-        self.treat(origin, key, treatment);
+        match treatment {
+            Some(treatment) => self.treat(origin, key, treatment),
+            None => self.reject(origin, key, unknown_setting(key)),
+        }
     }
 
     fn treat(&mut self, origin: &Origin, key: &str, treatment: Treatment) {
@@ -154,33 +177,15 @@ impl Merge<'_> {
             }
             Treatment::NotNeeded(why) => {
                 let message = format!("has no effect: {why}");
-                self.notice(
-                    Severity::Info,
-                    Reason::SettingWithoutEffect,
-                    origin,
-                    key,
-                    message,
-                );
+                self.note_no_effect(origin, key, message);
             }
             Treatment::Unsupported(why) => {
                 let message = format!("is not supported: {why}");
-                self.notice(
-                    Severity::Warning,
-                    Reason::UnsupportedSetting,
-                    origin,
-                    key,
-                    message,
-                );
+                self.warn(Reason::UnsupportedSetting, origin, key, message);
             }
             Treatment::Invalid(expected) => {
                 let message = format!("has an invalid value and is ignored: expected {expected}");
-                self.notice(
-                    Severity::Warning,
-                    Reason::InvalidSetting,
-                    origin,
-                    key,
-                    message,
-                );
+                self.warn(Reason::InvalidSetting, origin, key, message);
             }
             Treatment::Unenforced(why) => {
                 self.settings.unenforced_restrictions.push(key.to_owned());
@@ -199,13 +204,8 @@ impl Merge<'_> {
     fn config_map_entry(&mut self, origin: &Origin, key: &str, value: &Raw) {
         if NEEDED_FOR_CONFIG_MAP.contains(&key) {
             let message = "cannot be set in the ConfigMap, because it is needed to read it: use a flag or an environment variable";
-            return self.notice(
-                Severity::Warning,
-                Reason::InvalidSetting,
-                origin,
-                key,
-                message.into(),
-            );
+            self.warn(Reason::InvalidSetting, origin, key, message.into());
+            return;
         }
         self.entry(origin, key, value);
     }
@@ -218,148 +218,151 @@ impl Merge<'_> {
         if value.is_empty() || suffix == "SETTINGS" || is_service_link(suffix, value) {
             return;
         }
+
         let key = suffix.to_ascii_lowercase().replace('_', "-");
-        match FIELDS.iter().find(|field| field.key == key) {
+        match field(&key) {
             Some(field) => self.set(&Origin::Environment, field, &Raw::Text(value.to_owned())),
             // Other programs can have variables with the same prefix.
             None => {
-                let message = SettingError::Unknown {
-                    nearest: nearest(&key),
-                }
-                .to_string();
-                self.notice(
-                    Severity::Warning,
-                    Reason::UnknownSetting,
-                    &Origin::Environment,
-                    &key,
-                    message,
-                );
+                let message = unknown_setting(&key).to_string();
+                self.warn(Reason::UnknownSetting, &Origin::Environment, &key, message);
             }
         }
     }
 
     fn set(&mut self, origin: &Origin, field: &'static Field, value: &Raw) {
         if snippet::KEYS.contains(&field.key) {
-            self.snippets.push((origin.clone(), field, value.clone()));
+            self.snippets.push(DeferredSnippet {
+                origin: origin.clone(),
+                field,
+                value: value.clone(),
+            });
         } else {
             self.apply(origin, field, value);
         }
     }
 
+    /// Sets a value now, and reports the parts of it that have no effect.
     fn apply(&mut self, origin: &Origin, field: &Field, value: &Raw) {
-        let settings = &mut self.settings;
-        let set = openssl::fit(field.key, value).and_then(|filtered| {
-            match field.key {
-                key if snippet::KEYS.contains(&key) => settings.set_snippet(key, value)?,
-                _ => (field.set)(settings, &filtered.value)?,
+        let ignored = match self.store(field, value) {
+            Ok(ignored) => ignored,
+            Err(invalid) => {
+                self.reject(origin, field.key, invalid.into());
+                return;
             }
-            Ok(filtered.ignored)
-        });
-        match set {
-            Ok(ignored) => {
-                self.origins.insert(field.key, origin.clone());
-                // A source with lower precedence may have had an invalid value.
-                self.settings
-                    .unenforced_restrictions
-                    .retain(|key| key != field.key);
-                if let Some(message) = ignored {
-                    self.notice(
-                        Severity::Info,
-                        Reason::SettingWithoutEffect,
-                        origin,
-                        field.key,
-                        message,
-                    );
-                }
-                let unsupported = match field.key {
-                    "server-snippet" => self.settings.server_snippet.unsupported(),
-                    "location-snippet" => self.settings.location_snippet.unsupported(),
-                    _ => Vec::new(),
-                };
-                for message in unsupported {
-                    self.notice(
-                        Severity::Warning,
-                        Reason::UnsupportedSetting,
-                        origin,
-                        field.key,
-                        message,
-                    );
-                }
-                if field.key == "http-snippet" {
-                    let treatments = self.settings.http_snippet.treatments();
-                    treatments
-                        .into_iter()
-                        .for_each(|it| self.treat(origin, field.key, it));
-                }
+        };
+
+        self.origins.insert(field.key, origin.clone());
+        // A source with lower precedence may have had an invalid value.
+        self.settings
+            .unenforced_restrictions
+            .retain(|key| key != field.key);
+
+        if let Some(message) = ignored {
+            self.note_no_effect(origin, field.key, message);
+        }
+        let unsupported = match field.key {
+            "server-snippet" => self.settings.server_snippet.unsupported(),
+            "location-snippet" => self.settings.location_snippet.unsupported(),
+            _ => Vec::new(),
+        };
+        for message in unsupported {
+            self.warn(Reason::UnsupportedSetting, origin, field.key, message);
+        }
+
+        if field.key == "http-snippet" {
+            for treatment in self.settings.http_snippet.treatments() {
+                self.treat(origin, field.key, treatment);
             }
-            Err(invalid) => self.fault(origin, field.key, invalid.into()),
         }
     }
 
-    /// Adds an error, or a notice for ConfigMaps.
-    fn fault(&mut self, origin: &Origin, key: &str, fault: SettingError) {
+    /// Parses `value` into the settings. Returns a message if entries of a TLS list were ignored.
+    fn store(&mut self, field: &Field, value: &Raw) -> Result<Option<String>, Invalid> {
+        let filtered = openssl::remove_unsupported(field.key, value)?;
+        if snippet::KEYS.contains(&field.key) {
+            self.settings.set_snippet(field.key, value)?;
+        } else {
+            (field.set)(&mut self.settings, &filtered.value)?;
+        }
+        Ok(filtered.ignored)
+    }
+
+    /// Handles an unknown key or an invalid value. It fails the whole load, except in a ConfigMap,
+    /// where one key must not affect the others.
+    fn reject(&mut self, origin: &Origin, key: &str, fault: SettingError) {
         if !origin.is_config_map() {
-            return self.problems.push(SettingProblem {
+            self.problems.push(SettingProblem {
                 origin: origin.clone(),
                 key: key.into(),
                 fault,
             });
+            return;
         }
-        match field(key) {
-            Some(field) => {
-                let (severity, outcome) = if !self.restore(field) {
-                    (Severity::Error, CLOSED)
-                } else if (field.get)(&self.settings) == (field.get)(&Settings::default()) {
-                    (Severity::Warning, "The default is used.")
-                } else {
-                    (
-                        Severity::Warning,
-                        "The last value stays in use, but a new pod will not have it.",
-                    )
-                };
-                self.notice(
-                    severity,
-                    Reason::InvalidSetting,
-                    origin,
-                    key,
-                    format!("{fault}. {outcome}"),
-                );
-            }
-            None => self.notice(
+
+        let Some(field) = field(key) else {
+            self.warn(Reason::UnknownSetting, origin, key, fault.to_string());
+            return;
+        };
+
+        let (severity, outcome) = match self.fall_back(field) {
+            Fallback::Closed => (Severity::Error, CLOSED),
+            Fallback::Default => (Severity::Warning, "The default is used."),
+            Fallback::LastValue => (
                 Severity::Warning,
-                Reason::UnknownSetting,
-                origin,
-                key,
-                fault.to_string(),
+                "The last value stays in use, but a new pod will not have it.",
             ),
-        }
+        };
+        let message = format!("{fault}. {outcome}");
+        self.notice(severity, Reason::InvalidSetting, origin, key, message);
     }
 
-    /// Replaces an invalid value with the current one or the default. Returns `false` if the setting restricts access
-    /// and was never valid, because it then cannot be enforced.
-    fn restore(&mut self, field: &Field) -> bool {
+    /// Replaces an invalid value with the one in force, or at the start with the default.
+    fn fall_back(&mut self, field: &Field) -> Fallback {
         let default = Settings::default();
         (field.copy)(self.in_force.unwrap_or(&default), &mut self.settings);
-        let is_closed = match self.in_force {
-            Some(settings) => {
-                settings
+
+        let is_unenforced = match self.in_force {
+            // The last value cannot be enforced if it never was, or if it has lost a variable.
+            Some(in_force) => {
+                in_force
                     .unenforced_restrictions
                     .iter()
                     .any(|key| key == field.key)
                     || self.settings.lacks_definition(field.key)
             }
+            // The default could allow what the invalid value was meant to deny.
             None => RESTRICTIONS.contains(&field.key),
         };
-        if is_closed {
+
+        if is_unenforced {
             self.settings
                 .unenforced_restrictions
                 .push(field.key.to_owned());
+            Fallback::Closed
+        } else if field.differs(&self.settings, &default) {
+            Fallback::LastValue
+        } else {
+            Fallback::Default
         }
-        !is_closed
     }
 
     fn origin_of(&self, key: &str) -> Origin {
         self.origins.get(key).cloned().unwrap_or(Origin::Default)
+    }
+
+    fn note_no_effect(&mut self, origin: &Origin, key: &str, message: String) {
+        self.notice(
+            Severity::Info,
+            Reason::SettingWithoutEffect,
+            origin,
+            key,
+            message,
+        );
+    }
+
+    fn warn(&mut self, reason: Reason, origin: &Origin, key: &str, message: String) {
+        self.notice(Severity::Warning, reason, origin, key, message);
     }
 
     fn notice(
@@ -379,27 +382,14 @@ impl Merge<'_> {
         });
     }
 
+    /// Does what needs the values of all sources: the snippets, and the rules between settings.
     fn finish(mut self) -> Result<Loaded, LoadError> {
-        let mut snippets = std::mem::take(&mut self.snippets);
-        let origin = self.origin_of("http-snippet");
-        for treatment in self
-            .settings
-            .define(snippets.iter().map(|(_, field, value)| (field.key, value)))
-        {
-            self.treat(&origin, "http-snippet", treatment);
-        }
-        // Even an empty one inherits directives.
-        let _ = self
-            .settings
-            .set_snippet("server-snippet", &Raw::Text(String::new()));
-        snippets
-            .sort_by_key(|(_, field, _)| snippet::KEYS.iter().position(|key| *key == field.key));
-        for (origin, field, value) in snippets {
-            self.apply(&origin, field, &value);
-        }
+        self.apply_snippets();
+
+        // Only the rules that no key of a ConfigMap breaks fail the load.
         self.remove_invalid_combinations();
         for broken in broken_rules(&self.settings) {
-            let fault = self.broken(broken.key, &broken);
+            let fault = self.rule_error(broken.key, &broken);
             self.problems.push(SettingProblem {
                 origin: self.origin_of(broken.key),
                 key: broken.key.into(),
@@ -409,24 +399,13 @@ impl Merge<'_> {
         if !self.problems.is_empty() {
             return Err(LoadError::Problems(self.problems));
         }
-        for warning in warnings(&self.settings) {
-            let origin = self.origin_of(warning.key);
-            self.notice(
-                Severity::Warning,
-                Reason::DoubtfulSetting,
-                &origin,
-                warning.key,
-                warning.reason.into(),
-            );
+
+        for BrokenRule { key, reason } in warnings(&self.settings) {
+            let origin = self.origin_of(key);
+            self.warn(Reason::DoubtfulSetting, &origin, key, reason.into());
         }
         for (key, message) in unsupported_variables(&self.settings) {
-            self.notice(
-                Severity::Warning,
-                Reason::DoubtfulSetting,
-                &self.origin_of(key),
-                key,
-                message,
-            );
+            self.warn(Reason::DoubtfulSetting, &self.origin_of(key), key, message);
         }
         Ok(Loaded {
             settings: self.settings,
@@ -434,20 +413,48 @@ impl Merge<'_> {
         })
     }
 
+    /// Reads the definitions of `http-snippet`, and then the snippets that have waited for them.
+    fn apply_snippets(&mut self) {
+        let mut snippets = std::mem::take(&mut self.snippets);
+        let origin = self.origin_of("http-snippet");
+        let texts = snippets
+            .iter()
+            .map(|deferred| (deferred.field.key, &deferred.value));
+        for treatment in self.settings.define(texts) {
+            self.treat(&origin, "http-snippet", treatment);
+        }
+
+        // Even an empty server snippet inherits directives.
+        let empty = Raw::Text(String::new());
+        let _ = self.settings.set_snippet("server-snippet", &empty);
+
+        // The location snippet can use the named locations of the server snippet. The sort is
+        // stable, so the sources keep their precedence.
+        snippets.sort_by_key(|deferred| {
+            snippet::KEYS
+                .iter()
+                .position(|key| *key == deferred.field.key)
+        });
+        for deferred in snippets {
+            self.apply(&deferred.origin, deferred.field, &deferred.value);
+        }
+    }
+
     /// Removes ConfigMap settings that violate rules between settings.
     fn remove_invalid_combinations(&mut self) {
-        let next = |merge: &Self| {
-            let broken = broken_rules(&merge.settings);
-            broken
-                .into_iter()
-                .find_map(|broken| Some((merge.culprit(broken.key)?, broken)))
-        };
-        while let Some((key, broken)) = next(self) {
-            let fault = self.broken(key, &broken);
+        // Each round takes one key out of `origins`, so the loop ends.
+        while let Some((key, broken)) = self.rule_broken_by_config_map() {
+            let fault = self.rule_error(key, &broken);
             if let Some(origin) = self.origins.remove(key) {
-                self.fault(&origin, key, fault);
+                self.reject(&origin, key, fault);
             }
         }
+    }
+
+    fn rule_broken_by_config_map(&self) -> Option<(&'static str, BrokenRule)> {
+        broken_rules(&self.settings)
+            .into_iter()
+            .find_map(|broken| Some((self.culprit(broken.key)?, broken)))
     }
 
     /// Returns the ConfigMap setting that violates the rule for `key`: the key itself, or another one without which
@@ -458,23 +465,21 @@ impl Merge<'_> {
         if is_from_config_map(&key) {
             return Some(key);
         }
+
         let default = Settings::default();
-        self.origins
-            .keys()
-            .copied()
-            .filter(is_from_config_map)
-            .find(|other| {
-                let mut without = self.settings.clone();
-                if let Some(field) = field(other) {
-                    (field.copy)(&default, &mut without);
-                }
-                broken_rules(&without)
-                    .iter()
-                    .all(|broken| broken.key != key)
-            })
+        for other in self.origins.keys().copied().filter(is_from_config_map) {
+            let mut without = self.settings.clone();
+            if let Some(field) = field(other) {
+                (field.copy)(&default, &mut without);
+            }
+            if broken_rules(&without).iter().all(|rule| rule.key != key) {
+                return Some(other);
+            }
+        }
+        None
     }
 
-    fn broken(&self, key: &str, broken: &BrokenRule) -> SettingError {
+    fn rule_error(&self, key: &str, broken: &BrokenRule) -> SettingError {
         let value = field(key).map(|field| display(&(field.get)(&self.settings)));
         // A URL may contain a password.
         let value = value
@@ -515,14 +520,14 @@ pub fn removed_restrictions(before: &Settings, now: &Settings) -> Vec<&'static s
     if std::ptr::eq(before, now) {
         return Vec::new();
     }
+
     let default = Settings::default();
-    let is_set = |field: &Field, settings| (field.get)(settings) != (field.get)(&default);
     let fields = RESTRICTIONS
         .iter()
         .chain(&["global-auth-url"])
         .filter_map(|key| field(key));
     fields
-        .filter(|field| is_set(field, before) && !is_set(field, now))
+        .filter(|field| field.differs(before, &default) && !field.differs(now, &default))
         .map(|field| field.key)
         .collect()
 }
@@ -542,13 +547,19 @@ fn is_service_link(suffix: &str, value: &str) -> bool {
         || parts.iter().any(|part| suffix.contains(part))
 }
 
-/// Returns the most similar key.
+fn unknown_setting(key: &str) -> SettingError {
+    SettingError::Unknown {
+        nearest: nearest(key),
+    }
+}
+
+/// Returns the most similar key, if it is close enough to be a typing error.
 fn nearest(unknown: &str) -> Option<&'static str> {
     let distance = |field: &Field| strsim::damerau_levenshtein(field.key, unknown);
     let (closest, edits) = FIELDS
         .iter()
         .map(|field| (field, distance(field)))
-        .min_by_key(|(_, d)| *d)?;
+        .min_by_key(|(_, edits)| *edits)?;
     (edits <= 1 + unknown.len() / 5).then_some(closest.key)
 }
 

@@ -14,13 +14,14 @@ pub const NGINX_DEFAULT: &str = "$remote_addr - $remote_user [$time_local] \"$re
     [$proxy_alternative_upstream_name] $upstream_addr $upstream_response_length $upstream_response_time \
     $upstream_status $req_id";
 
-/// Formats with the same text are equal.
+/// A parsed access log format. Formats with the same text are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLineFormat {
     written: String,
     pub pieces: Vec<Piece>,
 }
 
+/// A part of a [`LogLineFormat`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
     Text(String),
@@ -33,6 +34,7 @@ pub enum Piece {
 
 macro_rules! variables {
     ($($(#[doc = $doc:literal])* $variant:ident = $($name:literal)|+,)+) => {
+        /// A variable whose value the access log takes from its own record.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Variable { $($(#[doc = $doc])* $variant,)+ }
 
@@ -108,15 +110,8 @@ impl LogLineFormat {
         // Each request must be a single line.
         let line = text.replace(char::is_control, " ");
         let mut rest = &*line;
-        while let Some(at) = rest.find('$') {
-            let (before, variable) = rest.split_at(at);
-            // `${name}` ends with the brace, `$name` before the next character that is not part of a name.
-            let name = variable.get(1..).unwrap_or_default();
-            let braced = name.strip_prefix('{').and_then(|name| name.split_once('}'));
-            let end = name
-                .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-                .unwrap_or(name.len());
-            let (name, after) = braced.unwrap_or_else(|| name.split_at(end));
+        while let Some((before, variable)) = rest.split_once('$') {
+            let (name, after) = split_variable(variable);
             if !before.is_empty() {
                 pieces.push(Piece::Text(before.to_owned()));
             }
@@ -127,6 +122,7 @@ impl LogLineFormat {
             });
             rest = after;
         }
+
         if !rest.is_empty() {
             pieces.push(Piece::Text(rest.to_owned()));
         }
@@ -138,9 +134,8 @@ impl LogLineFormat {
 
     /// The format that nginx reads if the text stands in single quotes. `None` if that is invalid.
     pub(super) fn as_nginx_string(&self) -> Option<Self> {
-        Some(Self::parse(
-            &syntax::words(&format!("'{}'", self.written))?.concat(),
-        ))
+        let words = syntax::words(&format!("'{}'", self.written))?;
+        Some(Self::parse(&words.concat()))
     }
 
     /// Returns the request headers in the format.
@@ -173,11 +168,22 @@ impl LogLineFormat {
     }
 }
 
+/// Splits the text after a `$` into the name and the rest. `${name}` ends with the brace, and
+/// `$name` before the next character that is not part of a name.
+fn split_variable(text: &str) -> (&str, &str) {
+    if let Some(braced) = text.strip_prefix('{').and_then(|rest| rest.split_once('}')) {
+        return braced;
+    }
+
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
+    text.split_at(end.unwrap_or(text.len()))
+}
 impl Piece {
     fn variable(name: &str) -> Self {
         if let Some(variable) = Variable::of(name) {
             return Self::Variable(variable);
         }
+
         let field = name
             .to_ascii_lowercase()
             .strip_prefix("http_")

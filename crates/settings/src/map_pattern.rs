@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use super::field::Unit;
 use super::value::Scalar;
 
-/// Original text. Regular expressions are valid.
+/// A pattern as it was written. If it is a regular expression, that is valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MapPattern(String);
 
@@ -48,6 +48,7 @@ impl Scalar for MapPattern {
                 .unwrap_or(text)
                 .to_owned(),
         );
+
         let valid = match pattern.compared() {
             Compared::Text(text) => !text.is_empty(),
             Compared::Expression { text, .. } => ParserBuilder::new()

@@ -60,7 +60,7 @@ pub(super) struct Filtered<'a> {
 }
 
 /// Removes unsupported entries if `key` is one of these lists.
-pub(super) fn fit<'a>(key: &str, value: &'a Raw) -> Result<Filtered<'a>, Invalid> {
+pub(super) fn remove_unsupported<'a>(key: &str, value: &'a Raw) -> Result<Filtered<'a>, Invalid> {
     let list = || Vec::<String>::parse(value, Unit::OpenSslNames);
     let (kept, ignored, expected) = match key {
         "ssl-protocols" => {
@@ -86,6 +86,8 @@ pub(super) fn fit<'a>(key: &str, value: &'a Raw) -> Result<Filtered<'a>, Invalid
             });
         }
     };
+
+    // An empty list would mean the default, which is not what was asked for.
     if kept.is_empty() && !ignored.is_empty() {
         let expected = format!("a list that contains one of {expected}");
         return Err(Invalid {
@@ -93,6 +95,7 @@ pub(super) fn fit<'a>(key: &str, value: &'a Raw) -> Result<Filtered<'a>, Invalid
             expected,
         });
     }
+
     let message = format!(
         "{} not supported and ignored; supported are {expected}",
         ignored.join(", ")
@@ -119,13 +122,14 @@ pub fn lacking_in_groups(list: &str) -> Vec<String> {
     let (mut lacking, _) = select_from(&LACKING, &words);
     // `select` reports words that select nothing else.
     lacking.retain(|name| {
-        words
-            .iter()
-            .any(|word| selects(word, name) && SUITES.iter().any(|it| selects(word, it)))
+        words.iter().any(|word| {
+            selects(word, name) && SUITES.iter().any(|supported| selects(word, supported))
+        })
     });
     lacking
 }
 
+/// Like [`select`], among the given `suites`.
 fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<String>) {
     let mut selected: Vec<&str> = Vec::new();
     let mut excluded: Vec<&str> = Vec::new();
@@ -138,7 +142,9 @@ fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<St
             .copied()
             .filter(|name| selects(bare, name))
             .collect();
+
         match word.chars().next() {
+            // Unlike `-`, this also keeps later words from adding the suites again.
             Some('!') => {
                 selected.retain(|name| !found.contains(name));
                 excluded.extend(found);
@@ -151,12 +157,15 @@ fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<St
             Some(_) if word.starts_with("TLS_") => tls13.push(word.clone()),
             Some(_) if found.is_empty() => ignored.push(word.clone()),
             Some(_) => {
-                let new = |name: &&str| !selected.contains(name) && !excluded.contains(name);
-                let new: Vec<_> = found.into_iter().filter(new).collect();
-                selected.extend(new);
+                for name in found {
+                    if !selected.contains(&name) && !excluded.contains(&name) {
+                        selected.push(name);
+                    }
+                }
             }
         }
     }
+
     // TLS 1.3 suites are returned only if they are the only ones: an empty list would select all suites.
     let selected = if selected.is_empty() {
         tls13
@@ -168,9 +177,10 @@ fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<St
 
 /// Whether the suite `name` matches all parts of `word`, such as `ECDHE+AESGCM`.
 fn selects(word: &str, name: &str) -> bool {
-    let has = |part| name.split('-').any(|it| it == part);
+    let has = |part| name.split('-').any(|other| other == part);
     let has_mac = !has("GCM") && !has("POLY1305");
     let is_old = has("SHA");
+
     word.split('+').all(|keyword| match keyword {
         "ALL" | "DEFAULT" | "FIPS" | "HIGH" => true,
         "ECDH" | "ECDHE" | "EECDH" | "kECDHE" | "kEECDH" => has("ECDHE"),
@@ -199,7 +209,7 @@ mod tests {
 
     fn filtered(key: &str, text: &str) -> (Vec<String>, Option<String>) {
         let raw = Raw::Text(text.into());
-        let filtered = fit(key, &raw).unwrap_or_else(|invalid| panic!("{invalid}"));
+        let filtered = remove_unsupported(key, &raw).unwrap_or_else(|invalid| panic!("{invalid}"));
         (
             Vec::parse(&filtered.value, Unit::OpenSslNames).unwrap(),
             filtered.ignored,
@@ -312,7 +322,9 @@ mod tests {
             ("ssl-ciphers", "AES128-SHA"),
             ("ssl-ecdh-curve", "secp521r1"),
         ] {
-            let invalid = fit(key, &Raw::Text(text.into())).err().unwrap();
+            let invalid = remove_unsupported(key, &Raw::Text(text.into()))
+                .err()
+                .unwrap();
             assert!(
                 invalid
                     .to_string()
@@ -325,7 +337,7 @@ mod tests {
     proptest! {
         #[test]
         fn selects_each_suite_once(list in "((!|-|\\+|@)?(ALL|ECDHE|aRSA|AES|AES128|CHACHA20|x|ü)[:+, ]?){0,8}") {
-            if let Ok(filtered) = fit("ssl-ciphers", &Raw::Text(list)) {
+            if let Ok(filtered) = remove_unsupported("ssl-ciphers", &Raw::Text(list)) {
                 let selected = Vec::<String>::parse(&filtered.value, Unit::OpenSslNames).unwrap();
                 let mut distinct = selected.clone();
                 distinct.sort();

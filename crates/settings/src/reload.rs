@@ -2,6 +2,10 @@
 //!
 //! Dynamic settings apply immediately; others stay pending until a restart. If the settings are invalid, the last
 //! valid ones stay in use. In a ConfigMap, this applies to each key separately.
+//!
+//! `Reloader::accept` makes the choice, by the [`Class`] of each setting. The control loop of the
+//! generation receives the result: it compiles [`Applied::settings`], and the setting `restart`
+//! decides when [`Applied::pending`] leads to a new generation.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,6 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 use super::load::{ConfigMapSettings, Inputs, LoadError, Loaded, Notice};
 use super::{Class, SettingChange, Settings};
 
+/// The result of loading the settings again, if it differs from the previous one.
 #[derive(Debug)]
 pub enum Reload {
     Applied(Applied),
@@ -22,6 +27,7 @@ pub enum Reload {
     Rejected(LoadError),
 }
 
+/// Valid new settings, divided into what applies now and what waits for a restart.
 #[derive(Debug)]
 pub struct Applied {
     /// Settings of the running generation: the new dynamic ones, with the others unchanged.
@@ -33,15 +39,16 @@ pub struct Applied {
     pub notices: Vec<Notice>,
 }
 
+/// Follows the sources of the settings for one generation.
 #[derive(Debug)]
 pub struct Reloader {
     inputs: Inputs,
     /// Settings with which the running generation started.
     started: Settings,
-    /// Last valid settings.
-    good: Loaded,
-    /// Error of the last reload.
-    error: Option<String>,
+    /// The last valid settings, including those that wait for a restart.
+    last_good: Loaded,
+    /// The message of the last reload, if that failed.
+    last_error: Option<String>,
 }
 
 impl Reloader {
@@ -51,33 +58,55 @@ impl Reloader {
         Self {
             inputs,
             started: started.settings.clone(),
-            good: started,
-            error: None,
+            last_good: started,
+            last_error: None,
         }
     }
 
     /// Loads the settings. Returns `None` if nothing has changed.
     pub fn reload(&mut self) -> Option<Reload> {
-        match self.inputs.load() {
-            Ok(loaded) if self.error.is_none() && loaded == self.good => None,
-            Ok(loaded) => Some(Reload::Applied(self.accept(loaded))),
-            Err(error) => {
-                let message = error.to_string();
-                let known = self.error.replace(message.clone());
-                (known.as_ref() != Some(&message)).then_some(Reload::Rejected(error))
-            }
+        let loaded = match self.inputs.load() {
+            Ok(loaded) => loaded,
+            Err(error) => return self.reject(error),
+        };
+
+        // After an error, even unchanged settings are reported, because they end that error.
+        let had_failed = self.last_error.take().is_some();
+        if loaded == self.last_good && !had_failed {
+            return None;
         }
+
+        Some(Reload::Applied(self.accept(loaded)))
     }
 
+    /// Keeps the last valid settings. The file is polled, so a repeated error is not reported.
+    fn reject(&mut self, error: LoadError) -> Option<Reload> {
+        let message = error.to_string();
+        if self.last_error.as_ref() == Some(&message) {
+            return None;
+        }
+
+        self.last_error = Some(message);
+        Some(Reload::Rejected(error))
+    }
+
+    /// Divides valid settings into those that apply now and those that require a restart.
     fn accept(&mut self, loaded: Loaded) -> Applied {
-        self.error = None;
-        let changes = self.good.settings.diff(&loaded.settings);
+        let changes = self.last_good.settings.diff(&loaded.settings);
+
+        // A restart is needed for what differs from the start of this generation, not from the last
+        // edit. So it stays pending across other edits, and ends when the change is undone.
         let mut pending = self.started.diff(&loaded.settings);
         pending.retain(|change| matches!(change.class, Class::Restart(_)));
+
+        // Dynamic changes do not wait for that restart, even if they came in the same edit.
         let settings = Arc::new(self.started.with_dynamic(&loaded.settings));
-        let notices = loaded.notices.clone();
+
+        // If a key of the ConfigMap becomes invalid later, it keeps the value that it has now.
         self.inputs.in_force = Some(Box::new(loaded.settings.clone()));
-        self.good = loaded;
+        let notices = loaded.notices.clone();
+        self.last_good = loaded;
+
         Applied {
             settings,
             changes,
@@ -102,13 +131,15 @@ impl Reloader {
             .and_then(|file| watch_folder(file, notify));
         let mut poll = interval(POLL_INTERVAL);
         poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             tokio::select! {
-                Some(()) = events.recv() => settle(&mut events).await,
+                Some(()) = events.recv() => debounce(&mut events).await,
                 Ok(()) = config_map.changed() => {}
                 _ = poll.tick() => {}
                 () = reloads.closed() => return,
             }
+
             self.inputs.config_map = config_map.borrow_and_update().clone();
             if let Some(reload) = self.reload()
                 && reloads.send(reload).await.is_err()
@@ -128,16 +159,13 @@ const SETTLE_TIME: Duration = Duration::from_millis(150);
 const MAX_SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// Waits until a change is complete.
-async fn settle(events: &mut mpsc::Receiver<()>) {
+async fn debounce(events: &mut mpsc::Receiver<()>) {
     let deadline = Instant::now() + MAX_SETTLE_TIME;
     while Instant::now() < deadline {
         let quiet = Instant::now() + SETTLE_TIME;
-        if !matches!(
-            timeout_at(quiet.min(deadline), events.recv()).await,
-            Ok(Some(()))
-        ) {
+        let Ok(Some(())) = timeout_at(quiet.min(deadline), events.recv()).await else {
             return;
-        }
+        };
     }
 }
 
@@ -148,32 +176,38 @@ fn watch_folder(file: &Path, notify: mpsc::Sender<()>) -> Option<RecommendedWatc
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
         _ => PathBuf::from("."),
     };
-    let started = notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
-        // Ignore read access, because reloading reads the file.
-        let is_change = event.map_or(true, |event| match event.kind {
-            EventKind::Access(access) => access == AccessKind::Close(AccessMode::Write),
-            _ => true,
-        });
-        if is_change {
-            // If the channel is full, a reload is already due.
-            let _ = notify.try_send(());
-        }
-    })
-    .and_then(|mut watcher| {
-        watcher
-            .watch(&folder, RecursiveMode::NonRecursive)
-            .map(|()| watcher)
-    });
-    started
-        .inspect_err(|error| {
+
+    match start_watcher(&folder, notify) {
+        Ok(watcher) => Some(watcher),
+        Err(error) => {
             tracing::warn!(
                 folder = %folder.display(),
                 %error,
                 "cannot watch the settings folder, reading the file every {} s instead",
                 POLL_INTERVAL.as_secs()
             );
-        })
-        .ok()
+            None
+        }
+    }
+}
+
+fn start_watcher(folder: &Path, changed: mpsc::Sender<()>) -> notify::Result<RecommendedWatcher> {
+    let mut watcher = notify::recommended_watcher(move |event| {
+        if may_be_change(event) {
+            // If the channel is full, a reload is already due.
+            let _ = changed.try_send(());
+        }
+    })?;
+    watcher.watch(folder, RecursiveMode::NonRecursive)?;
+    Ok(watcher)
+}
+
+fn may_be_change(event: notify::Result<notify::Event>) -> bool {
+    match event.map(|event| event.kind) {
+        // A reload reads the file, which must not cause the next reload.
+        Ok(EventKind::Access(access)) => access == AccessKind::Close(AccessMode::Write),
+        Ok(_) | Err(_) => true,
+    }
 }
 
 #[cfg(test)]

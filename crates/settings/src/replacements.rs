@@ -7,11 +7,16 @@ use super::Settings;
 impl Settings {
     /// The replacements for all routes. An error is the key of an invalid value.
     pub fn replacements(&self) -> impl Iterator<Item = Result<Replacement, &'static str>> {
-        let redirect = given(&self.proxy_redirect_from)
-            .zip(given(&self.proxy_redirect_to))
-            .map(|(from, to)| {
-                Replacement::new(ResponsePart::Redirect, from, to, &[]).ok_or("proxy-redirect-from")
-            });
+        let redirect = match (
+            given(&self.proxy_redirect_from),
+            given(&self.proxy_redirect_to),
+        ) {
+            (Some(from), Some(to)) => {
+                let replacement = Replacement::new(ResponsePart::Redirect, from, to, &[]);
+                Some(replacement.ok_or("proxy-redirect-from"))
+            }
+            _ => None,
+        };
         let cookie = |key, part, value| {
             given(value).map(|text| Replacement::parse(part, text, &[]).ok_or(key))
         };

@@ -5,7 +5,7 @@ use serde_json::Value as Json;
 use crate::field::Unit;
 use crate::value::Scalar;
 
-/// In lower-case hex, without leading zeros.
+/// The serial number of a certificate, in lower-case hex without leading zeros.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Serial(Box<str>);
 
@@ -14,13 +14,14 @@ impl Serial {
 
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.trim().replace(':', "").to_ascii_lowercase();
-        let start = digits
-            .find(|digit| digit != '0')
-            .or(digits.len().checked_sub(1))?;
-        digits
-            .bytes()
-            .all(|digit| digit.is_ascii_hexdigit())
-            .then(|| Self(digits[start..].into()))
+        if digits.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return None;
+        }
+
+        match digits.trim_start_matches('0') {
+            "" => Some(Self("0".into())),
+            significant => Some(Self(significant.into())),
+        }
     }
 }
 

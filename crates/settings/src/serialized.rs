@@ -21,14 +21,17 @@ impl<'de> Deserialize<'de> for Settings {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut settings = Self::default();
         let mut all = BTreeMap::<String, Raw>::deserialize(deserializer)?;
+
+        // As in `load`, the snippets wait for the definitions, which depend on other settings.
         let snippets =
             snippet::KEYS.map(|key| (key, all.remove(key).unwrap_or(Raw::Text(String::new()))));
         for (key, raw) in all {
             if let Some(field) = field(&key) {
                 (field.set)(&mut settings, &raw)
-                    .map_err(|e| D::Error::custom(format!("{key}: {e}")))?;
+                    .map_err(|error| D::Error::custom(format!("{key}: {error}")))?;
             }
         }
+
         settings.define(snippets.iter().map(|(key, raw)| (*key, raw)));
         for (key, raw) in snippets {
             // A last good snippet can have lost a definition.

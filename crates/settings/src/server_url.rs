@@ -11,7 +11,7 @@ const DEFAULT_PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
 const MAX_SERVERS: usize = 16;
 
-/// Has no credentials, so it may be logged.
+/// The address of a Valkey or Redis server. It has no credentials, so it may be logged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerUrl {
     pub is_tls: bool,
@@ -23,16 +23,16 @@ pub struct ServerUrl {
 }
 
 impl Scalar for ServerUrl {
+    /// Parses `SCHEME://SERVERS[/DATABASE]` or `SCHEME+sentinel://SERVERS/PRIMARY[/DATABASE]`.
     fn read(text: &str, _: Unit) -> Option<Self> {
         let (scheme, rest) = text.split_once("://")?;
-        let (scheme, has_sentinels) = scheme
-            .strip_suffix("+sentinel")
-            .map_or((scheme, false), |it| (it, true));
-        let is_tls = match scheme {
+        let has_sentinels = scheme.ends_with("+sentinel");
+        let is_tls = match scheme.strip_suffix("+sentinel").unwrap_or(scheme) {
             "redis" | "valkey" => false,
             "rediss" | "valkeys" => true,
             _ => return None,
         };
+
         let mut parts = rest.strip_suffix('/').unwrap_or(rest).split('/');
         let default_port = if has_sentinels {
             SENTINEL_PORT
@@ -42,21 +42,23 @@ impl Scalar for ServerUrl {
         let servers: Box<[_]> = parts
             .next()?
             .split(',')
-            .map(|it| server(it, default_port))
+            .map(|address| server(address, default_port))
             .collect::<Option<_>>()?;
-        let is_name = |it: &&str| {
-            !it.is_empty()
-                && it
-                    .bytes()
-                    .all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it))
-        };
+
         let primary = if has_sentinels {
-            Some(parts.next().filter(is_name)?.into())
+            Some(parts.next().filter(|name| is_primary_name(name))?.into())
         } else {
             None
         };
-        let database = parts.next().map_or(Ok(0), str::parse).ok()?;
-        (parts.next().is_none() && servers.len() <= MAX_SERVERS).then_some(Self {
+        let database = match parts.next() {
+            Some(number) => number.parse().ok()?,
+            None => 0,
+        };
+        if parts.next().is_some() || servers.len() > MAX_SERVERS {
+            return None;
+        }
+
+        Some(Self {
             is_tls,
             servers,
             primary,
@@ -83,6 +85,10 @@ impl Scalar for ServerUrl {
     }
 }
 
+fn is_primary_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    !name.is_empty() && name.bytes().all(is_allowed)
+}
 fn server(text: &str, default_port: u16) -> Option<(String, u16)> {
     let url = HttpUrl::parse_trusted(&format!("http://{text}"))
         .ok()
@@ -105,6 +111,7 @@ impl fmt::Display for ServerUrl {
         };
         let scheme = if *is_tls { "rediss" } else { "redis" };
         let servers = Vec::from_iter(servers.iter().map(server));
+
         match primary {
             Some(name) => write!(
                 f,

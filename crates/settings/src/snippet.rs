@@ -27,6 +27,13 @@ pub struct SettingSnippet<const FOR_SERVERS: bool> {
 }
 
 impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
+    const CONTEXT: Context = if FOR_SERVERS {
+        Context::Server
+    } else {
+        Context::Route
+    };
+
+    /// Parses a snippet. For a location snippet, `server` has the named locations that it can use.
     /// Unsupported directives are ignored unless they may restrict access.
     fn read(raw: &Raw, http: &HttpSnippet, server: Option<&Snippet>) -> Result<Self, Invalid> {
         let written = raw.to_string();
@@ -39,17 +46,7 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
         if written.trim().is_empty() && inherited.is_empty() {
             return Ok(Self::default());
         }
-        let context = if FOR_SERVERS {
-            Context::Server
-        } else {
-            Context::Route
-        };
-        let is_read = |name: &str| variable_names(&written).any(|it| it.eq_ignore_ascii_case(name));
-        let defined = variables
-            .iter()
-            .filter(|name| is_read(name))
-            .cloned()
-            .collect();
+
         let invalid = |error: &dyn Display| Invalid {
             value: written.chars().take(80).collect(),
             expected: format!("a snippet that can be applied: {error}"),
@@ -58,20 +55,32 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
             dispensable: is_harmless,
             variables,
         };
-        let mut snippet = Snippet::parse(&format!("{inherited}{written}"), context, origin)
+        let mut snippet = Snippet::parse(&format!("{inherited}{written}"), Self::CONTEXT, origin)
             .map_err(|error| invalid(&error))?;
-        let of_http = Snippet::parse(&inherited, context, origin).unwrap_or_default();
+
+        // The inherited text is parsed alone to count the rules that came from it.
+        let of_http = Snippet::parse(&inherited, Self::CONTEXT, origin).unwrap_or_default();
         replace_inherited(&mut snippet.rates.rules, of_http.rates.rules.len());
         replace_inherited(&mut snippet.error_rules, of_http.error_rules.len());
-        let missing = snippet
-            .missing_pages()
-            .filter(|name| server.is_none_or(|it| it.page(name).is_none()));
-        let foreign_pages = missing.map(str::to_owned).collect();
+
         if let Some(zone) = snippet.zones.iter().find(|zone| !http.has_zone(zone)) {
             return Err(invalid(&format!(
                 "http-snippet does not define the zone {zone:?}"
             )));
         }
+
+        let is_read =
+            |name: &str| variable_names(&written).any(|read| read.eq_ignore_ascii_case(name));
+        let defined = variables
+            .iter()
+            .filter(|name| is_read(name))
+            .cloned()
+            .collect();
+        let foreign_pages = snippet
+            .missing_pages()
+            .filter(|name| server.is_none_or(|server| server.page(name).is_none()))
+            .map(str::to_owned)
+            .collect();
         Ok(Self {
             written,
             parsed: Some(snippet.into()),
@@ -91,22 +100,24 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
         let Some(snippet) = &self.parsed else {
             return Vec::new();
         };
-        let names = (!snippet.left_out.is_empty()).then(|| snippet.left_out.join(", "));
-        let directives = names.map(|names| {
-            format!("is applied without these directives, which are not supported: {names}")
-        });
-        let variables = (!snippet.gaps.listed.is_empty()).then(|| snippet.gaps.to_string());
-        let pages = self.foreign_pages.iter().map(|name| {
-            format!(
-                "has no location {name} that ends with `return`: `error_page` applies only on hosts whose \
-                 server-snippet has one"
-            )
-        });
-        directives
-            .into_iter()
-            .chain(variables)
-            .chain(pages)
-            .collect()
+
+        let mut notices = Vec::new();
+        if !snippet.left_out.is_empty() {
+            let names = snippet.left_out.join(", ");
+            notices.push(format!(
+                "is applied without these directives, which are not supported: {names}"
+            ));
+        }
+        if !snippet.gaps.listed.is_empty() {
+            notices.push(snippet.gaps.to_string());
+        }
+        for name in &self.foreign_pages {
+            notices.push(format!(
+                "has no location {name} that ends with `return`: `error_page` applies only on \
+                 hosts whose server-snippet has one"
+            ));
+        }
+        notices
     }
 }
 

@@ -6,6 +6,7 @@ use serde_json::Value as Json;
 use super::field::Unit;
 use super::value::Scalar;
 
+/// The user agents that get no gzip, as a regular expression that ignores case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserAgents {
     written: String,
@@ -16,7 +17,11 @@ pub struct UserAgents {
 
 impl UserAgents {
     pub fn include(&self, agent: &[u8]) -> bool {
-        self.pattern.is_match(agent) && !self.unless.as_ref().is_some_and(|it| it.is_match(agent))
+        self.pattern.is_match(agent)
+            && !self
+                .unless
+                .as_ref()
+                .is_some_and(|unless| unless.is_match(agent))
     }
 }
 
@@ -31,19 +36,23 @@ impl Scalar for UserAgents {
         } else {
             text
         };
+
+        // `A(?!.*B)` becomes two expressions: an agent must match `A`, but not `A.*B`.
+        let compile = |text: &str| BoundedRegex::with(text, options, Bounds::USUAL).ok();
         let split = pattern
             .strip_suffix(')')
-            .and_then(|it| it.rsplit_once("(?!.*"));
-        let (pattern, unless) =
-            split.map_or((pattern, None), |(pattern, unless)| (pattern, Some(unless)));
-        let compile = |text: &str| BoundedRegex::with(text, options, Bounds::USUAL);
+            .and_then(|open| open.rsplit_once("(?!.*"));
+        let (pattern, unless) = match split {
+            Some((start, excluded)) => (
+                start,
+                Some(compile(&format!("(?:{start}).*(?:{excluded})"))?),
+            ),
+            None => (pattern, None),
+        };
         Some(Self {
             written: text.into(),
-            pattern: compile(pattern).ok()?,
-            unless: unless
-                .map(|it| compile(&format!("(?:{pattern}).*(?:{it})")))
-                .transpose()
-                .ok()?,
+            pattern: compile(pattern)?,
+            unless,
         })
     }
 

@@ -16,6 +16,7 @@ use portcullis_base::outgoing::lookup::loopback_addresses;
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value as Json;
 
+/// How the value of a setting is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// No unit.
@@ -57,6 +58,7 @@ impl fmt::Display for Raw {
     }
 }
 
+/// A value that cannot be parsed as the type of its setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{value:?} is not {expected}")]
 pub struct Invalid {
@@ -419,34 +421,38 @@ pub fn parse_duration_up_to(text: &str, max: Duration) -> Option<Duration> {
     if let Ok(seconds) = text.parse() {
         return Some(Duration::from_secs(seconds)).filter(|total| *total <= max);
     }
+
     let mut total = Duration::ZERO;
     let mut rest = text;
     while !rest.is_empty() {
-        let (digits, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
-        let (unit, tail) = tail.split_at(
-            tail.find(|c: char| !c.is_ascii_alphabetic())
-                .unwrap_or(tail.len()),
-        );
-        let millis: u64 = match unit {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            _ => return None,
-        };
-        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-        let scale = 10_u64.checked_pow(fraction.len().try_into().ok()?)?;
-        let scaled = [whole, fraction]
-            .concat()
-            .parse::<u64>()
-            .ok()?
-            .checked_mul(millis)?;
-        let part = scaled.is_multiple_of(scale).then_some(scaled / scale)?;
-        total = total.checked_add(Duration::from_millis(part))?;
+        let (number, tail) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+        let unit_end = tail.find(|c: char| !c.is_ascii_alphabetic());
+        let (unit, tail) = tail.split_at(unit_end.unwrap_or(tail.len()));
+        total = total.checked_add(parse_duration_part(number, unit)?)?;
         rest = tail.trim_start();
     }
     (!text.is_empty() && total <= max).then_some(total)
+}
+
+fn parse_duration_part(number: &str, unit: &str) -> Option<Duration> {
+    let unit_millis: u64 = match unit {
+        "ms" => 1,
+        "s" => 1_000,
+        "m" => 60_000,
+        "h" => 3_600_000,
+        "d" => 86_400_000,
+        _ => return None,
+    };
+
+    // Integers keep the result exact: `1.25` is 125 / 100.
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let denominator = 10_u64.checked_pow(fraction.len().try_into().ok()?)?;
+    let numerator: u64 = [whole, fraction].concat().parse().ok()?;
+    let scaled = numerator.checked_mul(unit_millis)?;
+    if !scaled.is_multiple_of(denominator) {
+        return None;
+    }
+    Some(Duration::from_millis(scaled / denominator))
 }
 
 /// Uses the largest unit without a remainder.
@@ -461,7 +467,7 @@ pub(super) fn format_duration(duration: Duration) -> String {
     }
 }
 
-/// Not case-sensitive.
+/// Parses a size such as `512` or `8k`. The suffix may have either case.
 fn parse_size(text: &str) -> Option<u64> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let shift = match text.get(digits.len()..)? {

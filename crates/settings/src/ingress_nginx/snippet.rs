@@ -59,10 +59,11 @@ const MAX_NAMED: usize = 100;
 
 fn treatment(snippet: &str) -> Treatment {
     let restricting = unsafe_to_ignore(snippet);
-    let others = directives(snippet, |is_safe| is_safe);
+    let others = directive_names(snippet, |outline| outline.is_safe);
     if restricting.is_empty() {
         return Treatment::Unsupported(never_executed(snippet).into());
     }
+
     let mut why = format!(
         "{NEVER_EXECUTED}, and `{}` may restrict access",
         restricting.join("`, `")
@@ -76,12 +77,12 @@ fn treatment(snippet: &str) -> Treatment {
 /// The directives of `http-snippet`, by what becomes of them.
 #[derive(Default)]
 pub struct HttpParts<'a> {
-    /// Of variables and zones.
+    /// The definitions of variables and zones.
     pub definitions: Vec<&'a str>,
     /// They have the same effect at the start of `server-snippet`.
     pub inherited: String,
-    /// Of the rest. The first `server` block that only redirects to HTTPS, as in the layout of ingress-nginx for AWS,
-    /// becomes `redirect-port`.
+    /// What becomes of the rest. The first `server` block that only redirects to HTTPS, as in the
+    /// layout of ingress-nginx for AWS, becomes `redirect-port`.
     pub treatments: Vec<Treatment>,
 }
 
@@ -89,57 +90,84 @@ impl<'a> HttpParts<'a> {
     pub fn of(snippet: &'a str) -> Self {
         let mut parts = Self::default();
         let mut rest = String::new();
-        let mut words = Words(snippet);
-        let mut block = Vec::new();
-        let mut start = 0;
-        let mut depth = 0_usize;
-        while let Some(word) = words.next() {
-            block.push(word);
-            depth = (depth + usize::from(word == "{")).saturating_sub(usize::from(word == "}"));
-            if depth > 0 || !matches!(word, "}" | ";") {
-                continue;
-            }
-            let end = snippet.len() - words.0.len();
-            let text = snippet
-                .get(std::mem::replace(&mut start, end)..end)
-                .unwrap_or_default();
-            match block[..] {
+        let (statements, incomplete) = split_statements(snippet);
+        for Statement { text, words } in statements {
+            match words[..] {
                 ["map" | "geo" | "geoip2", .., "}"]
                 | ["limit_req_zone" | "limit_req_status", .., ";"]
                 | ["limit_req_dry_run", "on" | "off", ";"] => parts.definitions.push(text),
                 ["limit_req" | "error_page", .., ";"] => parts.inherited += text,
-                _ => match redirect(&block).filter(|_| parts.treatments.is_empty()) {
-                    Some((port, code)) => {
-                        let set =
-                            |key, value: u16| Treatment::SameAs(key, Raw::Text(value.to_string()));
-                        parts.treatments =
-                            vec![set("redirect-port", port), set("redirect-port-code", code)];
+                _ => match https_redirect(&words) {
+                    Some((port, code)) if parts.treatments.is_empty() => {
+                        parts.treatments = vec![
+                            same_as("redirect-port", port),
+                            same_as("redirect-port-code", code),
+                        ];
                     }
-                    None => rest += text,
+                    _ => rest += text,
                 },
             }
-            block.clear();
         }
-        rest += snippet.get(start..).unwrap_or_default();
-        parts
-            .treatments
-            .extend(Words(&rest).next().map(|_| treatment(&rest)));
+
+        rest += incomplete;
+        if Words(&rest).next().is_some() {
+            parts.treatments.push(treatment(&rest));
+        }
         parts
     }
 }
 
-/// The port and the status code, if `block` is such a server.
-fn redirect(block: &[&str]) -> Option<(u16, u16)> {
+fn same_as(key: &'static str, value: u16) -> Treatment {
+    Treatment::SameAs(key, Raw::Text(value.to_string()))
+}
+
+/// A top-level directive, up to its `;` or the end of its block.
+struct Statement<'a> {
+    text: &'a str,
+    words: Vec<&'a str>,
+}
+
+/// Returns the complete statements of `snippet`, and the text after the last one.
+fn split_statements(snippet: &str) -> (Vec<Statement<'_>>, &str) {
+    let mut statements = Vec::new();
+    let mut unread = Words(snippet);
+    let mut words = Vec::new();
+    let mut start = 0;
+    let mut depth = 0_usize;
+    while let Some(word) = unread.next() {
+        words.push(word);
+        match word {
+            "{" => depth += 1,
+            "}" => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+
+        if depth == 0 && matches!(word, "}" | ";") {
+            let end = snippet.len() - unread.0.len();
+            statements.push(Statement {
+                text: snippet.get(start..end).unwrap_or_default(),
+                words: std::mem::take(&mut words),
+            });
+            start = end;
+        }
+    }
+    (statements, snippet.get(start..).unwrap_or_default())
+}
+
+/// The port and the status code, if `block` is a server that only redirects one port to HTTPS.
+fn https_redirect(block: &[&str]) -> Option<(u16, u16)> {
+    let body = block.strip_prefix(&["server", "{"])?;
+
     let mut port = None;
     let mut code = None;
-    for directive in block
-        .strip_prefix(&["server", "{"])?
-        .split(|word| matches!(*word, "{" | "}" | ";"))
-    {
+    for directive in body.split(|word| matches!(*word, "{" | "}" | ";")) {
         match directive {
             ["listen", address, options @ ..] if !options.contains(&"ssl") => {
                 let number = address.rsplit(':').next()?.parse().ok()?;
-                (*port.get_or_insert(number) == number).then_some(())?;
+                if port.is_some_and(|earlier| earlier != number) {
+                    return None;
+                }
+                port = Some(number);
             }
             [
                 "return",
@@ -159,57 +187,85 @@ fn redirect(block: &[&str]) -> Option<(u16, u16)> {
             _ => return None,
         }
     }
-    port.zip(code)
+    Some((port?, code?))
 }
 
 /// The reason for which a snippet is ignored, with its directives.
 pub(super) fn never_executed(snippet: &str) -> String {
-    match directives(snippet, |_| true).join("`, `") {
-        names if names.is_empty() => NEVER_EXECUTED.into(),
-        names => {
-            let recipe = if names.contains("proxy_cache") {
-                "; for a cache, see docs/companions.md#a-cache"
-            } else {
-                ""
-            };
-            format!("{NEVER_EXECUTED}, so these directives have no effect: `{names}`{recipe}")
-        }
+    let names = directive_names(snippet, |_| true).join("`, `");
+    if names.is_empty() {
+        return NEVER_EXECUTED.into();
     }
+
+    let recipe = if names.contains("proxy_cache") {
+        "; for a cache, see docs/companions.md#a-cache"
+    } else {
+        ""
+    };
+    format!("{NEVER_EXECUTED}, so these directives have no effect: `{names}`{recipe}")
 }
 
 /// Returns the directives that may restrict access, or that keep a header field of the client from backends.
 fn unsafe_to_ignore(snippet: &str) -> Vec<&str> {
-    directives(snippet, |is_safe| !is_safe)
+    directive_names(snippet, |outline| !outline.is_safe)
 }
 
-/// `is_wanted` gets whether a directive is safe to ignore. The content of blocks is skipped.
-fn directives(snippet: &str, is_wanted: fn(bool) -> bool) -> Vec<&str> {
-    let mut found = Vec::new();
-    let mut add = |name, is_safe| {
-        found.extend(
-            (is_wanted(is_safe) && found.len() < MAX_NAMED && !found.contains(&name))
-                .then_some(name),
-        );
-    };
-    let mut depth = 0_usize;
-    let mut directive = None;
-    for word in Words(snippet) {
-        match (word, directive) {
-            ("{", Some(name)) if depth == 0 => add(name, DEFINITIONS.contains(&name)),
-            (";", Some(name)) if depth == 0 => {
-                add(name, is_harmless(name) && !name.ends_with("_input_headers"))
-            }
-            _ => {}
-        }
-        match word {
-            "{" => (depth, directive) = (depth + 1, None),
-            "}" => (depth, directive) = (depth.saturating_sub(1), None),
-            ";" => directive = None,
-            _ => directive = directive.or(Some(word)),
+/// The names of the wanted top-level directives, each once.
+fn directive_names(snippet: &str, is_wanted: fn(&Outline<'_>) -> bool) -> Vec<&str> {
+    let mut names = Vec::new();
+    for outline in outlines(snippet) {
+        if is_wanted(&outline) && names.len() < MAX_NAMED && !names.contains(&outline.name) {
+            names.push(outline.name);
         }
     }
+    names
+}
+
+/// A top-level directive without its arguments and its block.
+struct Outline<'a> {
+    name: &'a str,
+    /// Whether ignoring the directive cannot widen access.
+    is_safe: bool,
+}
+
+fn outlines(snippet: &str) -> Vec<Outline<'_>> {
+    let mut found = Vec::new();
+    let mut depth = 0_usize;
+    let mut current = None;
+    for word in Words(snippet) {
+        match word {
+            "{" => {
+                if let Some(name) = current.take()
+                    && depth == 0
+                {
+                    let is_safe = DEFINITIONS.contains(&name);
+                    found.push(Outline { name, is_safe });
+                }
+                depth += 1;
+            }
+            ";" => {
+                if let Some(name) = current.take()
+                    && depth == 0
+                {
+                    let is_safe = is_harmless(name) && !name.ends_with("_input_headers");
+                    found.push(Outline { name, is_safe });
+                }
+            }
+            "}" => {
+                current = None;
+                depth = depth.saturating_sub(1);
+            }
+            _ => current = current.or(Some(word)),
+        }
+    }
+
     // An incomplete directive counts as unknown.
-    directive.into_iter().for_each(|name| add(name, false));
+    if let Some(name) = current {
+        found.push(Outline {
+            name,
+            is_safe: false,
+        });
+    }
     found
 }
 
@@ -234,6 +290,7 @@ impl<'a> Iterator for Words<'a> {
                 None => break,
             }
         }
+
         let first = self.0.chars().next()?;
         let end = match first {
             '{' | '}' | ';' => 1,
@@ -257,6 +314,7 @@ fn word_end(text: &str) -> usize {
 
 /// Returns the end of the string at the start of `text`. Quotes can be escaped.
 fn string_end(text: &str, quote: char) -> usize {
+    // The opening quote is skipped as if it were escaped.
     let mut escaped = true;
     for (at, c) in text.char_indices() {
         if c == quote && !escaped {

@@ -30,6 +30,7 @@ pub(super) fn parse(file: &Path, text: &str) -> Result<Document, LoadError> {
         .ok()
         .and_then(|header| header.kind);
     let is_manifest = kind.is_some();
+
     let entries = match kind {
         None => read::<Option<Entries>>(file, text)?,
         Some(kind) if kind.value == "ConfigMap" => read::<Manifest>(file, text)?.data,
@@ -50,11 +51,11 @@ pub(super) fn parse(file: &Path, text: &str) -> Result<Document, LoadError> {
 
 fn read<T: DeserializeOwned>(file: &Path, text: &str) -> Result<T, LoadError> {
     let mut options = crate::yaml::options();
-    (options.strict_booleans, options.with_snippet) = (true, false);
-    (
-        options.leading_zero_numbers_as_strings,
-        options.underscored_numbers_as_strings,
-    ) = (true, true);
+    options.strict_booleans = true;
+    options.with_snippet = false;
+    options.leading_zero_numbers_as_strings = true;
+    options.underscored_numbers_as_strings = true;
+
     serde_saphyr::from_str_with_options(text, options).map_err(|error| {
         let line = error.location().map_or(0, |location| location.line());
         let message = error.render_with_formatter(&UserMessageFormatter);

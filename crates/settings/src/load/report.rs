@@ -38,6 +38,7 @@ pub struct Notice {
     pub message: String,
 }
 
+/// Why no settings were loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     #[error("cannot read settings file {}: {source}", printable(file.display()))]
@@ -53,6 +54,7 @@ pub enum LoadError {
     Problems(Vec<SettingProblem>),
 }
 
+/// An error in one setting, with the place where it was set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}{}: {fault}", origin.prefix(), origin.format_key(key))]
 pub struct SettingProblem {
@@ -62,6 +64,7 @@ pub struct SettingProblem {
     pub fault: SettingError,
 }
 
+/// What is wrong with one setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {
     #[error("unknown setting{}", nearest.map(|key| format!(", did you mean {key}?")).unwrap_or_default())]
@@ -143,6 +146,7 @@ impl Notice {
             0 => self.message.clone(),
             line => format!("line {line}: {}", self.message),
         };
+
         let field = self.origin.format_key(&self.key);
         Diagnostic {
             severity: self.severity,

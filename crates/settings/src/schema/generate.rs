@@ -29,6 +29,7 @@ macro_rules! table {
         $field:ident: $type:ty = $default:expr,
         $class:ident $(($reason:literal))? $(+ $mark:ident)?, $unit:ident $(($counted:literal))?, $example:literal;
     )+) => {
+        /// The value of every setting.
         #[derive(Clone, Debug, PartialEq)]
         pub struct Settings {
             $($(#[doc = $doc])+ pub $field: $type,)+
@@ -40,7 +41,7 @@ macro_rules! table {
             }
         }
 
-        /// In the order of the documentation.
+        /// The description of every setting, in the order of the documentation.
         pub const FIELDS: &[Field] = &[$(Field {
             key: {
                 const KEY: &[u8] = &kebab_case::<{ stringify!($field).len() }>(stringify!($field));
@@ -63,7 +64,7 @@ macro_rules! table {
         },)+];
 
         impl Settings {
-            /// Returns the differences to `new`.
+            /// Returns the settings that differ in `new`, each with its class.
             pub fn diff(&self, new: &Self) -> Vec<SettingChange> {
                 let Self { $($field,)+ } = self;
                 let differs = [$(*$field != new.$field,)+];
