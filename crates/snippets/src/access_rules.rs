@@ -14,6 +14,7 @@ pub enum Satisfy {
     Any,
 }
 
+/// The `allow` and `deny` directives of a block, in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccessRules {
     rules: Vec<Rule>,
@@ -42,17 +43,20 @@ impl MethodRule {
     }
 }
 
+/// Parses a network, or a single address as a network.
+pub(super) fn parse_network(text: &str) -> Option<IpNet> {
+    match text.parse::<IpNet>() {
+        Ok(network) => Some(network),
+        Err(_) => text.parse::<IpAddr>().ok().map(IpNet::from),
+    }
+}
+
 impl AccessRules {
     /// Adds a rule; `None` if `who` is neither `all` nor a network.
     pub fn add(&mut self, allows: bool, who: &str) -> Option<()> {
-        let network = || {
-            who.parse::<IpNet>()
-                .or_else(|_| who.parse::<IpAddr>().map(IpNet::from))
-        };
-        let network = if who == "all" {
-            None
-        } else {
-            Some(network().ok()?)
+        let network = match who {
+            "all" => None,
+            _ => Some(parse_network(who)?),
         };
         self.rules.push(Rule { allows, network });
         Some(())
@@ -76,11 +80,18 @@ impl AccessRules {
         if !work::spend(4 * self.rules.len()) {
             return Some(false);
         }
+
         let client = client.to_canonical();
-        let matches = |rule: &&Rule| rule.network.is_none_or(|network| network.contains(&client));
         let outer = self.outer.as_ref().and_then(|outer| outer.outcome(client));
-        let own = self.rules.iter().find(matches).map(|rule| rule.allows);
-        own.filter(|_| outer != Some(false)).or(outer)
+        if outer == Some(false) {
+            return outer;
+        }
+
+        let matches = |rule: &&Rule| rule.network.is_none_or(|network| network.contains(&client));
+        match self.rules.iter().find(matches) {
+            Some(rule) => Some(rule.allows),
+            None => outer,
+        }
     }
 
     /// Without a matching rule the client is allowed.

@@ -2,10 +2,10 @@
 
 use super::request_text::RequestText;
 
-/// In lower case. `text/html` is always included, and `*` includes all.
+/// Media types in lower case. `text/html` is always included, and `*` includes all.
 pub type MediaTypes = Box<[String]>;
 
-/// `None` inherits the value of the enclosing block.
+/// The directives of a block for response bodies. `None` inherits from the enclosing block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BodyRules {
     /// Texts and their replacements. Any of them override all of the enclosing block.

@@ -7,6 +7,7 @@ use portcullis_base::work;
 
 use super::replacements::edit;
 
+/// One `proxy_cookie_flags` directive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CookieFlags {
     pub cookies: Cookies,
@@ -14,7 +15,7 @@ pub struct CookieFlags {
     attributes: [Option<&'static str>; 3],
 }
 
-/// Names ignore case.
+/// The cookies that a directive covers. Names ignore case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cookies {
     All,
@@ -59,25 +60,29 @@ impl CookieFlags {
         let mut parts: Vec<_> = cookie.split(';').map(str::trim).collect();
         for (name, new) in ATTRIBUTES.into_iter().zip(self.attributes) {
             let Some(new) = new else { continue };
-            let is_it = |part: &str| {
-                part.split('=')
-                    .next()
-                    .is_some_and(|it| it.trim().eq_ignore_ascii_case(name))
-            };
+
+            // The first part is the cookie itself, which can have the name of an attribute.
             let mut is_present = false;
-            for part in parts.iter_mut().skip(1).filter(|part| is_it(part)) {
+            for part in parts.iter_mut().skip(1).filter(|part| has_name(part, name)) {
                 is_present = true;
                 if !part.eq_ignore_ascii_case(new) {
                     *part = new;
                 }
             }
-            parts.extend((!is_present).then_some(new));
+            if !is_present {
+                parts.push(new);
+            }
         }
+
         parts.retain(|part| !part.is_empty());
         parts.join("; ")
     }
 }
 
+fn has_name(attribute: &str, name: &str) -> bool {
+    let own = attribute.split('=').next().unwrap_or_default();
+    own.trim().eq_ignore_ascii_case(name)
+}
 /// Applies the first rule that covers a cookie.
 pub fn apply(rules: &[CookieFlags], headers: &mut Fields) {
     edit(headers, SET_COOKIE, |cookie| {

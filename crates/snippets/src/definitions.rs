@@ -10,7 +10,8 @@ use ipnet::IpNet;
 use portcullis_base::regex::{BoundedRegex, Bounds, Options};
 use portcullis_base::work;
 
-use super::directives::declarations::named_groups;
+use super::access_rules::parse_network;
+use super::directives::declarations::{group_number, named_groups};
 use super::geoip::{DatabaseFile, NoData, RecordField};
 use super::locations::matches_path;
 use super::rate_rules::{self, Zone};
@@ -29,6 +30,10 @@ const MAX_NEEDS: usize = 8;
 /// Work units.
 const LOOKUP_COST: usize = 100;
 
+/// The names of definitions that are not supported, each with the reason.
+type Refused = Vec<(String, &'static str)>;
+
+/// The variables and zones of `http-snippet`, which all snippets share.
 #[derive(Debug, Default)]
 pub struct Definitions {
     /// The variables that every snippet can read, in lower case.
@@ -54,6 +59,7 @@ struct Definition {
     table: Table,
 }
 
+/// Maps the value of `source` to the value of a variable.
 #[derive(Debug)]
 struct Table {
     source: RequestText,
@@ -64,7 +70,7 @@ struct Table {
 #[derive(Debug)]
 enum Entries {
     Map(Map),
-    /// With the lengths of their prefixes.
+    /// The networks, and the lengths of their prefixes.
     Geo(HashMap<IpNet, RequestText>, BTreeSet<u8>),
     Database(RecordField),
 }
@@ -78,76 +84,67 @@ struct Map {
 }
 
 impl Definitions {
-    /// Also returns the names of the definitions that are not supported, each with the reason.
-    pub fn read(
-        directives: Vec<Directive>,
-        mut assigned: Vec<Box<str>>,
-    ) -> (Self, Vec<(String, &'static str)>) {
+    /// Returns the definitions, and the names of those that are not supported with the reason.
+    /// `assigned` are the variables that the snippets of the settings assign.
+    pub fn read(directives: Vec<Directive>, mut assigned: Vec<Box<str>>) -> (Self, Refused) {
         let mut waiting: Vec<_> = directives
             .into_iter()
             .flat_map(one_for_each_variable)
             .collect();
-        // Through one of these, a definition could read itself, or one that is refused.
+
+        // A name that is both assigned and defined counts as defined. Otherwise a definition could
+        // read itself through it, or one that is refused.
         assigned.retain(|name| {
-            waiting.iter().all(|it| {
-                !variable(it)
-                    .trim_start_matches('$')
-                    .eq_ignore_ascii_case(name)
-            })
+            !waiting
+                .iter()
+                .any(|directive| bare_variable(directive).eq_ignore_ascii_case(name))
         });
         let mut all = Self {
             assigned,
             ..Self::default()
         };
+
         let mut refused = Vec::new();
-        let excess = waiting.split_off(waiting.len().min(MAX_DEFINITIONS));
-        refused.extend(
-            excess
-                .iter()
-                .map(|it| (variable(it).into(), "there are more than 128 definitions")),
-        );
-        let rates: Vec<_> = waiting
-            .extract_if(.., |it| it.name.starts_with("limit_req"))
-            .collect();
-        let mut defined = HashSet::new();
-        waiting.reverse();
-        let replaced =
-            waiting.extract_if(.., |it| !defined.insert(variable(it).to_ascii_lowercase()));
-        refused.extend(replaced.map(|it| {
-            (
-                variable(&it).into(),
-                "it is defined twice, and the last one applies",
-            )
-        }));
-        waiting.reverse();
+        for excess in waiting.split_off(waiting.len().min(MAX_DEFINITIONS)) {
+            refused.push((
+                variable(&excess).into(),
+                "there are more than 128 definitions",
+            ));
+        }
+
+        // Zones come last, because their keys can read the variables.
+        let (rates, mut variables): (Vec<_>, Vec<_>) = waiting
+            .into_iter()
+            .partition(|directive| directive.name.starts_with("limit_req"));
+        remove_replaced(&mut variables, &mut refused);
+        all.add_in_dependency_order(variables, &mut refused);
+        for directive in rates {
+            if let Err(why) = all.add_rate(&directive) {
+                refused.push((directive.name, why));
+            }
+        }
+        (all, refused)
+    }
+
+    /// Each round adds the definitions that read none of those that are still waiting.
+    fn add_in_dependency_order(&mut self, mut waiting: Vec<Directive>, refused: &mut Refused) {
         for _ in 0..MAX_DEPTH {
             let names: Vec<_> = waiting
                 .iter()
-                .map(|it| variable(it).trim_start_matches('$').to_owned())
+                .map(|directive| bare_variable(directive).to_owned())
                 .collect();
             let is_waiting = |read: &str| names.iter().any(|name| name.eq_ignore_ascii_case(read));
-            for ready in waiting.extract_if(.., |it| !inputs(it).any(is_waiting)) {
-                refused.extend(
-                    all.add(&ready)
-                        .err()
-                        .map(|why| (variable(&ready).into(), why)),
-                );
+            for ready in waiting.extract_if(.., |directive| !inputs(directive).any(is_waiting)) {
+                if let Err(why) = self.add(&ready) {
+                    refused.push((variable(&ready).into(), why));
+                }
             }
         }
-        refused.extend(waiting.iter().map(|it| {
-            (
-                variable(it).into(),
-                "it is in a cycle, or in a chain of more than 8",
-            )
-        }));
-        for directive in rates {
-            refused.extend(
-                all.add_rate(&directive)
-                    .err()
-                    .map(|why| (directive.name, why)),
-            );
+
+        for directive in &waiting {
+            let why = "it is in a cycle, or in a chain of more than 8";
+            refused.push((variable(directive).into(), why));
         }
-        (all, refused)
     }
 
     pub fn zone(&self, name: &str) -> Option<&Zone> {
@@ -158,27 +155,32 @@ impl Definitions {
     pub fn dependent(&self) -> impl Iterator<Item = (&str, &[Box<str>])> {
         self.all
             .iter()
-            .filter(|it| !it.needs.is_empty())
-            .map(|it| (&*it.name, &*it.needs))
+            .filter(|definition| !definition.needs.is_empty())
+            .map(|definition| (&*definition.name, &*definition.needs))
     }
 
     fn find(&self, name: &str) -> Option<&Definition> {
         self.all
             .iter()
-            .find(|it| it.name.eq_ignore_ascii_case(name))
+            .find(|definition| definition.name.eq_ignore_ascii_case(name))
     }
 
+    /// The variables that `directive` reads and that only an Ingress can assign.
     fn needs_of(&self, directive: &Directive) -> BTreeSet<Box<str>> {
         let mut needs = BTreeSet::new();
         for name in inputs(directive) {
-            match self.find(name) {
-                Some(definition) => needs.extend(definition.needs.iter().cloned()),
-                None if unknown_variables(&format!("${{{name}}}"), &self.assigned)
-                    .next()
-                    .is_none() => {}
-                None => _ = needs.insert(name.to_ascii_lowercase().into()),
+            if let Some(definition) = self.find(name) {
+                needs.extend(definition.needs.iter().cloned());
+                continue;
+            }
+
+            let written = format!("${{{name}}}");
+            if unknown_variables(&written, &self.assigned).next().is_some() {
+                needs.insert(name.to_ascii_lowercase().into());
             }
         }
+
+        // A value in a `map` can read the named groups of its own regular expression.
         let keys = directive
             .block
             .iter()
@@ -204,17 +206,21 @@ impl Definitions {
                 Some(rate_rules::status(first).ok_or("it needs a status from 400 to 599")?);
             return Ok(());
         }
-        let option = |name| arguments.iter().find_map(|it| it.strip_prefix(name));
-        let name = option("zone=").and_then(|it| it.split(':').next());
-        let stated = name.zip(option("rate=").and_then(rate_rules::interval));
-        let (name, interval) =
-            stated.ok_or("it needs a key, zone=NAME:SIZE and a rate such as rate=10r/s")?;
+
+        // What is left is `limit_req_zone`.
+        let option = |name| arguments.iter().find_map(|word| word.strip_prefix(name));
+        let name = option("zone=").and_then(|zone| zone.split(':').next());
+        let interval = option("rate=").and_then(rate_rules::interval);
+        let (Some(name), Some(interval)) = (name, interval) else {
+            return Err("it needs a key, zone=NAME:SIZE and a rate such as rate=10r/s");
+        };
         if self.zone(name).is_some() {
             return Err("the zone is defined twice, and the first definition applies");
         }
         if !self.needs_of(directive).is_empty() {
             return Err("its key can read only variables of the request and of the settings");
         }
+
         self.zones.push(Zone {
             name: name.into(),
             key: self.text(first)?,
@@ -235,6 +241,7 @@ impl Definitions {
         if needs.len() > MAX_NEEDS {
             return Err("it reads more than 8 variables that the settings do not assign");
         }
+
         let entries = directive.block.as_deref().unwrap_or_default();
         let table = match (&*directive.name, &*directive.arguments) {
             ("map", [source, _]) => self.map(source, entries),
@@ -243,7 +250,10 @@ impl Definitions {
             ("geoip2", [file, words @ .., _]) => self.geoip(file, words),
             _ => Err("it needs a source and a name"),
         }?;
-        self.names.extend(needs.is_empty().then(|| name.clone()));
+
+        if needs.is_empty() {
+            self.names.push(name.clone());
+        }
         self.all.push(Definition {
             name,
             needs: needs.into_iter().collect(),
@@ -262,8 +272,11 @@ impl Definitions {
         let replacing = self
             .assigned
             .iter()
-            .chain(self.all.iter().map(|it| &it.name));
-        own.extend(replacing.take_while(|_| text.contains('$')).cloned());
+            .chain(self.all.iter().map(|definition| &definition.name));
+        if text.contains('$') {
+            own.extend(replacing.cloned());
+        }
+
         let text = RequestText::parse_in_snippet(text, &own)
             .ok()
             .filter(|text| !text.is_late());
@@ -271,9 +284,10 @@ impl Definitions {
     }
 
     fn geoip(&mut self, file: &str, words: &[String]) -> Result<Table, &'static str> {
-        let option = |name| words.iter().find_map(|it| it.strip_prefix(name));
+        let option = |name| words.iter().find_map(|word| word.strip_prefix(name));
         let source = self.text(option("source=").unwrap_or("$remote_addr"))?;
         let default = RequestText::literal(option("default=").unwrap_or_default());
+
         let is_option =
             |word: &&String| word.starts_with("source=") || word.starts_with("default=");
         let steps: Vec<_> = words
@@ -282,7 +296,7 @@ impl Definitions {
             .cloned()
             .collect();
         if steps.iter().any(|step| step.contains('='))
-            || steps.first().is_some_and(|it| it == "metadata")
+            || steps.first().is_some_and(|step| step == "metadata")
         {
             return Err(
                 "its only options are `source=` and `default=`, and `metadata` is not supported",
@@ -293,19 +307,8 @@ impl Definitions {
                 "it needs the path of a value, such as `country iso_code`, and a semicolon",
             );
         }
-        let known = self
-            .databases
-            .iter()
-            .find(|it| it.path == Path::new(file))
-            .cloned();
-        let file = known.unwrap_or_else(|| {
-            let file = Arc::new(DatabaseFile {
-                path: file.into(),
-                contents: None.into(),
-            });
-            self.databases.push(file.clone());
-            file
-        });
+
+        let file = self.database(file);
         Ok(Table {
             source,
             default,
@@ -313,51 +316,37 @@ impl Definitions {
         })
     }
 
+    /// All variables of one file share its contents.
+    fn database(&mut self, path: &str) -> Arc<DatabaseFile> {
+        if let Some(known) = self
+            .databases
+            .iter()
+            .find(|file| file.path == Path::new(path))
+        {
+            return known.clone();
+        }
+
+        let file = Arc::new(DatabaseFile {
+            path: path.into(),
+            contents: None.into(),
+        });
+        self.databases.push(file.clone());
+        file
+    }
+
     fn map(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
         let mut map = Map::default();
         let mut default = RequestText::literal("");
-        for Directive {
-            name: key,
-            arguments,
-            block,
-        } in entries
-        {
-            match (&**key, &**arguments, block) {
+        for entry in entries {
+            match (&*entry.name, &*entry.arguments, &entry.block) {
                 ("hostnames", [], None) => map.has_hostnames = true,
+                // Values are looked up at each use anyway.
                 ("volatile", [], None) => {}
                 ("default", [value], None) => default = self.text(value)?,
                 (key, [value], None) if key.starts_with('~') => {
-                    let options = Options {
-                        ignores_case: key.starts_with("~*"),
-                        ..Options::default()
-                    };
-                    let text = key
-                        .strip_prefix("~*")
-                        .or(key.strip_prefix('~'))
-                        .unwrap_or(key);
-                    let pattern = BoundedRegex::with(text, options, Bounds::USUAL).map_err(
-                        |_| "a regular expression is invalid or too large, or has look-around or references",
-                    )?;
-                    let groups = named_groups(text);
-                    let number = |name: &str| {
-                        groups
-                            .iter()
-                            .find(|it| it.0 == name)
-                            .map(|it| format!("${{{}}}", it.1))
-                    };
-                    map.patterns
-                        .push((pattern, self.text(&replace_variables(value, number))?));
+                    map.patterns.push(self.pattern_entry(key, value)?);
                 }
-                (key, [value], None) if key != "include" => {
-                    let key = key.strip_prefix('\\').unwrap_or(key).to_ascii_lowercase();
-                    let value = self.text(value)?;
-                    if let Some(domain) = key.strip_prefix('.').filter(|_| map.has_hostnames) {
-                        map.texts
-                            .extend([(domain.into(), value.clone()), (format!("*{key}"), value)]);
-                    } else {
-                        map.texts.insert(key, value);
-                    }
-                }
+                (key, [value], None) if key != "include" => map.insert_text(key, self.text(value)?),
                 _ => {
                     return Err(
                         "each entry needs a key and a value, and `include` is not supported",
@@ -365,6 +354,7 @@ impl Definitions {
                 }
             }
         }
+
         Ok(Table {
             source: self.text(source)?,
             default,
@@ -372,27 +362,45 @@ impl Definitions {
         })
     }
 
+    /// Reads an entry of a `map` whose key starts with `~` or `~*`.
+    fn pattern_entry(
+        &self,
+        key: &str,
+        value: &str,
+    ) -> Result<(BoundedRegex, RequestText), &'static str> {
+        const UNSUPPORTED: &str =
+            "a regular expression is invalid or too large, or has look-around or references";
+        let options = Options {
+            ignores_case: key.starts_with("~*"),
+            ..Options::default()
+        };
+        let text = key
+            .strip_prefix("~*")
+            .or(key.strip_prefix('~'))
+            .unwrap_or(key);
+        let pattern = BoundedRegex::with(text, options, Bounds::USUAL).map_err(|_| UNSUPPORTED)?;
+
+        // A match returns its groups by number, so the value must refer to them in that way.
+        let groups = named_groups(text);
+        let value = replace_variables(value, |name| {
+            group_number(&groups, name).map(|number| format!("${{{number}}}"))
+        });
+        Ok((pattern, self.text(&value)?))
+    }
+
     fn geo(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
         let mut networks = HashMap::new();
         let mut default = RequestText::literal("");
-        for Directive {
-            name: key,
-            arguments,
-            ..
-        } in entries
-        {
-            let network = key
-                .parse::<IpNet>()
-                .ok()
-                .or_else(|| key.parse::<IpAddr>().ok().map(IpNet::from));
-            match (network, &**arguments) {
+        for entry in entries {
+            match (parse_network(&entry.name), &*entry.arguments) {
                 (Some(network), [value]) => {
-                    drop(networks.insert(network.trunc(), RequestText::literal(value)))
+                    networks.insert(network.trunc(), RequestText::literal(value));
                 }
-                (None, [value]) if key == "default" => default = RequestText::literal(value),
+                (None, [value]) if entry.name == "default" => default = RequestText::literal(value),
                 _ => return Err("each entry needs a network or `default`, and a value"),
             }
         }
+
         let lengths = networks.keys().map(IpNet::prefix_len).collect();
         Ok(Table {
             source: self.text(source)?,
@@ -407,28 +415,42 @@ impl Defined for Definitions {
         work::spend(8 * self.all.len());
         let table = &self.find(name)?.table;
         let source = table.source.fill(request);
+
         let found = match &table.entries {
             Entries::Map(map) => map.find(&source, table.source.is_path()),
             Entries::Geo(networks, lengths) => {
-                longest(networks, lengths, &source).map(|it| (it, Vec::new()))
+                longest_prefix_match(networks, lengths, &source).map(|value| (value, Vec::new()))
             }
             Entries::Database(field) => match field.find(&source) {
                 Ok(Some(value)) => return Some(value.into_bytes()),
                 Ok(None) => None,
                 Err(NoData) => {
-                    request.lacks_data.inspect(|it| it.set(true));
+                    if let Some(lacks_data) = request.lacks_data {
+                        lacks_data.set(true);
+                    }
                     None
                 }
             },
         };
+
         let (value, groups) = found.unwrap_or((&table.default, Vec::new()));
-        Some(
-            value
-                .with_variables(request)
-                .fill_groups(&groups)
-                .into_bytes(),
-        )
+        let value = value.with_variables(request).fill_groups(&groups);
+        Some(value.into_bytes())
     }
+}
+
+/// Keeps only the last definition of each variable.
+fn remove_replaced(directives: &mut Vec<Directive>, refused: &mut Refused) {
+    let mut seen = HashSet::new();
+    for directive in std::mem::take(directives).into_iter().rev() {
+        if seen.insert(variable(&directive).to_ascii_lowercase()) {
+            directives.push(directive);
+        } else {
+            let why = "it is defined twice, and the last one applies";
+            refused.push((variable(&directive).into(), why));
+        }
+    }
+    directives.reverse();
 }
 
 /// Turns each entry of a `geoip2` block into a directive with the file, its arguments and its variable.
@@ -438,6 +460,7 @@ fn one_for_each_variable(directive: Directive) -> Vec<Directive> {
     else {
         return vec![directive];
     };
+
     let split = |entry: &Directive| {
         let arguments = [file]
             .into_iter()
@@ -458,28 +481,33 @@ fn one_for_each_variable(directive: Directive) -> Vec<Directive> {
         .collect()
 }
 
-/// With its `$`.
+/// The variable that a directive defines, with its `$`.
 fn variable(directive: &Directive) -> &str {
     directive.arguments.last().map_or("", String::as_str)
+}
+
+fn bare_variable(directive: &Directive) -> &str {
+    variable(directive).trim_start_matches('$')
 }
 
 /// The variables that a definition reads.
 fn inputs(directive: &Directive) -> impl Iterator<Item = &str> {
     let sources = directive.arguments.iter().rev().skip(1);
-    let entries = directive
-        .block
-        .iter()
-        .flatten()
-        .filter(|_| directive.name == "map");
-    let values = entries.flat_map(|entry| &entry.arguments);
+    // The values of `geo` are literal.
+    let entries = match &directive.block {
+        Some(entries) if directive.name == "map" => entries.as_slice(),
+        _ => &[],
+    };
+    let values = entries.iter().flat_map(|entry| &entry.arguments);
     sources.chain(values).flat_map(|text| variable_names(text))
 }
 
-fn longest<'a>(
+fn longest_prefix_match<'a>(
     networks: &'a HashMap<IpNet, RequestText>,
     lengths: &BTreeSet<u8>,
     address: &str,
 ) -> Option<&'a RequestText> {
+    // As in nginx, an invalid address counts as 255.255.255.255.
     let address = address
         .parse()
         .unwrap_or(IpAddr::from([255; 4]))
@@ -492,49 +520,74 @@ fn longest<'a>(
 }
 
 impl Map {
+    fn insert_text(&mut self, key: &str, value: RequestText) {
+        let key = key.strip_prefix('\\').unwrap_or(key).to_ascii_lowercase();
+        // Among host names, `.example.com` stands for `example.com` and `*.example.com`.
+        if self.has_hostnames
+            && let Some(domain) = key.strip_prefix('.')
+        {
+            self.texts.insert(domain.into(), value.clone());
+            self.texts.insert(format!("*{key}"), value);
+        } else {
+            self.texts.insert(key, value);
+        }
+    }
+
     /// A plain key precedes the wildcards, and those precede the regular expressions, whose groups are returned too.
     fn find(&self, source: &str, is_path: bool) -> Option<(&RequestText, Vec<String>)> {
         if let Some(value) = self.by_text(&source.to_ascii_lowercase()) {
             return Some((value, Vec::new()));
         }
+
         // nginx does not try regular expressions on an empty value.
-        let mut patterns = self
-            .patterns
-            .iter()
-            .take_while(|_| !source.is_empty() && !work::is_exhausted());
-        let (pattern, value) = patterns.find(|(it, _)| {
-            if is_path {
-                matches_path(it, source)
-            } else {
-                it.is_match(source.as_bytes())
+        if source.is_empty() {
+            return None;
+        }
+
+        for (pattern, value) in &self.patterns {
+            if work::is_exhausted() {
+                break;
             }
-        })?;
-        Some((value, pattern.groups(source).unwrap_or_default()))
+            let matches = if is_path {
+                matches_path(pattern, source)
+            } else {
+                pattern.is_match(source.as_bytes())
+            };
+            if matches {
+                return Some((value, pattern.groups(source).unwrap_or_default()));
+            }
+        }
+        None
     }
 
     fn by_text(&self, source: &str) -> Option<&RequestText> {
-        let get = |key: &str| {
-            work::spend(LOOKUP_COST + key.len())
-                .then(|| self.texts.get(key))
-                .flatten()
-        };
         if !self.has_hostnames {
-            return get(source);
+            return self.get(source);
         }
+
         let name = source.strip_suffix('.').unwrap_or(source);
-        let parts = name.match_indices('.').map(|(at, _)| name.split_at(at));
-        get(name)
-            .or_else(|| {
-                parts
-                    .clone()
-                    .take_while(|_| !work::is_exhausted())
-                    .find_map(|(_, end)| get(&format!("*{end}")))
-            })
-            .or_else(|| {
-                parts
-                    .rev()
-                    .take_while(|_| !work::is_exhausted())
-                    .find_map(|(start, _)| get(&format!("{start}.*")))
-            })
+        if let Some(value) = self.get(name) {
+            return Some(value);
+        }
+
+        // The longest `*.example.com` comes first, then the longest `www.example.*`.
+        let splits = name.match_indices('.').map(|(at, _)| name.split_at(at));
+        let leading = splits.clone().map(|(_, end)| format!("*{end}"));
+        let trailing = splits.rev().map(|(start, _)| format!("{start}.*"));
+        let mut wildcards = leading.chain(trailing);
+        while !work::is_exhausted() {
+            if let Some(value) = self.get(&wildcards.next()?) {
+                return Some(value);
+            }
+        }
+        None
+    }
+
+    #[inline]
+    fn get(&self, key: &str) -> Option<&RequestText> {
+        if !work::spend(LOOKUP_COST + key.len()) {
+            return None;
+        }
+        self.texts.get(key)
     }
 }

@@ -20,9 +20,9 @@ use http::Method;
 use portcullis_base::regex::{BoundedRegex, Bounds, Options, RegexError};
 
 use self::conditions::condition;
-use self::declarations::{Declarations, named_groups};
+use self::declarations::{Declarations, group_number, named_groups};
 use self::statements::assign_groups;
-use super::access_rules::{AccessRules, MethodRule};
+use super::access_rules::{MethodRule, parse_network};
 use super::error::{Cause, Causes};
 use super::locations::{LocationBlock, LocationPath};
 use super::places::{self, Place};
@@ -41,18 +41,42 @@ const MAX_RATE_RULES: usize = 8;
 /// What holds for all blocks of a snippet.
 struct Scope<'a> {
     root: Context,
-    /// Those of this snippet, and of the others of its object.
+    /// The variables of this snippet, and of the other snippets of its object.
     variables: &'a [Box<str>],
     declared: &'a Declarations,
     /// `None` in a setting.
     namespace: Option<&'a str>,
+    /// Whether an unsupported directive may be left out, instead of invalidating the snippet.
     dispensable: fn(&str) -> bool,
+}
+
+impl<'a> Scope<'a> {
+    fn new(
+        root: Context,
+        origin: Origin<'a>,
+        declared: &'a Declarations,
+        variables: &'a [Box<str>],
+    ) -> Self {
+        let (namespace, dispensable): (_, fn(&str) -> bool) = match origin {
+            Origin::Setting { dispensable, .. } => (None, dispensable),
+            Origin::Annotation { namespace, .. } => (Some(namespace), |_| false),
+        };
+        Self {
+            root,
+            variables,
+            declared,
+            namespace,
+            dispensable,
+        }
+    }
 }
 
 /// What all blocks of a snippet contribute to.
 #[derive(Default)]
 struct Findings {
+    /// The unsupported parts. Any of them makes the snippet invalid.
     causes: Causes,
+    /// The variables that lack their value. They only cause a warning.
     gaps: Causes,
     left_out: BTreeSet<Box<str>>,
     services: BTreeSet<ServicePort>,
@@ -61,6 +85,25 @@ struct Findings {
     unassigned: Vec<String>,
 }
 
+/// Whether a regular expression distinguishes upper and lower case.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Case {
+    Sensitive,
+    Insensitive,
+}
+
+impl Case {
+    /// The operators `~*` and `!~*` ignore case.
+    fn of_operator(operator: &str) -> Self {
+        if operator.ends_with('*') {
+            Self::Insensitive
+        } else {
+            Self::Sensitive
+        }
+    }
+}
+
+/// A method that reads one group of directives.
 type Group<'a> = fn(&mut Reader<'a>, &str, &[&str]) -> Option<()>;
 
 /// Reads one block.
@@ -87,62 +130,46 @@ pub(super) fn read(
     origin: Origin<'_>,
 ) -> Result<Snippet, SnippetError> {
     let mut declared = Declarations::of(directives)?;
-    let (namespace, others, dispensable): (_, _, fn(&str) -> bool) = match origin {
-        Origin::Setting {
-            dispensable,
-            variables,
-        } => (None, variables, dispensable),
-        Origin::Annotation {
-            namespace,
-            variables,
-        } => (Some(namespace), variables, |_| false),
-    };
-    // A variable whose `set` is left out is unknown, so that no guard takes it for empty.
-    let (snippet, findings) = loop {
-        let variables = &[others, &declared.names].concat();
-        let scope = Scope {
-            root: context,
-            variables,
-            declared: &declared,
-            namespace,
-            dispensable,
-        };
+    let (Origin::Setting {
+        variables: others, ..
+    }
+    | Origin::Annotation {
+        variables: others, ..
+    }) = origin;
+
+    // A variable whose `set` is left out is unknown, so that no guard takes it for empty. That can
+    // affect further directives, so the snippet is read again until no variable is lost.
+    let (snippet, mut findings) = loop {
+        let variables = [others, &declared.names].concat();
+        let scope = Scope::new(context, origin, &declared, &variables);
         let mut findings = Findings::default();
         let snippet = Reader::new(context, context, &scope, &mut findings).read(directives);
         if !declared.remove(&findings.unassigned) {
             break (snippet, findings);
         }
     };
-    let Findings {
-        mut causes,
-        gaps,
-        left_out,
-        services,
-        zones,
-        ..
-    } = findings;
+
+    // A missing page may be in another snippet. If its location is in this one, it is unsupported.
     let is_own = |name: &str| {
         directives
             .iter()
-            .any(|it| it.name == "location" && it.arguments == [name])
+            .any(|directive| directive.name == "location" && directive.arguments == [name])
     };
-    if namespace.is_some() && snippet.missing_pages().any(is_own) {
-        causes.add(Cause::Directive {
-            name: "error_page".into(),
-            instead: hints::instead_of("error_page"),
-        });
+    if matches!(origin, Origin::Annotation { .. }) && snippet.missing_pages().any(is_own) {
+        findings
+            .causes
+            .add_directive("error_page", hints::instead_of("error_page"));
     }
-    if !causes.listed.is_empty() {
-        return Err(SnippetError::Unsupported(causes));
+
+    if !findings.causes.listed.is_empty() {
+        return Err(SnippetError::Unsupported(findings.causes));
     }
-    let left_out = left_out.into_iter().collect();
-    let services = services.into_iter().collect();
     Ok(Snippet {
         variables: declared.names,
-        left_out,
-        gaps,
-        services,
-        zones: zones.into_iter().collect(),
+        left_out: findings.left_out.into_iter().collect(),
+        gaps: findings.gaps,
+        services: findings.services.into_iter().collect(),
+        zones: findings.zones.into_iter().collect(),
         ..snippet
     })
 }
@@ -150,11 +177,29 @@ pub(super) fn read(
 /// The directive that denies requests and has become a part of `arguments`, because a semicolon is missing.
 fn swallowed_guard<'a>(arguments: &[&'a str]) -> Option<&'a str> {
     let is_guard = |pair: &&[&str]| match **pair {
-        ["allow" | "deny", who] => AccessRules::default().add(true, who).is_some(),
+        ["allow" | "deny", who] => who == "all" || parse_network(who).is_some(),
         ["return", status] => status.len() == 3 && status.bytes().all(|byte| byte.is_ascii_digit()),
         _ => false,
     };
     arguments.windows(2).find(is_guard)?.first().copied()
+}
+
+/// The variables that a directive reads in its `values`, and that nothing provides.
+fn unknown_inputs<'a>(directive: &str, values: &[&'a str], own: &'a [Box<str>]) -> Vec<&'a str> {
+    // Code has its own syntax.
+    if directive.contains("_by_lua") {
+        return Vec::new();
+    }
+
+    let groups = match (directive, values) {
+        ("rewrite", [pattern, ..]) => named_groups(pattern),
+        _ => Vec::new(),
+    };
+    values
+        .iter()
+        .flat_map(|value| unknown_variables(value, own))
+        .filter(|name| group_number(&groups, name).is_none())
+        .collect()
 }
 
 impl<'a> Reader<'a> {
@@ -179,113 +224,110 @@ impl<'a> Reader<'a> {
     }
 
     fn read(mut self, directives: &[Directive]) -> Snippet {
-        let dry_run = directives.iter().find(|it| it.name == "limit_req_dry_run");
-        self.is_dry_run = dry_run
-            .and_then(|it| units::switch(it.arguments.first()?))
-            .or(self.is_dry_run);
-        for Directive {
-            name,
-            arguments,
-            block,
-        } in directives
+        // The switch also applies to the `limit_req` before it.
+        if let Some(dry_run) = directives
+            .iter()
+            .find(|directive| directive.name == "limit_req_dry_run")
+            && let Some(value) = dry_run.arguments.first()
+            && let Some(is_on) = units::switch(value)
         {
-            let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-            (self.lacks_variable, self.excess) = (false, None);
-            if let Some(swallowed) = swallowed_guard(&arguments) {
-                let instead =
-                    "it is an argument of the directive before it: end that one with a semicolon";
-                self.findings.causes.add(Cause::Directive {
-                    name: swallowed.into(),
-                    instead,
-                });
-                continue;
-            }
-            let outcome = match block {
-                Some(block) => self.with_block(name, &arguments, block),
-                None => self.simple(name, &arguments),
-            };
-            if outcome.is_some() {
-                let place = Place::of_directive(name);
-                let gaps = &mut self.findings.gaps;
-                let values = arguments.iter().filter(|_| !ignored::is_tuning(name));
-                values.for_each(|value| place.add_gaps(value, self.scope.variables, gaps));
-                continue;
-            }
-            if block.is_none()
-                && (ignored::is_left_out(name, self.context) || (self.scope.dispensable)(name))
-            {
-                self.remove_fields_of(name, &arguments);
-                self.findings.unassigned.extend(
-                    arguments
-                        .first()
-                        .filter(|_| name == "set")
-                        .map(|it| (*it).to_owned()),
-                );
-                self.findings.left_out.insert(name.as_str().into());
-                let values = arguments.iter().filter(|_| self.lacks_variable);
-                for unknown in
-                    values.flat_map(|value| unknown_variables(value, self.scope.variables))
-                {
-                    self.findings.gaps.add_variable(unknown, places::UNKNOWN);
-                }
-            } else {
-                self.refuse(name, &arguments);
-            }
+            self.is_dry_run = Some(is_on);
+        }
+
+        for directive in directives {
+            self.read_directive(directive);
         }
         self.snippet
     }
 
-    /// Records why the current directive is not supported.
-    fn refuse(&mut self, name: &str, arguments: &[&str]) {
-        let assigned = arguments
-            .first()
-            .filter(|_| matches!(name, "set" | "auth_request_set"));
-        let reserved = assigned
-            .and_then(|it| it.strip_prefix('$'))
-            .filter(|it| is_reserved(it));
-        let cause = match reserved {
-            _ if self.lacks_variable => None,
-            Some(it) => Some(Cause::Variable {
-                name: format!("${it}").into(),
-                instead: hints::for_assignment(it),
-            }),
-            None => Some(Cause::Directive {
-                name: name.into(),
-                instead: hints::instead_of(name),
-            }),
+    /// Applies a directive, leaves it out, or records why it makes the snippet invalid.
+    fn read_directive(&mut self, directive: &Directive) {
+        let name = directive.name.as_str();
+        let arguments: Vec<&str> = directive.arguments.iter().map(String::as_str).collect();
+        self.lacks_variable = false;
+        self.excess = None;
+
+        // This comes first, because an ignored directive would take the guard with it.
+        if let Some(guard) = swallowed_guard(&arguments) {
+            self.findings.causes.add_directive(guard, hints::SEMICOLON);
+            return;
+        }
+
+        let applied = match &directive.block {
+            Some(block) => self.with_block(name, &arguments, block),
+            None => self.without_block(name, &arguments),
         };
-        let groups = arguments
-            .first()
-            .filter(|_| name == "rewrite")
-            .map(|it| named_groups(it))
-            .unwrap_or_default();
-        // Code has its own syntax.
-        let values = arguments
-            .iter()
-            .skip(assigned.iter().len())
-            .filter(|_| !name.contains("_by_lua"));
-        let unknown = values.flat_map(|value| unknown_variables(value, self.scope.variables));
-        let unknown = unknown.filter(|it| groups.iter().all(|(group, _)| group != it));
-        let unknown = unknown.map(|it| Cause::Variable {
-            name: format!("${it}").into(),
-            instead: places::UNKNOWN,
-        });
-        let causes: Vec<_> = self
-            .excess
-            .take()
-            .or(cause)
-            .into_iter()
-            .chain(unknown)
-            .collect();
-        // A `$` without a name.
-        let fallback = causes.is_empty().then(|| Cause::Variable {
-            name: "$".into(),
-            instead: hints::DOLLAR,
-        });
-        causes
-            .into_iter()
-            .chain(fallback)
-            .for_each(|cause| self.findings.causes.add(cause));
+        if applied.is_some() {
+            self.record_gaps(name, &arguments);
+        } else if directive.block.is_none() && self.may_leave_out(name) {
+            self.leave_out(name, &arguments);
+        } else {
+            self.refuse(name, &arguments);
+        }
+    }
+
+    /// Records the variables of a supported directive that lack the value of nginx there.
+    fn record_gaps(&mut self, name: &str, arguments: &[&str]) {
+        if ignored::is_tuning(name) {
+            return;
+        }
+
+        let place = Place::of_directive(name);
+        for value in arguments {
+            place.add_gaps(value, self.scope.variables, &mut self.findings.gaps);
+        }
+    }
+
+    fn may_leave_out(&self, name: &str) -> bool {
+        ignored::is_left_out(name, self.context) || (self.scope.dispensable)(name)
+    }
+
+    fn leave_out(&mut self, name: &str, arguments: &[&str]) {
+        self.remove_fields_of(name, arguments);
+        if let ("set", [variable, ..]) = (name, arguments) {
+            self.findings.unassigned.push((*variable).to_owned());
+        }
+        self.findings.left_out.insert(name.into());
+
+        if self.lacks_variable {
+            for value in arguments {
+                for unknown in unknown_variables(value, self.scope.variables) {
+                    self.findings.gaps.add_variable(unknown, places::UNKNOWN);
+                }
+            }
+        }
+    }
+
+    /// Records why the current directive is not supported: the most specific cause that is known,
+    /// and each unknown variable.
+    fn refuse(&mut self, name: &str, arguments: &[&str]) {
+        let (assigned, values) = match (name, arguments) {
+            ("set" | "auth_request_set", [variable, values @ ..]) => {
+                (variable.strip_prefix('$'), values)
+            }
+            _ => (None, arguments),
+        };
+        let unknown = unknown_inputs(name, values, self.scope.variables);
+
+        let causes = &mut self.findings.causes;
+        if let Some(excess) = self.excess.take() {
+            causes.add(excess);
+        } else if self.lacks_variable {
+            // If all names are known, the text has a `$` without a name.
+            if unknown.is_empty() {
+                causes.add_variable("", hints::DOLLAR);
+            }
+        } else if let Some(variable) = assigned
+            && is_reserved(variable)
+        {
+            causes.add_variable(variable, hints::for_assignment(variable));
+        } else {
+            causes.add_directive(name, hints::instead_of(name));
+        }
+
+        for variable in unknown {
+            causes.add_variable(variable, places::UNKNOWN);
+        }
     }
 
     /// The context of the block, or for an `if` that of the block around it.
@@ -297,8 +339,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn simple(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
-        let groups: &[Group<'a>] = match (self.context, self.level()) {
+    /// The groups of directives that are allowed in this block, for a directive called `name`.
+    fn allowed_groups(&self, name: &str) -> &'a [Group<'a>] {
+        match (self.context, self.level()) {
             (Context::If, Context::Login) => &[Self::statement],
             (Context::If, Context::Server) => &[Self::statement, Self::response_field, Self::pass],
             (Context::If, _) => &[
@@ -322,8 +365,12 @@ impl<'a> Reader<'a> {
                 Self::rate,
                 Self::error_page,
             ],
-        };
+        }
+    }
+
+    fn without_block(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         match (name, arguments) {
+            // These state what the gateway does anyway.
             ("proxy_http_version", ["1.1"])
             | ("modsecurity" | "proxy_intercept_errors", ["off"]) => Some(()),
             // The client does not get the response of the service.
@@ -337,7 +384,10 @@ impl<'a> Reader<'a> {
                 Some(())
             }
             _ if ignored::is_tuning(name) => Some(()),
-            _ => groups.iter().find_map(|apply| apply(self, name, arguments)),
+            _ => {
+                let groups = self.allowed_groups(name);
+                groups.iter().find_map(|apply| apply(self, name, arguments))
+            }
         }
     }
 
@@ -364,25 +414,22 @@ impl<'a> Reader<'a> {
     }
 
     /// `None` if it is invalid, beyond a limit, or has look-around or references.
-    fn pattern(&mut self, text: &str, ignores_case: bool) -> Option<BoundedRegex> {
-        match BoundedRegex::with(
-            text,
-            Options {
-                ignores_case,
-                ..Options::default()
-            },
-            Bounds::USUAL,
-        ) {
-            Ok(pattern) => return Some(pattern),
-            Err(RegexError::Syntax(_)) => {}
+    fn pattern(&mut self, text: &str, case: Case) -> Option<BoundedRegex> {
+        let options = Options {
+            ignores_case: case == Case::Insensitive,
+            ..Options::default()
+        };
+        match BoundedRegex::with(text, options, Bounds::USUAL) {
+            Ok(pattern) => Some(pattern),
+            Err(RegexError::Syntax(_)) => None,
             Err(error) => {
                 self.excess = Some(Cause::Pattern {
                     text: text.into(),
                     error,
-                })
+                });
+                None
             }
         }
-        None
     }
 
     /// Reads a nested block.
@@ -403,8 +450,13 @@ impl<'a> Reader<'a> {
     }
 
     fn branch(&mut self, arguments: &[&str], block: &[Directive]) -> Option<()> {
+        // The block is read first, so that its problems are reported even if the `if` is refused.
         let block = self.block(block, Context::If, None);
-        let condition = condition(arguments, self).filter(|_| self.context != Context::If)?;
+        let condition = condition(arguments, self)?;
+        if self.context == Context::If {
+            return None;
+        }
+
         let mut statements = match &condition {
             Condition::Matches {
                 pattern,
@@ -414,12 +466,11 @@ impl<'a> Reader<'a> {
             _ => Vec::new(),
         };
         statements.extend(block.statements);
-        let fields = block.headers.response.into();
-        let input = block.headers.input.into();
+
         let branch = Branch {
             statements: statements.into(),
-            fields,
-            input,
+            fields: block.headers.response.into(),
+            input: block.headers.input.into(),
             pass: block.pass,
         };
         self.snippet
@@ -433,43 +484,26 @@ impl<'a> Reader<'a> {
         let written = arguments.concat();
         let modifier = ["=", "^~", "~*", "~", ""]
             .into_iter()
-            .find(|it| written.starts_with(it))?;
+            .find(|modifier| written.starts_with(modifier))?;
         let text = written.strip_prefix(modifier)?;
         let is_pattern = modifier.starts_with('~');
+
+        // The block is read first, so that its problems are reported even if the path is refused.
         let mut snippet = self.block(block, Context::Location, (!is_pattern).then_some(text));
         let is_allowed = matches!(
             self.context,
             Context::Server | Context::Route | Context::Location
         );
-        let path = match modifier {
-            _ if !is_allowed || !matches!((arguments.len(), modifier.len()), (1, _) | (2, 1..)) => {
-                return None;
-            }
-            _ if is_pattern => LocationPath::Pattern(self.pattern(text, modifier == "~*")?),
-            _ if !text.starts_with('/') => return None,
-            "=" => LocationPath::Exact(text.into()),
-            _ => LocationPath::Prefix {
-                path: text.into(),
-                is_final: modifier == "^~",
-            },
-        };
+        let is_well_formed = arguments.len() == 1 || (arguments.len() == 2 && !modifier.is_empty());
+        if !is_allowed || !is_well_formed {
+            return None;
+        }
+
+        let path = self.location_path(modifier, text)?;
         if is_pattern {
             snippet.statements.splice(..0, assign_groups(text));
         }
-        let uses_balancer = snippet
-            .pass
-            .as_ref()
-            .is_some_and(|pass| pass.server.is_none());
-        let has_backend = snippet
-            .statements
-            .iter()
-            .any(|it| matches!(it, Statement::SetBackend(_)));
-        if uses_balancer && !has_backend && self.scope.root == Context::Server {
-            self.findings.causes.add(Cause::Directive {
-                name: "proxy_pass".into(),
-                instead: hints::BALANCER,
-            });
-        }
+        self.check_balancer(&snippet);
         self.snippet.locations.push(LocationBlock {
             path,
             snippet: snippet.into(),
@@ -477,11 +511,41 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
+    fn location_path(&mut self, modifier: &str, text: &str) -> Option<LocationPath> {
+        match modifier {
+            "~" | "~*" => self
+                .pattern(text, Case::of_operator(modifier))
+                .map(LocationPath::Pattern),
+            _ if !text.starts_with('/') => None,
+            "=" => Some(LocationPath::Exact(text.into())),
+            _ => Some(LocationPath::Prefix {
+                path: text.into(),
+                is_final: modifier == "^~",
+            }),
+        }
+    }
+
+    /// A location of a server snippet has no route, so it must name the backend for the balancer.
+    fn check_balancer(&mut self, location: &Snippet) {
+        let uses_balancer = location
+            .pass
+            .as_ref()
+            .is_some_and(|pass| pass.server.is_none());
+        let has_backend = location
+            .statements
+            .iter()
+            .any(|statement| matches!(statement, Statement::SetBackend(_)));
+        if uses_balancer && !has_backend && self.scope.root == Context::Server {
+            self.findings
+                .causes
+                .add_directive("proxy_pass", hints::BALANCER);
+        }
+    }
+
     fn rate(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         match (name, arguments) {
-            ("limit_req", _) => {
-                let rule = RateRule::parse(arguments)
-                    .filter(|_| self.snippet.rates.rules.len() < MAX_RATE_RULES)?;
+            ("limit_req", _) if self.snippet.rates.rules.len() < MAX_RATE_RULES => {
+                let rule = RateRule::parse(arguments)?;
                 self.findings.zones.insert(rule.zone.clone());
                 self.snippet.rates.rules.push(RateRule {
                     is_dry_run: self.is_dry_run,
@@ -510,21 +574,25 @@ impl<'a> Reader<'a> {
                 _ => None,
             };
             if added.is_none() {
-                self.findings.causes.add(Cause::Directive {
-                    name: name.as_str().into(),
-                    instead: hints::LIMIT_EXCEPT,
-                });
+                self.findings
+                    .causes
+                    .add_directive(name, hints::LIMIT_EXCEPT);
             }
+        }
+
+        if methods.is_empty() {
+            return None;
         }
         for method in methods {
             let method: Method = method.to_ascii_uppercase().parse().ok()?;
-            rule.exempt.extend(
-                (method == Method::GET)
-                    .then_some(Method::HEAD)
-                    .into_iter()
-                    .chain([method]),
-            );
+            // As in nginx, allowing GET also allows HEAD.
+            if method == Method::GET {
+                rule.exempt.push(Method::HEAD);
+            }
+            rule.exempt.push(method);
         }
-        (!methods.is_empty()).then(|| self.snippet.method_rules.push(rule))
+
+        self.snippet.method_rules.push(rule);
+        Some(())
     }
 }

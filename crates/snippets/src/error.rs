@@ -8,6 +8,7 @@ use portcullis_base::regex::RegexError;
 /// Limit for the length of a message.
 const MAX_CAUSES: usize = 100;
 
+/// Why a whole snippet is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnippetError {
     #[error("the text is not valid nginx configuration")]
@@ -18,7 +19,7 @@ pub enum SnippetError {
     Limit { limit: usize, what: &'static str },
 }
 
-/// Names of variables start with `$`.
+/// One unsupported part of a snippet, with advice. Names of variables start with `$`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Cause {
     #[error("the directive {} is not supported: {instead}", quoted(.name))]
@@ -51,6 +52,13 @@ impl Causes {
         (!all.is_empty()).then(|| all.join(" "))
     }
 
+    pub(super) fn add_directive(&mut self, name: &str, instead: &'static str) {
+        self.add(Cause::Directive {
+            name: name.into(),
+            instead,
+        });
+    }
+
     /// `name` is without `$`.
     pub(super) fn add_variable(&mut self, name: &str, instead: &'static str) {
         self.add(Cause::Variable {
@@ -63,8 +71,12 @@ impl Causes {
         if self.has_more || self.listed.contains(&cause) {
             return;
         }
-        self.has_more = self.listed.len() == MAX_CAUSES;
-        self.listed.extend((!self.has_more).then_some(cause));
+
+        if self.listed.len() == MAX_CAUSES {
+            self.has_more = true;
+        } else {
+            self.listed.push(cause);
+        }
     }
 }
 

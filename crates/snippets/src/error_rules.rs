@@ -6,6 +6,7 @@ use http::StatusCode;
 
 use super::Snippet;
 
+/// One `error_page` directive.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ErrorRule {
     pub statuses: Box<[StatusCode]>,
@@ -13,11 +14,12 @@ pub struct ErrorRule {
     pub page: Page,
 }
 
+/// The target of an `error_page`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Page {
-    /// Has only a `return`.
+    /// A URL, as a snippet that has only a `return`.
     Redirect(Arc<Snippet>),
-    /// With its `@`.
+    /// The name of a location, with its `@`.
     Named(Box<str>),
 }
 

@@ -14,6 +14,7 @@ pub trait Facts<F> {
     fn write(&self, fact: F, out: &mut Vec<u8>);
 }
 
+/// A variable whose value comes from the connection or the clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectionFact {
     /// The ID that the backend gets, which can be that of the client.
@@ -67,7 +68,8 @@ impl ConnectionFact {
     }
 }
 
-/// ingress-nginx assigns these with `set`, so a snippet can assign other values.
+/// A variable that describes the route. ingress-nginx assigns these with `set`, so a snippet can
+/// assign other values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RouteFact {
     Namespace,
@@ -124,16 +126,17 @@ pub(super) enum ResponseFact {
     UpstreamCookie(Box<str>),
 }
 
+/// What variables read of the response.
 #[derive(Clone, Copy, Default)]
 pub struct ResponseValues<'a> {
-    /// For the client.
+    /// The status for the client.
     pub status: Option<StatusCode>,
     pub sent: Option<&'a Fields>,
     /// Since the head of the request arrived.
     pub duration: Duration,
     /// Several after `X-Accel-Redirect`, and with an error page.
     pub upstreams: &'a [Upstream],
-    /// Of the last of `upstreams`.
+    /// The response fields of the last of `upstreams`.
     pub upstream_fields: Option<&'a Fields>,
 }
 
@@ -171,48 +174,46 @@ impl Upstreams {
 impl ResponseFact {
     /// `name` is in lower case.
     pub fn of(name: &str) -> Option<Self> {
-        let field = |start| HeaderName::try_from(name.strip_prefix(start)?.replace('_', "-")).ok();
         match name {
             "status" => Some(Self::Status),
             "request_time" => Some(Self::Duration),
             "upstream_addr" => Some(Self::UpstreamAddress),
             "upstream_status" => Some(Self::UpstreamStatus),
             "upstream_response_time" | "upstream_header_time" => Some(Self::UpstreamDuration),
-            _ => (field("sent_http_").map(Self::SentField))
-                .or_else(|| field("upstream_http_").map(Self::UpstreamField))
-                .or_else(|| {
-                    Some(Self::UpstreamCookie(
-                        name.strip_prefix("upstream_cookie_")?.into(),
-                    ))
-                }),
+            _ => Self::with_prefix(name),
         }
+    }
+
+    fn with_prefix(name: &str) -> Option<Self> {
+        if let Some(field) = name.strip_prefix("sent_http_") {
+            return field_name(field).map(Self::SentField);
+        }
+        if let Some(field) = name.strip_prefix("upstream_http_") {
+            return field_name(field).map(Self::UpstreamField);
+        }
+        let cookie = name.strip_prefix("upstream_cookie_")?;
+        Some(Self::UpstreamCookie(cookie.into()))
     }
 
     pub fn write(&self, out: &mut Vec<u8>, response: &ResponseValues<'_>) {
         let seconds = |duration: Duration| format!("{:.3}", duration.as_secs_f64());
+        // As in nginx, the values of several backends are listed as `200 : 206`.
         let mut list = |value: &dyn Fn(&Upstream) -> Option<String>| {
-            out.extend(
-                response
-                    .upstreams
-                    .iter()
-                    .filter_map(value)
-                    .collect::<Vec<_>>()
-                    .join(" : ")
-                    .bytes(),
-            );
+            let values: Vec<_> = response.upstreams.iter().filter_map(value).collect();
+            out.extend(values.join(" : ").bytes());
         };
+
         match self {
             Self::Status => {
-                _ = write!(
-                    out,
-                    "{:03}",
-                    response.status.map_or(0, |status| status.as_u16())
-                )
+                let status = response.status.map_or(0, |status| status.as_u16());
+                _ = write!(out, "{status:03}");
             }
             Self::Duration => out.extend(seconds(response.duration).bytes()),
-            Self::UpstreamAddress => list(&|it| it.address.map(|address| address.to_string())),
-            Self::UpstreamStatus => list(&|it| Some(it.status.as_str().to_owned())),
-            Self::UpstreamDuration => list(&|it| it.duration.map(seconds)),
+            Self::UpstreamAddress => {
+                list(&|upstream| upstream.address.map(|address| address.to_string()))
+            }
+            Self::UpstreamStatus => list(&|upstream| Some(upstream.status.as_str().to_owned())),
+            Self::UpstreamDuration => list(&|upstream| upstream.duration.map(seconds)),
             Self::SentField(name) => out.extend(lines(response.sent, name).join(&b", "[..])),
             Self::UpstreamField(name) => {
                 out.extend(lines(response.upstream_fields, name).join(&b", "[..]))
@@ -226,6 +227,12 @@ impl ResponseFact {
     }
 }
 
+/// The field that the end of a variable's name stands for, such as `user_agent`.
+pub(super) fn field_name(variable: &str) -> Option<HeaderName> {
+    HeaderName::try_from(variable.replace('_', "-")).ok()
+}
+
+/// The values of a field, as far as the work allowance lasts.
 fn lines<'a>(fields: Option<&'a Fields>, name: &HeaderName) -> Vec<&'a [u8]> {
     let fields = fields
         .filter(|fields| work::spend(10 * fields.len()))
@@ -252,9 +259,8 @@ pub(super) fn is_read_as(field: &HeaderName, name: &HeaderName) -> bool {
 pub(super) fn first_value<'a>(mut pairs: impl Iterator<Item = &'a [u8]>, name: &str) -> &'a [u8] {
     let value = |pair: &'a [u8]| {
         let (known, value) = pair.split_at(pair.iter().position(|byte| *byte == b'=')?);
-        value
-            .get(1..)
-            .filter(|_| known.trim_ascii().eq_ignore_ascii_case(name.as_bytes()))
+        let is_wanted = known.trim_ascii().eq_ignore_ascii_case(name.as_bytes());
+        if is_wanted { value.get(1..) } else { None }
     };
     pairs.find_map(value).unwrap_or_default()
 }

@@ -47,34 +47,43 @@ enum Scalar<'a> {
 }
 
 impl Database {
-    /// Visits all networks, so that no damage of the search tree passes for an unknown address. `path` is its file.
+    /// Parses and checks the contents of the file at `path`.
     pub fn parse(bytes: Vec<u8>, path: &Path) -> Result<Self, &'static str> {
         const DAMAGED: &str = "it is no complete MaxMind database";
         let reader = Reader::from_source(bytes).or(Err(DAMAGED))?;
-        let mut networks = reader
-            .networks(WithinOptions::default().include_networks_without_data())
-            .or(Err(DAMAGED))?;
-        // A tree has one leaf more than it has nodes. Some writers share equal branches.
-        let most = (reader.metadata().node_count as usize)
-            .saturating_mul(16)
-            .saturating_add(1);
-        if !networks.by_ref().take(most).all(|it| it.is_ok()) || networks.next().is_some() {
+        if !has_intact_tree(&reader) {
             return Err(DAMAGED);
         }
-        let is_of_places = |name: &str| {
-            let known = EDITIONS.iter().find(|(end, _)| name.ends_with(end));
-            known.map(|(end, _)| matches!(*end, "-Country" | "-City"))
-        };
-        let expected = path
-            .file_stem()
-            .and_then(|name| is_of_places(name.to_str()?));
-        match expected.zip(is_of_places(&reader.metadata().database_type)) {
-            Some((expected, actual)) if expected != actual => {
-                Err("it is another edition than its name says")
-            }
-            _ => Ok(Self(reader)),
+
+        if let Some(name) = path.file_stem().and_then(|name| name.to_str())
+            && let Some(expected) = has_places(name)
+            && let Some(actual) = has_places(&reader.metadata().database_type)
+            && expected != actual
+        {
+            return Err("it is another edition than its name says");
         }
+        Ok(Self(reader))
     }
+}
+
+/// Visits all networks, so that no damage of the search tree passes for an unknown address.
+fn has_intact_tree(reader: &Reader<Vec<u8>>) -> bool {
+    let options = WithinOptions::default().include_networks_without_data();
+    let Ok(mut networks) = reader.networks(options) else {
+        return false;
+    };
+
+    // A tree has one leaf more than it has nodes. Some writers share equal branches.
+    let most = (reader.metadata().node_count as usize)
+        .saturating_mul(16)
+        .saturating_add(1);
+    networks.by_ref().take(most).all(|network| network.is_ok()) && networks.next().is_none()
+}
+
+/// Whether an edition has countries or cities. `None` if it is unknown.
+fn has_places(edition: &str) -> Option<bool> {
+    let (end, _) = EDITIONS.iter().find(|(end, _)| edition.ends_with(end))?;
+    Some(matches!(*end, "-Country" | "-City"))
 }
 
 impl std::fmt::Debug for Database {
@@ -84,40 +93,49 @@ impl std::fmt::Debug for Database {
 }
 
 impl RecordField {
-    /// Written as nginx does. `None` if the address has no such value.
+    /// Looks up the value for `address`, formatted as by nginx. `None` if there is none.
     pub fn find(&self, address: &str) -> Result<Option<String>, NoData> {
         let contents = self.file.contents.load();
         let Database(reader) = contents.as_deref().ok_or(NoData)?;
-        let address = address.parse().ok().map(|it: IpAddr| it.to_canonical());
-        let is_covered = |it: &IpAddr| it.is_ipv4() || reader.metadata().ip_version == 6;
-        let Some(address) = address.filter(|it| is_covered(it) && work::spend(LOOKUP_COST)) else {
+
+        let Ok(address) = address.parse::<IpAddr>() else {
             return Ok(None);
         };
+        let address = address.to_canonical();
+        let is_covered = address.is_ipv4() || reader.metadata().ip_version == 6;
+        if !is_covered || !work::spend(LOOKUP_COST) {
+            return Ok(None);
+        }
+
         let steps = Vec::from_iter(self.steps.iter().map(|step| match step.parse::<isize>() {
             Ok(index @ 0..) => PathElement::Index(index.unsigned_abs()),
             Ok(index) => PathElement::IndexFromEnd(index.unsigned_abs() - 1),
             Err(_) => PathElement::Key(step),
         }));
         let record = reader.lookup(address).map_err(|_| NoData)?;
-        let value = match record.decode_path(&steps) {
+        match record.decode_path::<Scalar<'_>>(&steps) {
+            Ok(value) => Ok(value.and_then(Scalar::into_text)),
             // The path does not fit the record, or leads to a number of 128 bits.
             Err(MaxMindDbError::Decoding { .. }) => {
-                return Ok(record
-                    .decode_path::<u128>(&steps)
-                    .ok()
-                    .flatten()
-                    .map(|it| format!("0x{it:032x}")));
+                let number = record.decode_path::<u128>(&steps).ok().flatten();
+                Ok(number.map(|number| format!("0x{number:032x}")))
             }
-            other => other.map_err(|_| NoData)?,
-        };
-        Ok(match value {
-            Some(Scalar::Text(text)) => Some(text.into()),
-            Some(Scalar::Switch(is_on)) => Some(u8::from(is_on).to_string()),
-            Some(Scalar::Unsigned(number)) => Some(number.to_string()),
-            Some(Scalar::Signed(number)) => Some(number.to_string()),
-            Some(Scalar::Real(number)) => Some(format!("{number:.5}")),
-            Some(Scalar::Other(_)) | None => None,
-        })
+            Err(_) => Err(NoData),
+        }
+    }
+}
+
+impl Scalar<'_> {
+    #[inline]
+    fn into_text(self) -> Option<String> {
+        match self {
+            Self::Text(text) => Some(text.into()),
+            Self::Switch(is_on) => Some(u8::from(is_on).to_string()),
+            Self::Unsigned(number) => Some(number.to_string()),
+            Self::Signed(number) => Some(number.to_string()),
+            Self::Real(number) => Some(format!("{number:.5}")),
+            Self::Other(_) => None,
+        }
     }
 }
 
@@ -192,6 +210,7 @@ pub fn block_for(edition: &str, folder: &Path) -> Option<Directive> {
     let (_, rows) = EDITIONS
         .iter()
         .find(|(end, _)| edition.ends_with(end) && !edition.contains('/'))?;
+
     let entry = |row: &&str| {
         let mut words = row.split(' ').map(str::to_owned);
         Some(Directive {
@@ -200,6 +219,7 @@ pub fn block_for(edition: &str, folder: &Path) -> Option<Directive> {
             block: None,
         })
     };
+
     let file = folder
         .join(format!("{edition}.mmdb"))
         .to_string_lossy()

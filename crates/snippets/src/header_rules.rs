@@ -10,7 +10,7 @@ use super::cookie_flags::CookieFlags;
 use super::replacements::{self, Replacement};
 use super::request_text::RequestText;
 
-/// Applied in order.
+/// The rules of a block for header fields. Those of each list apply in their order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeaderRules {
     /// Changes to the request of the client, before access control.
@@ -37,6 +37,7 @@ pub struct HeaderRules {
     pub passed_accel: Vec<HeaderName>,
 }
 
+/// A change to the request of the client, from `more_*_input_headers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InputRule {
     /// An empty value removes the field.
@@ -45,6 +46,7 @@ pub enum InputRule {
     RemovePrefix(Box<str>),
 }
 
+/// A change to the fields of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ResponseRule {
     /// Replaces the field of the backend.
@@ -87,6 +89,7 @@ impl HeaderRules {
             .extend_from_slice(&other.login_variables);
         self.request.extend_from_slice(&other.request);
         self.added.extend_from_slice(&other.added);
+
         self.response.extend_from_slice(&other.response);
         self.hidden.extend_from_slice(&other.hidden);
         replacements::nest(&mut self.replacements, &other.replacements);
@@ -94,12 +97,12 @@ impl HeaderRules {
             self.add_cookie_flags(flags.iter().cloned());
         }
         self.body.extend(&other.body);
+
         self.ignores_accel_redirect |= other.ignores_accel_redirect;
         self.ignores_accel_buffering |= other.ignores_accel_buffering;
-        other
-            .passed_accel
-            .iter()
-            .for_each(|name| self.pass_accel(name));
+        for name in &other.passed_accel {
+            self.pass_accel(name);
+        }
     }
 
     pub(super) fn pass_accel(&mut self, name: &HeaderName) {

@@ -3,6 +3,11 @@
 //! A snippet is parsed once into plain data: rules for header fields, a script for the rewrite phase, and access
 //! rules. nginx is not involved. A directive without an equivalent makes the whole snippet invalid, unless it is known
 //! to restrict no access.
+//!
+//! Start with [`Snippet::parse`]: [`syntax`] splits the text, and `directives` interprets it. For
+//! a request, [`locations::find`] selects a block, [`script::Run`] runs its statements, and
+//! [`request_text`] fills in the [`variables`]. That work is charged to the request's allowance
+//! with [`portcullis_base::work::spend`], whose argument is the cost in about nanoseconds.
 
 pub mod access_rules;
 pub mod body_rules;
@@ -107,6 +112,7 @@ pub enum Context {
     If,
 }
 
+/// Where a snippet is written, which decides what it may use.
 #[derive(Clone, Copy)]
 pub enum Origin<'a> {
     /// Directives that are `dispensable` are left out if they are not supported. `variables` are those of `http-snippet`.
@@ -175,27 +181,23 @@ impl Snippet {
 
     /// Calls `visit` with each regular expression.
     pub fn visit_patterns<'a>(&'a self, visit: &mut impl FnMut(&'a BoundedRegex)) {
-        self.statements
-            .iter()
-            .for_each(|statement| statement.visit_patterns(visit));
-        self.headers
-            .replacements
-            .iter()
-            .filter_map(Replacement::pattern)
-            .for_each(&mut *visit);
-        for flags in self
-            .headers
-            .cookie_flags
-            .iter()
-            .flat_map(|flags| flags.iter())
-        {
+        for statement in &self.statements {
+            statement.visit_patterns(visit);
+        }
+
+        let headers = &self.headers;
+        for pattern in headers.replacements.iter().filter_map(Replacement::pattern) {
+            visit(pattern);
+        }
+        for flags in headers.cookie_flags.as_deref().into_iter().flatten() {
             if let Cookies::Matching(pattern) = &flags.cookies {
                 visit(pattern);
             }
         }
-        self.pages
-            .iter()
-            .for_each(|(_, page)| page.visit_patterns(visit));
+
+        for (_, page) in &self.pages {
+            page.visit_patterns(visit);
+        }
         for location in &self.locations {
             if let LocationPath::Pattern(pattern) = &location.path {
                 visit(pattern);
@@ -211,16 +213,19 @@ impl Snippet {
         }
         self.statements.extend(other.statements.iter().cloned());
         self.deferred_statements = other.deferred_statements;
+
         self.access.extend(&other.access);
         self.method_rules.extend(other.method_rules.iter().cloned());
         self.headers.extend(&other.headers);
         self.locations.extend(other.locations.iter().cloned());
         self.reads_groups |= other.reads_groups;
         self.rates.extend(&other.rates);
+
         // The first rule for a status applies.
         self.error_rules
             .splice(..0, other.error_rules.iter().cloned());
         self.pages.extend_from_slice(&other.pages);
+
         self.proxy = other.proxy.within(self.proxy);
         self.media_type = other.media_type.clone().or(self.media_type.take());
         self.variables.extend(other.variables.iter().cloned());
@@ -229,14 +234,10 @@ impl Snippet {
     /// For a snippet that extends `setting`. If the rest assigns one of the variables `shared`, the statements of
     /// `setting` move to the end, where ingress-nginx has them. Otherwise they see the request before any rewrite.
     pub fn defer(&mut self, setting: &Self, shared: &[Box<str>]) {
-        let is_shared = |name: &str| shared.iter().any(|it| it.eq_ignore_ascii_case(name));
+        let is_shared = |name: &str| shared.iter().any(|other| other.eq_ignore_ascii_case(name));
         let count = setting.statements.len().min(self.statements.len());
-        if self
-            .variables
-            .iter()
-            .skip(setting.variables.len())
-            .any(|name| is_shared(name))
-        {
+        let mut assigned_by_rest = self.variables.iter().skip(setting.variables.len());
+        if assigned_by_rest.any(|name| is_shared(name)) {
             self.statements.rotate_left(count);
             self.common_statements = self.common_statements.saturating_sub(count);
             self.deferred_statements = count;
@@ -250,13 +251,10 @@ impl Snippet {
             .len()
             .saturating_sub(self.deferred_statements);
         let (first, deferred) = self.statements.split_at(first);
-        [
-            first
-                .get(..self.common_statements)
-                .filter(|_| is_in_location)
-                .unwrap_or(first),
-            deferred,
-        ]
+        match first.get(..self.common_statements) {
+            Some(common) if is_in_location => [common, deferred],
+            _ => [first, deferred],
+        }
     }
 }
 

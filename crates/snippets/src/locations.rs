@@ -9,12 +9,17 @@ use portcullis_base::work;
 
 use super::Snippet;
 
+/// Work units to compare a path with one location.
+const LOCATION_COST: usize = 50;
+
+/// A `location` and its content.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LocationBlock {
     pub path: LocationPath,
     pub snippet: Arc<Snippet>,
 }
 
+/// The paths that a location matches.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LocationPath {
     /// `location = /path`.
@@ -33,7 +38,7 @@ pub struct CompetingRoute<'a> {
     /// A prefix location of the same length takes precedence.
     pub loses_ties: bool,
     pub restricts_access: bool,
-    /// Those of its own snippet.
+    /// The locations of the route's own snippet.
     pub locations: &'a [LocationBlock],
 }
 
@@ -47,22 +52,28 @@ impl CompetingRoute<'_> {
 /// line feed.
 pub(super) fn matches_path(pattern: &BoundedRegex, path: &str) -> bool {
     let is_escaped = path.contains('%');
-    if !work::spend(if is_escaped {
+    let cost = if is_escaped {
         4 * path.len()
     } else {
         path.len() / 8
-    }) {
+    };
+    if !work::spend(cost) {
         return false;
     }
+
     let bytes = if is_escaped {
         Cow::from(percent_decode_str(path))
     } else {
         path.as_bytes().into()
     };
-    let line = bytes
-        .strip_suffix(b"\n")
-        .filter(|_| pattern.as_str().contains('$'));
-    pattern.is_match(&bytes) || line.is_some_and(|line| pattern.is_match(line))
+    if pattern.is_match(&bytes) {
+        return true;
+    }
+
+    match bytes.strip_suffix(b"\n") {
+        Some(line) if pattern.as_str().contains('$') => pattern.is_match(line),
+        _ => false,
+    }
 }
 
 /// Whether nginx redirects `path` to the location that forwards it with a final slash.
@@ -88,85 +99,99 @@ pub fn find<'a>(
     path: &str,
     rival: Option<CompetingRoute<'_>>,
 ) -> Option<&'a LocationBlock> {
-    work::spend(50 * locations.len()).then_some(())?;
-    let exact = |location: &&LocationBlock| matches!(&location.path, LocationPath::Exact(own) if **own == *path);
-    if let Some(location) = locations.iter().find(exact) {
+    if !work::spend(LOCATION_COST * locations.len()) {
+        return None;
+    }
+
+    if let Some(exact) = locations.iter().find(|location| location.is_exactly(path)) {
+        return Some(exact);
+    }
+
+    // The longest prefix can end the search before the regular expressions are tried. It belongs
+    // to a location or to the route.
+    let prefix_route = rival.filter(|rival| !rival.is_pattern);
+    let longest = longest_prefix(locations, path)
+        .filter(|prefix| prefix_route.is_none_or(|route| route.is_shorter_than(prefix.length)));
+    if let Some(prefix) = longest {
+        if prefix.is_final || ends_search(&prefix.location.snippet.locations, path) {
+            return Some(prefix.location);
+        }
+    } else if let Some(route) = prefix_route
+        && ends_search(route.locations, path)
+    {
+        return None;
+    }
+
+    // Regular expressions of a snippet take precedence over routes. But for its own path, a route
+    // has an exact location in nginx, so no location may forward that path around its guards.
+    let is_protected =
+        prefix_route.is_some_and(|route| route.restricts_access && route.path == path);
+    let mut affordable = locations.iter().take_while(|_| !work::is_exhausted());
+    if let Some(location) = affordable.find(|location| location.matches_as_pattern(path))
+        && (!is_protected || location.snippet.pass.is_none())
+    {
         return Some(location);
     }
+
+    // A route that is a regular expression also comes before any prefix.
+    if rival.is_some_and(|rival| rival.is_pattern) {
+        return None;
+    }
+    longest.map(|prefix| prefix.location)
+}
+
+impl LocationBlock {
+    #[inline]
+    fn is_exactly(&self, path: &str) -> bool {
+        matches!(&self.path, LocationPath::Exact(own) if **own == *path)
+    }
+
+    #[inline]
+    fn matches_as_pattern(&self, path: &str) -> bool {
+        matches!(&self.path, LocationPath::Pattern(pattern) if matches_path(pattern, path))
+    }
+}
+
+#[derive(Clone, Copy)]
+struct PrefixMatch<'a> {
+    location: &'a LocationBlock,
+    length: usize,
+    is_final: bool,
+}
+
+#[inline]
+fn longest_prefix<'a>(locations: &'a [LocationBlock], path: &str) -> Option<PrefixMatch<'a>> {
     let prefixes = locations
         .iter()
         .filter_map(|location| match &location.path {
             LocationPath::Prefix {
                 path: own,
                 is_final,
-            } if path.starts_with(&**own) => Some((own.len(), *is_final, location)),
+            } if path.starts_with(&**own) => Some(PrefixMatch {
+                location,
+                length: own.len(),
+                is_final: *is_final,
+            }),
             _ => None,
         });
-    let longest = prefixes.max_by_key(|(length, ..)| *length);
-    let is_longer =
-        |length: usize| rival.is_none_or(|rival| rival.is_pattern || rival.is_shorter_than(length));
-    let route = rival.filter(|rival| !rival.is_pattern);
-    match longest.filter(|(length, ..)| is_longer(*length)) {
-        Some((_, is_final, location))
-            if is_final || ends_search(&location.snippet.locations, path) =>
-        {
-            return Some(location);
-        }
-        None if route.is_some_and(|route| ends_search(route.locations, path)) => return None,
-        _ => {}
-    }
-    let matches = |location: &&LocationBlock| match &location.path {
-        LocationPath::Pattern(pattern) => matches_path(pattern, path),
-        _ => false,
-    };
-    // Regular expressions of a snippet take precedence over routes.
-    let pattern = locations
-        .iter()
-        .take_while(|_| !work::is_exhausted())
-        .find(matches);
-    // For its own path, a route has an exact location in nginx.
-    let is_protected = route.is_some_and(|route| route.restricts_access && route.path == path);
-    pattern
-        .filter(|location| !is_protected || location.snippet.pass.is_none())
-        .or_else(|| {
-            let (length, _, location) = longest?;
-            let is_chosen =
-                rival.is_none_or(|rival| !rival.is_pattern && rival.is_shorter_than(length));
-            is_chosen.then_some(location)
-        })
+    prefixes.max_by_key(|prefix| prefix.length)
 }
 
 /// Whether an exact location or a regular expression matches, at any depth. Those of outer blocks are then not tried.
 fn ends_search(mut locations: &[LocationBlock], path: &str) -> bool {
-    while work::spend(50 * locations.len()) {
-        let matches = |location: &LocationBlock| match &location.path {
-            LocationPath::Exact(own) => **own == *path,
-            LocationPath::Pattern(pattern) => matches_path(pattern, path),
-            LocationPath::Prefix { .. } => false,
-        };
-        let prefixes = locations
-            .iter()
-            .filter_map(|location| match &location.path {
-                LocationPath::Prefix {
-                    path: own,
-                    is_final,
-                } if path.starts_with(&**own) => {
-                    Some((own.len(), *is_final, &location.snippet.locations))
-                }
-                _ => None,
-            });
-        let longest = prefixes.max_by_key(|(length, ..)| *length);
-        let skips_patterns = longest.is_some_and(|(_, is_final, _)| is_final);
-        let mut tried = locations
-            .iter()
-            .filter(|it| !skips_patterns || matches!(it.path, LocationPath::Exact(_)));
-        if tried.any(matches) {
-            return true;
+    while work::spend(LOCATION_COST * locations.len()) {
+        let longest = longest_prefix(locations, path);
+        let tries_patterns = longest.is_none_or(|prefix| !prefix.is_final);
+        for location in locations {
+            if location.is_exactly(path) || (tries_patterns && location.matches_as_pattern(path)) {
+                return true;
+            }
         }
-        let Some((_, _, inner)) = longest else {
+
+        let Some(prefix) = longest else {
             return false;
         };
-        locations = inner;
+        locations = &prefix.location.snippet.locations;
     }
     false
 }

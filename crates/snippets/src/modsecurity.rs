@@ -6,57 +6,74 @@ const SHIPPED: [&str; 2] = [
     "/etc/nginx/owasp-modsecurity-crs/",
 ];
 const DISRUPTIVE: [&str; 5] = ["deny", "drop", "block", "redirect", "proxy"];
+/// Directives that switch the engine or load further rules.
+const CHANGING_RULES: [&str; 4] = [
+    "secruleengine",
+    "include",
+    "secremoterules",
+    "secrulescript",
+];
 
 /// Whether the rules certainly deny no request.
 pub fn only_detects(rules: &str) -> bool {
     // ingress-nginx puts the rules in single quotes, after which directives of nginx could follow.
-    if rules
-        .split('\'')
-        .skip(1)
-        .any(|rest| rest.trim_start().starts_with(';'))
-    {
+    let mut after_quotes = rules.split('\'').skip(1);
+    if after_quotes.any(|rest| rest.trim_start().starts_with(';')) {
         return false;
     }
+
+    let mut is_passive = false;
+    let mut is_disruptive = false;
+    for line in normalized(rules).lines() {
+        let words: Vec<_> = line
+            .split_whitespace()
+            .map(|word| word.trim_matches('"'))
+            .collect();
+        match words[..] {
+            [] => {}
+            ["secruleengine", "detectiononly" | "off"] => is_passive = true,
+            ["include", file] if is_shipped(file) => {}
+            // One line can have several directives, so all its words are checked.
+            [name, _, ..]
+                if name.starts_with("sec")
+                    && !words.iter().any(|word| CHANGING_RULES.contains(word)) =>
+            {
+                is_disruptive |= has_disruptive_action(line);
+            }
+            _ => return false,
+        }
+
+        if enables_engine(line) {
+            return false;
+        }
+    }
+    is_passive || !is_disruptive
+}
+
+/// The rules in lower case, without comments, and with continued lines joined.
+fn normalized(rules: &str) -> String {
     let rules = rules.to_ascii_lowercase();
     let lines: Vec<_> = rules
         .lines()
         .map(str::trim)
         .filter(|line| !line.starts_with('#'))
         .collect();
-    let mut is_passive = false;
-    let mut is_disruptive = false;
-    for line in lines.join("\n").replace("\\\n", " ").lines() {
-        let words: Vec<_> = line
-            .split_whitespace()
-            .map(|word| word.trim_matches('"'))
-            .collect();
-        // One line can have several directives.
-        let hides_directive = [
-            "secruleengine",
-            "include",
-            "secremoterules",
-            "secrulescript",
-        ];
-        match words[..] {
-            [] => {}
-            ["secruleengine", "detectiononly" | "off"] => is_passive = true,
-            ["include", file]
-                if !file.contains("..") && SHIPPED.iter().any(|it| file.starts_with(it)) => {}
-            [name, _, ..]
-                if name.starts_with("sec")
-                    && !words.iter().any(|it| hides_directive.contains(it)) =>
-            {
-                let mut actions = line.split(|it: char| !it.is_ascii_alphanumeric());
-                is_disruptive |= actions.any(|action| DISRUPTIVE.contains(&action));
-            }
-            _ => return false,
-        }
-        let mut switches = line.split("ruleengine=").skip(1);
-        if switches.any(|value| !value.starts_with("off") && !value.starts_with("detectiononly")) {
-            return false;
-        }
-    }
-    is_passive || !is_disruptive
+    lines.join("\n").replace("\\\n", " ")
+}
+
+fn is_shipped(file: &str) -> bool {
+    !file.contains("..") && SHIPPED.iter().any(|start| file.starts_with(start))
+}
+
+fn has_disruptive_action(line: &str) -> bool {
+    line.split(|letter: char| !letter.is_ascii_alphanumeric())
+        .any(|action| DISRUPTIVE.contains(&action))
+}
+
+/// Whether a rule may switch the engine on, as with `ctl:ruleEngine=On`.
+fn enables_engine(line: &str) -> bool {
+    let mut values = line.split("ruleengine=").skip(1);
+    values.any(|value| !value.starts_with("off") && !value.starts_with("detectiononly"))
 }
 
 #[cfg(test)]

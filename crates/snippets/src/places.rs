@@ -11,6 +11,7 @@ use crate::name_pattern;
 
 pub(super) const UNKNOWN: &str = "use one that docs/snippets.md lists, or assign it with `set`";
 
+/// Where a text with variables is used, which decides when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     /// Is read before the backend responds.
@@ -27,6 +28,7 @@ pub enum Place {
     Log,
 }
 
+/// Variables that lack the value of nginx in some places.
 struct Gap {
     /// Separated by spaces. A name can end with `*`.
     variables: &'static str,
@@ -141,11 +143,13 @@ impl Place {
     pub fn add_gaps(self, text: &str, own: &[Box<str>], causes: &mut Causes) {
         for name in variable_names(text) {
             let lower = name.to_ascii_lowercase();
-            let is_it = |known: &str| name_pattern::matches(known, &lower);
-            let gap = GAPS
-                .iter()
-                .find(|gap| gap.places.contains(&self) && gap.variables.split(' ').any(is_it));
-            if let Some(gap) = gap.filter(|_| !is_among(name, own)) {
+            let is_this_variable = |known: &str| name_pattern::matches(known, &lower);
+            let gap = GAPS.iter().find(|gap| {
+                gap.places.contains(&self) && gap.variables.split(' ').any(is_this_variable)
+            });
+            if let Some(gap) = gap
+                && !is_among(name, own)
+            {
                 causes.add_variable(name, gap.instead);
             }
         }
@@ -165,6 +169,7 @@ pub fn rejected(
     own: &[Box<str>],
     is_for_variable: bool,
 ) -> Causes {
+    /// The variables that the scheme and the host of a URL may have.
     const IN_ORIGIN: [&str; 8] = [
         "best_http_host",
         "host",
@@ -175,19 +180,28 @@ pub fn rejected(
         "scheme",
         "server_name",
     ];
+
     if place.is_none() {
         return named(variable_names(text), "this annotation takes no variables");
     }
+
     let unknown = unknown(text, own);
     if !unknown.listed.is_empty() || !is_for_variable {
         return unknown;
     }
+
+    // All variables are known, so one is in a place where it is not allowed. `$request_uri` and
+    // `$uri` start with a slash, and thus end the host.
     let authority = text
         .split_once("://")
         .and_then(|(_, rest)| rest.split(['/', '?']).next());
     let in_host = variable_names(authority.unwrap_or_default())
         .take_while(|name| !matches!(*name, "request_uri" | "uri"))
-        .filter(|name| !IN_ORIGIN.iter().any(|it| it.eq_ignore_ascii_case(name)));
+        .filter(|name| {
+            !IN_ORIGIN
+                .iter()
+                .any(|allowed| allowed.eq_ignore_ascii_case(name))
+        });
     let in_host = named(
         in_host,
         "it cannot choose the host of a URL; use it in the path or the query",
@@ -195,6 +209,7 @@ pub fn rejected(
     if !in_host.listed.is_empty() {
         return in_host;
     }
+
     let assigned = variable_names(text).filter(|name| is_among(name, own));
     named(
         assigned,
@@ -208,7 +223,9 @@ fn is_among(name: &str, own: &[Box<str>]) -> bool {
 
 fn named<'a>(names: impl Iterator<Item = &'a str>, instead: &'static str) -> Causes {
     let mut causes = Causes::default();
-    names.for_each(|name| causes.add_variable(name, instead));
+    for name in names {
+        causes.add_variable(name, instead);
+    }
     causes
 }
 

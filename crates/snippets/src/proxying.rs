@@ -10,6 +10,7 @@ use super::request_text::RequestText;
 /// The upstream of ingress-nginx, which forwards to the Service in `$proxy_upstream_name`.
 pub(super) const BALANCER: &str = "upstream_balancer";
 
+/// A port of a Service that a snippet forwards to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServicePort {
     pub service: ObjectName,
@@ -24,6 +25,7 @@ impl ServicePort {
             Some((host, port)) => (host, port.parse().ok().filter(|port| *port > 0)?),
             None => (authority, if is_https { 443 } else { 80 }),
         };
+
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let labels: Vec<_> = host.split('.').collect();
         let service = match labels[..] {
@@ -54,14 +56,16 @@ impl ServicePort {
     }
 }
 
+/// A `proxy_pass` directive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProxyPass {
-    /// With the authority as it is written. `None` for the balancer.
+    /// The Service, with the authority as it is written. `None` for the balancer.
     pub server: Option<(ServicePort, Box<str>)>,
     pub is_https: bool,
     pub target: PassedTarget,
 }
 
+/// The path and query that `proxy_pass` sends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PassedTarget {
     Unchanged,
@@ -74,7 +78,7 @@ pub enum PassedTarget {
     Whole(RequestText),
 }
 
-/// `None` inherits the value of the enclosing block.
+/// The options of a block for forwarding. `None` inherits the value of the enclosing block.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProxyOptions {
     /// In bytes; 0 is unlimited.

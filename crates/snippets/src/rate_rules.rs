@@ -14,6 +14,7 @@ pub struct Zone {
     pub interval: u64,
 }
 
+/// The `limit_req*` directives of a block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RateRules {
     pub rules: Vec<RateRule>,
@@ -23,6 +24,7 @@ pub struct RateRules {
     pub is_dry_run: Option<bool>,
 }
 
+/// One `limit_req` directive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RateRule {
     pub zone: Box<str>,
@@ -75,8 +77,9 @@ pub(super) fn status(text: &str) -> Option<StatusCode> {
 
 /// The nanoseconds between two requests at a rate such as `10r/s` or `30r/m`.
 pub(super) fn interval(rate: &str) -> Option<u64> {
-    let (number, seconds) = rate
-        .strip_suffix("r/m")
-        .map_or((rate.trim_end_matches("r/s"), 1_u64), |number| (number, 60));
+    let (number, seconds) = match rate.strip_suffix("r/m") {
+        Some(number) => (number, 60_u64),
+        None => (rate.trim_end_matches("r/s"), 1),
+    };
     (seconds * 1_000_000_000).checked_div(number.parse().ok()?)
 }

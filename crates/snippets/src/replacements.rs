@@ -11,6 +11,7 @@ use super::facts::ResponseValues;
 use super::request_text::{RequestText, RequestValues};
 use super::syntax;
 
+/// The part of a response that a [`Replacement`] changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResponsePart {
     /// The URL in `Location` and `Refresh`.
@@ -23,6 +24,7 @@ impl ResponsePart {
     pub const ALL: [Self; 3] = [Self::Redirect, Self::CookieDomain, Self::CookiePath];
 }
 
+/// One `proxy_redirect`, `proxy_cookie_domain` or `proxy_cookie_path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replacement {
     pub part: ResponsePart,
@@ -30,6 +32,7 @@ pub struct Replacement {
     pub to: RequestText,
 }
 
+/// What a [`Replacement`] looks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Search {
     /// A whole domain, or the start of a URL or path.
@@ -44,6 +47,7 @@ impl Search {
         let Some(pattern) = text.strip_prefix('~') else {
             return RequestText::parse_with_own(text, own).ok().map(Self::Text);
         };
+
         let ignores_case = pattern.starts_with('*') || part == ResponsePart::CookieDomain;
         let options = Options {
             ignores_case,
@@ -119,16 +123,21 @@ impl Replacement {
             Search::Pattern(pattern) => return Some(self.to.fill_groups(&pattern.groups(value)?)),
             Search::Text(from) => from.fill_groups(&[]),
         };
+
         if self.part != ResponsePart::CookieDomain {
             return value
                 .strip_prefix(&from)
                 .map(|rest| self.to.fill_groups(&[]) + rest);
         }
+
         // A leading dot has no meaning (RFC 6265, section 5.2.3), except to old clients.
         let is_same = value
             .trim_start_matches('.')
             .eq_ignore_ascii_case(from.trim_start_matches('.'));
-        let to = is_same.then(|| self.to.fill_groups(&[]))?;
+        if !is_same {
+            return None;
+        }
+        let to = self.to.fill_groups(&[]);
         Some(if value.starts_with('.') && !to.starts_with('.') {
             format!(".{to}")
         } else {
@@ -140,8 +149,8 @@ impl Replacement {
 /// Adds `inner`. As in nginx, they override the `outer` ones of their kind.
 pub(super) fn nest(outer: &mut Vec<Replacement>, inner: &[Replacement]) {
     for part in ResponsePart::ALL {
-        if inner.iter().any(|it| it.part == part) {
-            outer.retain(|it| it.part != part);
+        if inner.iter().any(|rule| rule.part == part) {
+            outer.retain(|rule| rule.part != part);
         }
     }
     outer.extend_from_slice(inner);
@@ -150,42 +159,48 @@ pub(super) fn nest(outer: &mut Vec<Replacement>, inner: &[Replacement]) {
 /// Applies the first matching replacement to each value. They must be results of [`Replacement::for_request`].
 /// Returns whether one matched `Location`.
 pub fn apply(replacements: &[Replacement], headers: &mut Fields) -> bool {
-    let replace = |part, value: &str| {
-        let affordable = replacements
-            .iter()
-            .take_while(|_| work::spend(20 + value.len() / 8));
-        affordable
-            .filter(|it| it.part == part)
-            .find_map(|it| it.replace(value))
-    };
-    let has_new_location = edit(headers, LOCATION, |url| {
-        replace(ResponsePart::Redirect, url)
-    });
+    let replace_url = |url: &str| first_replacement(replacements, ResponsePart::Redirect, url);
+    let has_new_location = edit(headers, LOCATION, replace_url);
+
     edit(headers, REFRESH, |refresh| {
-        let (delay, url) =
-            refresh.split_at_checked(refresh.to_ascii_lowercase().find("url=")? + "url=".len())?;
-        Some(format!("{delay}{}", replace(ResponsePart::Redirect, url)?))
+        let url_start = refresh.to_ascii_lowercase().find("url=")? + "url=".len();
+        let (delay, url) = refresh.split_at_checked(url_start)?;
+        Some(format!("{delay}{}", replace_url(url)?))
     });
-    let replace_attribute = |attribute: &str| {
-        let (name, value) = attribute.split_once('=')?;
-        let part = match name.trim().to_ascii_lowercase().as_str() {
-            "domain" => ResponsePart::CookieDomain,
-            "path" => ResponsePart::CookiePath,
-            _ => return None,
-        };
-        Some(format!("{name}={}", replace(part, value.trim())?))
-    };
+
     edit(headers, SET_COOKIE, |cookie| {
         let (pair, attributes) = cookie.split_once(';')?;
-        Some(
-            attributes
-                .split(';')
-                .fold(pair.to_owned(), |cookie, attribute| {
-                    cookie + ";" + replace_attribute(attribute).as_deref().unwrap_or(attribute)
-                }),
-        )
+        let mut cookie = pair.to_owned();
+        for attribute in attributes.split(';') {
+            let replaced = replace_attribute(replacements, attribute);
+            cookie.push(';');
+            cookie.push_str(replaced.as_deref().unwrap_or(attribute));
+        }
+        Some(cookie)
     });
     has_new_location
+}
+
+#[inline]
+fn first_replacement(rules: &[Replacement], part: ResponsePart, value: &str) -> Option<String> {
+    let affordable = rules
+        .iter()
+        .take_while(|_| work::spend(20 + value.len() / 8));
+    affordable
+        .filter(|rule| rule.part == part)
+        .find_map(|rule| rule.replace(value))
+}
+
+#[inline]
+fn replace_attribute(rules: &[Replacement], attribute: &str) -> Option<String> {
+    let (name, value) = attribute.split_once('=')?;
+    let part = match name.trim().to_ascii_lowercase().as_str() {
+        "domain" => ResponsePart::CookieDomain,
+        "path" => ResponsePart::CookiePath,
+        _ => return None,
+    };
+    let value = first_replacement(rules, part, value.trim())?;
+    Some(format!("{name}={value}"))
 }
 
 /// Returns whether a line was replaced.
@@ -196,10 +211,14 @@ pub fn edit(
 ) -> bool {
     let mut is_changed = false;
     headers.edit(|other, value| {
-        let text = (*other == name).then(|| str::from_utf8(value.as_bytes()).ok())??;
-        HeaderValue::try_from(change(text)?)
-            .ok()
-            .inspect(|_| is_changed = true)
+        if *other != name {
+            return None;
+        }
+
+        let text = str::from_utf8(value.as_bytes()).ok()?;
+        let changed = HeaderValue::try_from(change(text)?).ok()?;
+        is_changed = true;
+        Some(changed)
     });
     is_changed
 }

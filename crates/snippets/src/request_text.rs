@@ -11,6 +11,7 @@ use super::facts::ResponseValues;
 pub use super::variables::{Assigned, RequestValues};
 use super::variables::{KEPT_BYTE_COST, Variable};
 
+/// A text with variables, which is parsed once and filled for each request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestText(Box<[Piece]>);
 
@@ -20,6 +21,18 @@ enum Piece {
     Variable(Variable),
 }
 
+impl Piece {
+    /// The length of a text; 0 for a variable.
+    #[inline]
+    fn text_length(&self) -> usize {
+        match self {
+            Self::Text(text) => text.len(),
+            Self::Variable(_) => 0,
+        }
+    }
+}
+
+/// A text has a variable that neither the gateway knows nor a snippet assigns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownVariable;
 
@@ -62,15 +75,13 @@ impl RequestText {
         find: impl Fn(&str) -> Option<Variable>,
     ) -> Result<Self, UnknownVariable> {
         let mut parts = text.split('$');
-        let mut pieces: Vec<_> = parts
-            .next()
-            .into_iter()
-            .map(|text| Piece::Text(text.into()))
-            .collect();
+        let start = parts.next().unwrap_or_default();
+        let mut pieces = vec![Piece::Text(start.into())];
         for (name, rest) in parts.map(split_name) {
             pieces.push(Piece::Variable(find(name).ok_or(UnknownVariable)?));
             pieces.push(Piece::Text(rest.into()));
         }
+
         pieces.retain(|piece| !matches!(piece, Piece::Text(text) if text.is_empty()));
         Ok(Self(pieces.into()))
     }
@@ -116,21 +127,14 @@ impl RequestText {
         filled
     }
 
-    /// Empty if it has variables and all of them are.
+    /// Like `fill_bytes`, but returns nothing if the text has variables and all of them are empty.
     pub fn fill_unless_empty(&self, request: &RequestValues<'_>) -> Vec<u8> {
-        let length = |piece: &Piece| {
-            if let Piece::Text(text) = piece {
-                text.len()
-            } else {
-                0
-            }
-        };
         let has_variable = self
             .0
             .iter()
             .any(|piece| matches!(piece, Piece::Variable(_)));
         let filled = self.fill_bytes(request);
-        if has_variable && filled.len() == self.0.iter().map(length).sum::<usize>() {
+        if has_variable && filled.len() == self.0.iter().map(Piece::text_length).sum::<usize>() {
             Vec::new()
         } else {
             filled
@@ -139,11 +143,8 @@ impl RequestText {
 
     /// Escapes what would end the path or the query of a URL.
     pub fn fill_for_url(&self, request: &RequestValues<'_>, is_query: bool) -> String {
-        percent_encode(
-            &self.fill_bytes(request),
-            if is_query { NOT_IN_QUERY } else { NOT_IN_PATH },
-        )
-        .to_string()
+        let escaped = if is_query { NOT_IN_QUERY } else { NOT_IN_PATH };
+        percent_encode(&self.fill_bytes(request), escaped).to_string()
     }
 
     /// The value of each variable, with whether it can carry credentials.
@@ -211,6 +212,7 @@ impl RequestText {
         filled
     }
 
+    /// Replaces each variable with its value, unless it `is_kept` for a later phase.
     fn resolve(&self, request: &RequestValues<'_>, is_kept: impl Fn(&Variable) -> bool) -> Self {
         let resolve = |piece: &Piece| match piece {
             Piece::Variable(variable) if !is_kept(variable) => {
@@ -218,23 +220,10 @@ impl RequestText {
             }
             _ => piece.clone(),
         };
-        let is_affordable = |piece: &Piece| {
-            work::spend(
-                PIECE_COST
-                    + if let Piece::Text(text) = piece {
-                        KEPT_BYTE_COST * text.len()
-                    } else {
-                        0
-                    },
-            )
-        };
-        Self(
-            self.0
-                .iter()
-                .map(resolve)
-                .take_while(is_affordable)
-                .collect(),
-        )
+        let is_affordable =
+            |piece: &Piece| work::spend(PIECE_COST + KEPT_BYTE_COST * piece.text_length());
+        let pieces = self.0.iter().map(resolve).take_while(is_affordable);
+        Self(pieces.collect())
     }
 
     /// Completes a result of [`Self::with_variables`]. The first of `groups` is the whole match.
@@ -305,7 +294,7 @@ pub fn unknown_variables<'a>(text: &'a str, own: &'a [Box<str>]) -> impl Iterato
     variable_names(text).filter(|name| in_snippet(name, own).is_none())
 }
 
-/// Without `$`.
+/// The names of the variables in `text`, without `$`.
 pub fn variable_names(text: &str) -> impl Iterator<Item = &str> {
     text.split('$')
         .skip(1)
@@ -317,19 +306,23 @@ pub fn variable_names(text: &str) -> impl Iterator<Item = &str> {
 pub fn replace_variables(text: &str, value: impl Fn(&str) -> Option<String>) -> String {
     /// Variables can repeat a value any number of times.
     const MAX_LENGTH: usize = 8192;
+
     let mut parts = text.split('$');
-    let start = parts.next().unwrap_or_default().to_owned();
-    parts.fold(start, |all, part| {
+    let mut replaced = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
         let (name, rest) = split_name(part);
-        match (all.len() < MAX_LENGTH)
-            .then(|| value(name))
-            .flatten()
-            .filter(|it| it.len() < MAX_LENGTH)
+        if replaced.len() < MAX_LENGTH
+            && let Some(value) = value(name)
+            && value.len() < MAX_LENGTH
         {
-            Some(value) => all + &value + rest,
-            None => all + "$" + part,
+            replaced.push_str(&value);
+            replaced.push_str(rest);
+        } else {
+            replaced.push('$');
+            replaced.push_str(part);
         }
-    })
+    }
+    replaced
 }
 
 fn lossy(bytes: Vec<u8>) -> String {

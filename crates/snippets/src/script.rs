@@ -13,6 +13,7 @@ use super::proxying::{ProxyPass, ServicePort};
 use super::request_text::{Assigned, RequestText, RequestValues};
 use super::variables::KEPT_BYTE_COST;
 
+/// A directive of the rewrite phase.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Statement {
     Set(Box<str>, RequestText),
@@ -33,10 +34,9 @@ impl Statement {
                 if let Condition::Matches { pattern, .. } = condition {
                     visit(pattern);
                 }
-                branch
-                    .statements
-                    .iter()
-                    .for_each(|statement| statement.visit_patterns(visit));
+                for statement in &branch.statements {
+                    statement.visit_patterns(visit);
+                }
             }
             Self::Rewrite(rewrite) => visit(&rewrite.pattern),
             Self::Set(..)
@@ -57,6 +57,7 @@ pub struct Branch {
     pub pass: Option<Arc<ProxyPass>>,
 }
 
+/// The condition of an `if`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Condition {
     /// The text is neither empty nor `0`.
@@ -73,6 +74,7 @@ pub enum Condition {
     },
 }
 
+/// A `return` directive.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reply {
     pub status: StatusCode,
@@ -80,6 +82,7 @@ pub struct Reply {
     pub text: Option<RequestText>,
 }
 
+/// A `rewrite` directive.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RewriteDirective {
     pub pattern: BoundedRegex,
@@ -100,6 +103,7 @@ pub enum RewriteFlag {
     Redirect(StatusCode),
 }
 
+/// How a script ends: the request continues, or it gets a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScriptOutcome {
     /// The request continues. After `break` it stays with its route, even if its path has changed.
@@ -121,9 +125,9 @@ pub struct Course {
     pub is_undecoded: bool,
     /// `$proxy_upstream_name`.
     pub backend: Option<ServicePort>,
-    /// Of the `if` blocks that were entered.
+    /// The changes to request fields of the `if` blocks that were entered.
     pub input: Vec<InputRule>,
-    /// Of the last `if` that was entered.
+    /// The `proxy_pass` of the last `if` that was entered.
     pub pass: Option<Arc<ProxyPass>>,
 }
 
@@ -149,82 +153,95 @@ impl Run<'_> {
 
     /// `None` if execution continues after these statements.
     fn steps(&mut self, statements: &[Statement]) -> Option<ScriptOutcome> {
-        statements
-            .iter()
-            .take_while(|_| work::spend(STATEMENT_COST))
-            .find_map(|statement| match statement {
+        for statement in statements {
+            if !work::spend(STATEMENT_COST) {
+                break;
+            }
+
+            match statement {
                 Statement::Set(name, value) => {
-                    let value = value.fill_bytes(&RequestValues {
-                        assigned: Some(self.assigned),
-                        ..self.request
-                    });
+                    let value = value.fill_bytes(&self.values());
                     self.assigned.set(name, value);
-                    None
                 }
-                Statement::SetQuery(query) => {
-                    let query = query.fill_for_url(
-                        &RequestValues {
-                            assigned: Some(self.assigned),
-                            ..self.request
-                        },
-                        true,
-                    );
-                    let path = self.current_path();
-                    let target = if query.is_empty() {
-                        path.to_owned()
-                    } else {
-                        format!("{path}?{query}")
-                    };
-                    work::spend(KEPT_BYTE_COST * target.len());
-                    self.assigned.target = Some(target);
-                    None
-                }
-                Statement::SetBackend(backend) => {
-                    self.course.backend = Some(backend.clone());
-                    None
-                }
+                Statement::SetQuery(query) => self.set_query(query),
+                Statement::SetBackend(backend) => self.course.backend = Some(backend.clone()),
                 Statement::If(condition, branch) => {
-                    if !self.holds(condition) {
-                        return None;
+                    if self.holds(condition)
+                        && let Some(outcome) = self.enter(branch)
+                    {
+                        return Some(outcome);
                     }
-                    work::spend(
-                        4 * self.fields.len() + 500 * (branch.fields.len() + branch.input.len()),
-                    );
-                    // The fields of a block replace those that `add_header` sets around it.
-                    if branch.fields.iter().any(ResponseRule::is_added) {
-                        self.fields.retain(|rule| !rule.is_added());
+                }
+                Statement::Rewrite(rewrite) => {
+                    if let Some(outcome) = self.rewrite(rewrite) {
+                        return Some(outcome);
                     }
-                    self.fields.extend(branch.fields.iter().cloned());
-                    self.course.input.extend(branch.input.iter().cloned());
-                    self.course.pass.clone_from(&branch.pass);
-                    self.steps(&branch.statements)
                 }
-                Statement::Return(reply) => {
-                    let response = ResponseValues {
-                        status: Some(reply.status),
-                        ..self.request.response_so_far()
-                    };
-                    let values = RequestValues {
-                        assigned: Some(self.assigned),
-                        response: Some(&response),
-                        ..self.request
-                    };
-                    let text = reply.text.as_ref().map(|text| text.fill(&values));
-                    Some(ScriptOutcome::Reply {
-                        status: reply.status,
-                        text,
-                    })
-                }
-                Statement::Rewrite(rewrite) => self.rewrite(rewrite),
-                Statement::Break => Some(ScriptOutcome::Continue { stays: true }),
-            })
+                Statement::Return(reply) => return Some(self.reply(reply)),
+                Statement::Break => return Some(ScriptOutcome::Continue { stays: true }),
+            }
+        }
+        None
+    }
+
+    #[inline]
+    fn set_query(&mut self, query: &RequestText) {
+        let query = query.fill_for_url(&self.values(), true);
+        let path = self.current_path();
+        let target = if query.is_empty() {
+            path.to_owned()
+        } else {
+            format!("{path}?{query}")
+        };
+        work::spend(KEPT_BYTE_COST * target.len());
+        self.assigned.target = Some(target);
+    }
+
+    /// Runs the block of an `if` whose condition holds.
+    #[inline]
+    fn enter(&mut self, branch: &Branch) -> Option<ScriptOutcome> {
+        let copied_rules = branch.fields.len() + branch.input.len();
+        work::spend(4 * self.fields.len() + 500 * copied_rules);
+
+        // The fields of a block replace those that `add_header` sets around it.
+        if branch.fields.iter().any(ResponseRule::is_added) {
+            self.fields.retain(|rule| !rule.is_added());
+        }
+        self.fields.extend(branch.fields.iter().cloned());
+        self.course.input.extend(branch.input.iter().cloned());
+        self.course.pass.clone_from(&branch.pass);
+
+        self.steps(&branch.statements)
+    }
+
+    #[inline]
+    fn reply(&self, reply: &Reply) -> ScriptOutcome {
+        // In the text of a `return`, `$status` is already its status.
+        let response = ResponseValues {
+            status: Some(reply.status),
+            ..self.request.response_so_far()
+        };
+        let values = RequestValues {
+            response: Some(&response),
+            ..self.values()
+        };
+        ScriptOutcome::Reply {
+            status: reply.status,
+            text: reply.text.as_ref().map(|text| text.fill(&values)),
+        }
+    }
+
+    /// The values of the request, with what the script has assigned so far.
+    #[inline]
+    fn values(&self) -> RequestValues<'_> {
+        RequestValues {
+            assigned: Some(self.assigned),
+            ..self.request
+        }
     }
 
     fn fill(&self, text: &RequestText) -> String {
-        text.fill(&RequestValues {
-            assigned: Some(self.assigned),
-            ..self.request
-        })
+        text.fill(&self.values())
     }
 
     fn holds(&mut self, condition: &Condition) -> bool {
@@ -239,22 +256,29 @@ impl Run<'_> {
                 text,
                 pattern,
                 is_negated,
-            } => {
-                let value = self.fill(text);
-                // Groups keep the escapes of the path, because they can end up in a field or a target.
-                let groups = pattern.groups(&value);
-                let is_escaped_path = text.is_path() && value.contains('%');
-                let matches = if is_escaped_path {
-                    matches_path(pattern, &value)
-                } else {
-                    groups.is_some()
-                };
-                if matches {
-                    self.assigned.groups = groups.unwrap_or_default();
-                }
-                matches != *is_negated
-            }
+            } => self.match_and_capture(text, pattern) != *is_negated,
         }
+    }
+
+    /// Returns whether `pattern` matches. If so, its groups become `$1` to `$9`.
+    #[inline]
+    fn match_and_capture(&mut self, text: &RequestText, pattern: &BoundedRegex) -> bool {
+        let value = self.fill(text);
+
+        // The decision is made on the decoded path, as in nginx. The groups keep its escapes,
+        // because they can end up in a field or a target.
+        let groups = pattern.groups(&value);
+        let is_escaped_path = text.is_path() && value.contains('%');
+        let matches = if is_escaped_path {
+            matches_path(pattern, &value)
+        } else {
+            groups.is_some()
+        };
+
+        if matches {
+            self.assigned.groups = groups.unwrap_or_default();
+        }
+        matches
     }
 
     fn current_path(&self) -> &str {
@@ -265,11 +289,13 @@ impl Run<'_> {
         })
     }
 
+    /// `None` if the script continues: the pattern does not match, or the directive has no flag.
     fn rewrite(&mut self, rewrite: &RewriteDirective) -> Option<ScriptOutcome> {
         self.assigned.groups = rewrite.pattern.groups(self.current_path())?;
         self.course.is_rewritten = true;
         self.course.is_undecoded |= rewrite.replacement.is_target();
         self.course.written = Some(rewrite.replacement.without_variables());
+
         let mut target = self.fill(&rewrite.replacement);
         let sent = self
             .assigned
@@ -283,21 +309,17 @@ impl Run<'_> {
             target = format!("{target}{separator}{query}");
         }
         work::spend(sent.len() / 8 + KEPT_BYTE_COST * target.len());
-        match rewrite.then {
+
+        let outcome = match rewrite.then {
             RewriteFlag::Redirect(status) => {
-                return Some(ScriptOutcome::Reply {
-                    status,
-                    text: Some(target),
-                });
+                let text = Some(target);
+                return Some(ScriptOutcome::Reply { status, text });
             }
-            RewriteFlag::Next | RewriteFlag::Last | RewriteFlag::Break => {
-                self.assigned.target = Some(target)
-            }
-        }
-        match rewrite.then {
             RewriteFlag::Last => Some(ScriptOutcome::Continue { stays: false }),
             RewriteFlag::Break => Some(ScriptOutcome::Continue { stays: true }),
-            RewriteFlag::Next | RewriteFlag::Redirect(_) => None,
-        }
+            RewriteFlag::Next => None,
+        };
+        self.assigned.target = Some(target);
+        outcome
     }
 }

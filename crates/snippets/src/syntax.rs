@@ -25,27 +25,24 @@ enum Token {
     Close,
 }
 
-/// `None` if the text is malformed.
+/// Parses a configuration into a tree of directives. Returns `None` if the text is malformed.
 pub fn directives(text: &str) -> Option<Vec<Directive>> {
     let mut letters = text.chars().peekable();
     let mut directives = Vec::new();
     let mut words = Vec::new();
     // The enclosing directives, each with its preceding siblings.
     let mut outer: Vec<(Vec<Directive>, Directive)> = Vec::new();
+
     while let Some(token) = next_token(&mut letters)? {
         match token {
             Token::Word(word) => words.push(word),
-            Token::End => directives.extend(directive(&mut words)),
-            Token::Open
-                if words
-                    .first()
-                    .is_some_and(|name| name.ends_with("_by_lua_block")) =>
-            {
+            Token::End => directives.extend(take_directive(&mut words)),
+            Token::Open if starts_lua_block(&words) => {
                 skip_lua(&mut letters);
-                directives.extend(directive(&mut words));
+                directives.extend(take_directive(&mut words));
             }
             Token::Open if outer.len() < MAX_DEPTH => {
-                outer.push((std::mem::take(&mut directives), directive(&mut words)?));
+                outer.push((std::mem::take(&mut directives), take_directive(&mut words)?));
             }
             Token::Close if words.is_empty() => {
                 let (before, mut owner) = outer.pop()?;
@@ -55,7 +52,18 @@ pub fn directives(text: &str) -> Option<Vec<Directive>> {
             Token::Open | Token::Close => return None,
         }
     }
+
     (words.is_empty() && outer.is_empty()).then_some(directives)
+}
+
+fn starts_lua_block(words: &[String]) -> bool {
+    words
+        .first()
+        .is_some_and(|name| name.ends_with("_by_lua_block"))
+}
+
+fn skip_comment(letters: &mut Peekable<Chars<'_>>) {
+    while letters.next_if(|letter| *letter != '\n').is_some() {}
 }
 
 /// Skips to the end of a block of Lua code, so that the directives after it can be named too.
@@ -66,9 +74,7 @@ fn skip_lua(letters: &mut Peekable<Chars<'_>>) {
             '{' => depth += 1,
             '}' if depth == 1 => return,
             '}' => depth -= 1,
-            '-' if letters.next_if_eq(&'-').is_some() => {
-                while letters.next_if(|it| *it != '\n').is_some() {}
-            }
+            '-' if letters.next_if_eq(&'-').is_some() => skip_comment(letters),
             '"' | '\'' => _ = quoted_word(letters, letter),
             _ => {}
         }
@@ -91,23 +97,22 @@ pub fn words(text: &str) -> Option<Vec<String>> {
 /// The outer `None` is an error, the inner one the end.
 #[expect(clippy::option_option, reason = "an error without details")]
 fn next_token(letters: &mut Peekable<Chars<'_>>) -> Option<Option<Token>> {
-    loop {
-        let Some(letter) = letters.next() else {
-            return Some(None);
-        };
-        return Some(Some(match letter {
+    while let Some(letter) = letters.next() {
+        let token = match letter {
             ';' => Token::End,
             '{' => Token::Open,
             '}' => Token::Close,
             '#' => {
-                while letters.next_if(|letter| *letter != '\n').is_some() {}
+                skip_comment(letters);
                 continue;
             }
             letter if letter.is_whitespace() => continue,
             quote @ ('"' | '\'') => Token::Word(quoted_word(letters, quote)?),
             first => Token::Word(plain_word(letters, first)?),
-        }));
+        };
+        return Some(Some(token));
     }
+    Some(None)
 }
 
 fn quoted_word(letters: &mut Peekable<Chars<'_>>, quote: char) -> Option<String> {
@@ -119,6 +124,7 @@ fn quoted_word(letters: &mut Peekable<Chars<'_>>, quote: char) -> Option<String>
             letter => word.push(letter),
         }
     }
+
     // nginx requires a blank, the end of the directive or the bracket of `if` after a quoted word.
     let is_over = letters
         .peek()
@@ -152,7 +158,7 @@ fn unescape(word: &mut String, escaped: char) {
     }
 }
 
-fn directive(words: &mut Vec<String>) -> Option<Directive> {
+fn take_directive(words: &mut Vec<String>) -> Option<Directive> {
     let mut words = std::mem::take(words).into_iter();
     Some(Directive {
         name: words.next()?,

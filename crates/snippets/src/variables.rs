@@ -17,8 +17,8 @@ use zeroize::Zeroizing;
 
 use super::Snippet;
 use super::facts::{
-    ConnectionFact, Facts, ResponseFact, ResponseValues, RouteFact, Upstreams, first_value,
-    is_read_as,
+    ConnectionFact, Facts, ResponseFact, ResponseValues, RouteFact, Upstreams, field_name,
+    first_value, is_read_as,
 };
 
 /// Characters that `$escaped_request_uri` escapes.
@@ -147,26 +147,42 @@ impl<'a> RequestValues<'a> {
     pub fn for_host(self, of_owner: Option<&'a OwnerVariables>) -> Self {
         Self {
             of_owner,
-            inherited: self.inherited.filter(|_| of_owner.is_none()),
+            inherited: if of_owner.is_none() {
+                self.inherited
+            } else {
+                None
+            },
             ..self
         }
     }
 
     pub(super) fn response_so_far(&self) -> ResponseValues<'a> {
-        let inherited = self.inherited.filter(|_| self.is_rewrite_phase);
-        let inherited = inherited.map(|it| ResponseValues {
-            sent: Some(&it.sent),
-            ..it.upstreams.values()
-        });
-        self.response.copied().or(inherited).unwrap_or_default()
+        match (self.response, self.inherited) {
+            (Some(response), _) => *response,
+            (None, Some(inherited)) if self.is_rewrite_phase => ResponseValues {
+                sent: Some(&inherited.sent),
+                ..inherited.upstreams.values()
+            },
+            (None, _) => ResponseValues::default(),
+        }
     }
 
+    /// The value that a snippet has assigned. The rules of a host read those of its owner.
     fn variable(&self, name: &str) -> Option<&'a [u8]> {
-        let of_owner = self
-            .of_owner
-            .filter(|it| !it.shares(name))
-            .map(|it| &it.assigned);
-        of_owner.or(self.assigned)?.get(name)
+        match self.of_owner {
+            Some(owner) if !owner.shares(name) => owner.assigned.get(name),
+            _ => self.assigned?.get(name),
+        }
+    }
+
+    /// One of `$1` to `$9`.
+    #[inline]
+    fn group(&self, number: usize) -> Option<&'a str> {
+        let assigned = match self.of_owner {
+            Some(owner) => &owner.assigned,
+            None => self.assigned?,
+        };
+        assigned.groups.get(number).map(String::as_str)
     }
 }
 
@@ -184,7 +200,9 @@ impl OwnerVariables {
         self.common.iter().any(|snippet| {
             let variables = &snippet.variables;
             work::spend(8 * variables.len())
-                && variables.iter().any(|it| it.eq_ignore_ascii_case(name))
+                && variables
+                    .iter()
+                    .any(|known| known.eq_ignore_ascii_case(name))
         })
     }
 }
@@ -243,16 +261,19 @@ impl Variable {
     /// The variable with this name, which can be one of those that snippets assign. Names ignore case.
     pub fn among(name: &str, own: &[Box<str>]) -> Option<Self> {
         let name = name.to_ascii_lowercase();
-        let own = || {
-            own.iter()
-                .find(|own| own.eq_ignore_ascii_case(&name))
-                .cloned()
-                .map(Self::Own)
-        };
-        let known = Self::of_head(&name)
-            .or_else(|| RouteFact::of(&name).map(Self::Route))
-            .or_else(own);
-        known.or_else(|| match &*name {
+        if let Some(variable) = Self::of_head(&name) {
+            return Some(variable);
+        }
+        if let Some(fact) = RouteFact::of(&name) {
+            return Some(Self::Route(fact));
+        }
+
+        // A variable of a snippet hides any of the remaining ones that has its name.
+        if let Some(own) = own.iter().find(|own| own.eq_ignore_ascii_case(&name)) {
+            return Some(Self::Own(own.clone()));
+        }
+
+        match &*name {
             "request" => Some(Self::RequestLine),
             "connection_upgrade" => Some(Self::Upgrade),
             "full_x_forwarded_for" => Some(Self::ForwardedFor),
@@ -263,12 +284,14 @@ impl Variable {
             | "body_bytes_sent"
             | "upstream_response_length"
             | "upstream_bytes_received" => Some(Self::Constant("0")),
-            _ => (ConnectionFact::of(&name).map(Self::Connection))
-                .or_else(|| ResponseFact::of(&name).map(Self::Response)),
-        })
+            _ => match ConnectionFact::of(&name) {
+                Some(fact) => Some(Self::Connection(fact)),
+                None => ResponseFact::of(&name).map(Self::Response),
+            },
+        }
     }
 
-    /// `name` is in lower case.
+    /// The variables that read the head of the request. `name` is in lower case.
     fn of_head(name: &str) -> Option<Self> {
         Some(match name {
             "scheme" | "pass_access_scheme" => Self::Scheme,
@@ -287,22 +310,12 @@ impl Variable {
             "is_args" => Self::QuestionMark,
             "content_type" => Self::Field(CONTENT_TYPE),
             "content_length" => Self::Field(CONTENT_LENGTH),
-            _ => {
-                let field = |name: &str| {
-                    HeaderName::try_from(name.replace('_', "-"))
-                        .ok()
-                        .map(Self::Field)
-                };
-                let cookie = name
-                    .strip_prefix("cookie_")
-                    .map(|name| Self::Cookie(name.into()));
-                let argument = || {
-                    name.strip_prefix("arg_")
-                        .map(|name| Self::Argument(name.into()))
-                };
-                let field = || name.strip_prefix("http_").and_then(field);
-                return cookie.or_else(argument).or_else(field);
-            }
+            _ => match name.split_once('_')? {
+                ("cookie", cookie) => Self::Cookie(cookie.into()),
+                ("arg", argument) => Self::Argument(argument.into()),
+                ("http", field) => Self::Field(field_name(field)?),
+                _ => return None,
+            },
         })
     }
 
@@ -330,53 +343,45 @@ impl Variable {
         }
     }
 
-    /// Work units to find the value.
+    /// Work units to find the value. They grow with the part of the request that is searched.
     fn search_cost(&self, request: &RequestValues<'_>) -> usize {
         let assigned = request.assigned;
-        let target = assigned
-            .and_then(|it| it.target.as_deref())
+        let target_length = assigned
+            .and_then(|assigned| assigned.target.as_deref())
             .unwrap_or(request.target)
             .len();
-        let lines = |name: &HeaderName| {
-            request.headers.lookup_cost(name)
-                + request
-                    .headers
-                    .get_all(name)
-                    .map(|it| 30 + it.len())
-                    .sum::<usize>()
+        let cost_of_lines = |name: &HeaderName| {
+            let lines = request.headers.get_all(name);
+            request.headers.lookup_cost(name) + lines.map(|line| 30 + line.len()).sum::<usize>()
         };
-        let own = match self {
-            Self::Argument(_) => 5 * target,
-            Self::Cookie(_) => 5 * lines(&COOKIE),
-            Self::User => 2 * lines(&AUTHORIZATION),
+
+        let specific = match self {
+            Self::Argument(_) => 5 * target_length,
+            Self::Cookie(_) => 5 * cost_of_lines(&COOKIE),
+            Self::User => 2 * cost_of_lines(&AUTHORIZATION),
             Self::Field(name) if request.has_underscores => {
-                lines(name)
-                    + request
-                        .headers
-                        .iter()
-                        .map(|(name, _)| 80 + 8 * name.as_str().len())
-                        .sum::<usize>()
+                let names = request.headers.names();
+                let aliases: usize = names.map(|other| 80 + 8 * other.as_str().len()).sum();
+                cost_of_lines(name) + aliases
             }
-            Self::Field(name) => lines(name),
+            Self::Field(name) => cost_of_lines(name),
             Self::ForwardedFor | Self::Connection(ConnectionFact::RequestLength) => {
                 50 * request.headers.len()
             }
             Self::Own(name) => {
-                let others = [
-                    request.inherited.map(|it| &it.assigned),
-                    request.of_owner.map(|it| &it.assigned),
-                ];
-                assigned
+                let inherited = request.inherited.map(|inherited| &inherited.assigned);
+                let of_owner = request.of_owner.map(|owner| &owner.assigned);
+                [assigned, inherited, of_owner]
                     .into_iter()
-                    .chain(others.into_iter().flatten())
-                    .map(|it| it.search_cost(name))
+                    .flatten()
+                    .map(|table| table.search_cost(name))
                     .sum()
             }
-            Self::Route(fact) => assigned.map_or(0, |it| it.search_cost(fact.name())),
+            Self::Route(fact) => assigned.map_or(0, |assigned| assigned.search_cost(fact.name())),
             Self::Connection(_) | Self::Response(_) => 500,
             _ => 0,
         };
-        100 + target / 8 + own
+        100 + target_length / 8 + specific
     }
 
     fn write_value(&self, out: &mut Vec<u8>, request: &RequestValues<'_>) {
@@ -385,6 +390,7 @@ impl Variable {
             .and_then(|assigned| assigned.target.as_deref());
         let target = rewritten.unwrap_or(request.target);
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
+
         let mut text = |text: &str| out.extend_from_slice(text.as_bytes());
         match self {
             Self::Scheme => text(if request.https { "https" } else { "http" }),
@@ -393,82 +399,85 @@ impl Variable {
             Self::Method => text(request.method.as_str()),
             Self::Target => text(request.target),
             Self::EscapedTarget => {
-                percent_encode(request.target.as_bytes(), COMPONENT).for_each(text)
+                for part in percent_encode(request.target.as_bytes(), COMPONENT) {
+                    text(part);
+                }
             }
-            Self::Path => text(&decoded_path(if rewritten.is_some() {
-                path
-            } else {
-                request.path
-            })),
+            Self::Path if rewritten.is_some() => text(&decoded_path(path)),
+            Self::Path => text(&decoded_path(request.path)),
             Self::Query => text(query),
             Self::ClientAddress | Self::BinaryAddress => _ = write!(out, "{}", request.client),
             Self::User => out.extend(user(request.headers).unwrap_or_default()),
             Self::Field(name) => write_field(out, name, request),
-            Self::Cookie(name) => {
-                let fields = request.headers.get_all(COOKIE);
-                let pairs = fields.flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
-                out.extend_from_slice(first_value(pairs, name).trim_ascii_start());
-            }
+            Self::Cookie(name) => out.extend_from_slice(cookie(request.headers, name)),
             Self::Argument(name) => {
                 out.extend_from_slice(first_value(query.split('&').map(str::as_bytes), name))
             }
-            Self::ForwardedFor => {
-                for value in request
-                    .headers
-                    .get_all(const { HeaderName::from_static("x-forwarded-for") })
-                {
-                    out.extend([value.as_bytes(), b", "].concat());
-                }
-                _ = write!(out, "{}", request.client);
-            }
+            Self::ForwardedFor => write_forwarded_for(out, request),
             Self::Https => text(if request.https { "on" } else { "" }),
             Self::QuestionMark => text(if query.is_empty() { "" } else { "?" }),
             Self::RequestLine => {
                 _ = write!(out, "{} {} ", request.method, request.target);
                 Self::Connection(ConnectionFact::Protocol).write_value(out, request);
             }
-            Self::Upgrade => text(if request.headers.contains(UPGRADE) {
-                "upgrade"
-            } else {
-                ""
-            }),
+            Self::Upgrade if request.headers.contains(UPGRADE) => text("upgrade"),
+            Self::Upgrade => {}
             Self::Constant(value) => text(value),
-            Self::Connection(fact) => request
-                .connection
-                .into_iter()
-                .for_each(|it| it.write(*fact, out)),
-            Self::Route(fact) => match request.variable(fact.name()) {
-                Some(value) => out.extend_from_slice(value),
-                None => request
-                    .route
-                    .into_iter()
-                    .for_each(|it| it.write(*fact, out)),
-            },
-            Self::Response(fact) => fact.write(out, &request.response_so_far()),
-            Self::Own(name) => match request
-                .variable(name)
-                .or_else(|| request.inherited?.assigned.get(name))
-            {
-                Some(value) => out.extend_from_slice(value),
-                None => out.extend(
-                    request
-                        .definitions
-                        .and_then(|it| it.value(name, request))
-                        .unwrap_or_default(),
-                ),
-            },
-            Self::Group(group) => {
-                let assigned = request.of_owner.map(|it| &it.assigned).or(request.assigned);
-                text(
-                    assigned
-                        .and_then(|it| it.groups.get(*group))
-                        .map_or("", String::as_str),
-                );
+            Self::Connection(fact) => {
+                if let Some(connection) = request.connection {
+                    connection.write(*fact, out);
+                }
             }
+            Self::Route(fact) => write_route_fact(out, *fact, request),
+            Self::Response(fact) => fact.write(out, &request.response_so_far()),
+            Self::Own(name) => write_own(out, name, request),
+            Self::Group(number) => text(request.group(*number).unwrap_or_default()),
         }
     }
 }
 
+#[inline]
+fn cookie<'a>(headers: &'a Fields, name: &str) -> &'a [u8] {
+    let fields = headers.get_all(COOKIE);
+    let pairs = fields.flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
+    first_value(pairs, name).trim_ascii_start()
+}
+
+#[inline]
+fn write_forwarded_for(out: &mut Vec<u8>, request: &RequestValues<'_>) {
+    let name = const { HeaderName::from_static("x-forwarded-for") };
+    for value in request.headers.get_all(name) {
+        out.extend([value.as_bytes(), b", "].concat());
+    }
+    _ = write!(out, "{}", request.client);
+}
+
+/// A value that a snippet has assigned replaces that of the route.
+#[inline]
+fn write_route_fact(out: &mut Vec<u8>, fact: RouteFact, request: &RequestValues<'_>) {
+    if let Some(value) = request.variable(fact.name()) {
+        out.extend_from_slice(value);
+    } else if let Some(route) = request.route {
+        route.write(fact, out);
+    }
+}
+
+/// Writes the value that was assigned for this request, else the one from before an
+/// `X-Accel-Redirect`, else that of a definition.
+#[inline]
+fn write_own(out: &mut Vec<u8>, name: &str, request: &RequestValues<'_>) {
+    if let Some(value) = request.variable(name) {
+        out.extend_from_slice(value);
+    } else if let Some(inherited) = request.inherited
+        && let Some(value) = inherited.assigned.get(name)
+    {
+        out.extend_from_slice(value);
+    } else if let Some(definitions) = request.definitions
+        && let Some(value) = definitions.value(name, request)
+    {
+        out.extend(value);
+    }
+}
 /// A canonical path as nginx compares it: decoded, with `%2F` as a slash. Escapes stay where the result would be
 /// another path after a rewrite, or no valid text: for `%`, `?`, `#`, `\`, control characters and invalid UTF-8.
 pub fn decoded_path(path: &str) -> Cow<'_, str> {
@@ -476,6 +485,7 @@ pub fn decoded_path(path: &str) -> Cow<'_, str> {
         return path.into();
     }
     work::spend(30 * path.len());
+
     let mut decoded = String::with_capacity(path.len());
     for chunk in percent_decode_str(path).collect::<Vec<_>>().utf8_chunks() {
         for letter in chunk.valid().chars() {

@@ -41,8 +41,13 @@ fn add_types(known: &mut Option<MediaTypes>, more: &[&str]) -> Option<()> {
         .iter()
         .flatten()
         .cloned()
-        .chain(more.iter().map(|it| it.to_ascii_lowercase()));
+        .chain(more.iter().map(|kind| kind.to_ascii_lowercase()));
     let all: MediaTypes = all.collect();
-    let is_valid = (1..=MAX_TYPES).contains(&all.len()) && all.iter().all(|it| it.len() <= 255);
-    is_valid.then(|| *known = Some(all))
+    let is_valid = (1..=MAX_TYPES).contains(&all.len()) && all.iter().all(|kind| kind.len() <= 255);
+    if !is_valid {
+        return None;
+    }
+
+    *known = Some(all);
+    Some(())
 }

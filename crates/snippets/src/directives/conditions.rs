@@ -1,19 +1,23 @@
 //! Conditions of `if`.
 
-use super::Reader;
+use super::{Case, Reader};
 use crate::script::Condition;
 
 /// Reads the words between `if` and its block: `($variable)`, or `($variable OPERATOR value)`. `None` for tests of
 /// files.
 pub(super) fn condition(words: &[&str], reader: &mut Reader<'_>) -> Option<Condition> {
+    // A bracket can be a word of its own, or a part of its neighbor.
     let mut words = words.to_vec();
     *words.first_mut()? = words.first()?.strip_prefix('(')?;
     *words.last_mut()? = words.last()?.strip_suffix(')')?;
     words.retain(|word| !word.is_empty());
+
     let (variable, rest) = words.split_first()?;
-    let text = reader
-        .text(variable)
-        .filter(|_| variable.starts_with('$'))?;
+    let text = reader.text(variable)?;
+    if !variable.starts_with('$') {
+        return None;
+    }
+
     Some(match rest {
         [] => Condition::Holds(text),
         [operator @ ("=" | "!="), value @ ..] if value.len() < 2 => Condition::Equals {
@@ -23,7 +27,7 @@ pub(super) fn condition(words: &[&str], reader: &mut Reader<'_>) -> Option<Condi
         },
         [operator @ ("~" | "~*" | "!~" | "!~*"), expression] => Condition::Matches {
             text,
-            pattern: reader.pattern(expression, operator.ends_with('*'))?,
+            pattern: reader.pattern(expression, Case::of_operator(operator))?,
             is_negated: operator.starts_with('!'),
         },
         _ => return None,

@@ -19,7 +19,7 @@ pub(crate) struct Declarations {
 impl Declarations {
     pub fn of(directives: &[Directive]) -> Result<Self, SnippetError> {
         let mut all = Self::default();
-        all.collect(directives, false)?;
+        all.collect(directives, None)?;
         Ok(all)
     }
 
@@ -45,10 +45,11 @@ impl Declarations {
             .position(|known| known.eq_ignore_ascii_case(name))
     }
 
+    /// `parent` is the name of the directive in whose block the `directives` are.
     fn collect(
         &mut self,
         directives: &[Directive],
-        is_conditional: bool,
+        parent: Option<&str>,
     ) -> Result<(), SnippetError> {
         for Directive {
             name,
@@ -58,57 +59,72 @@ impl Declarations {
         {
             match (&**name, &**arguments) {
                 ("set" | "auth_request_set", [variable, value]) => {
-                    let is_constant = name == "set" && !is_conditional && !value.contains('$');
-                    let variable = variable.strip_prefix('$');
-                    variable
-                        .map(|it| self.add(it, is_constant.then(|| value.clone())))
-                        .transpose()?;
+                    let is_constant = name == "set" && parent != Some("if") && !value.contains('$');
+                    if let Some(variable) = variable.strip_prefix('$') {
+                        self.add(variable, is_constant.then(|| value.clone()))?;
+                    }
                 }
                 ("if" | "location", _) => {
-                    let pattern = arguments
-                        .iter()
-                        .skip_while(|word| !word.ends_with(['~', '*']))
-                        .nth(1);
-                    let pattern = pattern.map_or("", String::as_str);
-                    // The bracket of `if` can be part of the word.
-                    let groups =
-                        [pattern, pattern.strip_suffix(')').unwrap_or_default()].map(named_groups);
-                    groups
-                        .iter()
-                        .flatten()
-                        .try_for_each(|(name, _)| self.add(name, None))?;
+                    for (group, _) in groups_of_condition(arguments) {
+                        self.add(&group, None)?;
+                    }
                 }
                 _ => {}
             }
-            self.collect(block.as_deref().unwrap_or_default(), name == "if")?;
+
+            if let Some(block) = block {
+                self.collect(block, Some(name))?;
+            }
         }
         Ok(())
     }
 
     fn add(&mut self, name: &str, constant: Option<String>) -> Result<(), SnippetError> {
-        match self
-            .position(name)
-            .and_then(|at| self.constants.get_mut(at))
-        {
-            Some(known) => {
-                *known = known
-                    .take()
-                    .filter(|known| Some(known) == constant.as_ref())
+        if let Some(at) = self.position(name) {
+            // A variable with two different values is no constant.
+            if self.constants[at] != constant {
+                self.constants[at] = None;
             }
-            None if is_reserved(name) => {}
-            None if self.names.len() == MAX_VARIABLES => {
-                return Err(SnippetError::Limit {
-                    limit: MAX_VARIABLES,
-                    what: "variables",
-                });
-            }
-            None => {
-                self.names.push(name.into());
-                self.constants.push(constant);
-            }
+            return Ok(());
         }
+
+        if is_reserved(name) {
+            return Ok(());
+        }
+        if self.names.len() == MAX_VARIABLES {
+            return Err(SnippetError::Limit {
+                limit: MAX_VARIABLES,
+                what: "variables",
+            });
+        }
+
+        self.names.push(name.into());
+        self.constants.push(constant);
         Ok(())
     }
+}
+
+/// The named groups of the regular expression in the arguments of an `if` or a `location`.
+fn groups_of_condition(arguments: &[String]) -> Vec<(String, u32)> {
+    let mut from_operator = arguments
+        .iter()
+        .skip_while(|word| !word.ends_with(['~', '*']));
+    let Some(pattern) = from_operator.nth(1) else {
+        return Vec::new();
+    };
+
+    // The bracket of `if` can be part of the word, so both readings are tried.
+    let mut groups = named_groups(pattern);
+    if let Some(without_bracket) = pattern.strip_suffix(')') {
+        groups.extend(named_groups(without_bracket));
+    }
+    groups
+}
+
+/// Finds `name` in a result of [`named_groups`].
+pub(crate) fn group_number(groups: &[(String, u32)], name: &str) -> Option<u32> {
+    let (_, number) = groups.iter().find(|(group, _)| group == name)?;
+    Some(*number)
 }
 
 /// The names of the groups 1 to 9, with their numbers.
@@ -132,10 +148,11 @@ pub(crate) fn named_groups(pattern: &str) -> Vec<(String, u32)> {
             Ok(())
         }
     }
+
     let has_names = pattern.contains("(?<") || pattern.contains("(?P<");
-    let tree = has_names
-        .then(|| ast::parse::Parser::new().parse(pattern).ok())
-        .flatten();
-    tree.and_then(|tree| ast::visit(&tree, Names(Vec::new())).ok())
-        .unwrap_or_default()
+    if has_names && let Ok(tree) = ast::parse::Parser::new().parse(pattern) {
+        ast::visit(&tree, Names(Vec::new())).unwrap_or_default()
+    } else {
+        Vec::new()
+    }
 }

@@ -15,9 +15,13 @@ use crate::{Context, Snippet};
 const MAX_RULES: usize = 16;
 
 impl Reader<'_> {
+    /// Reads `error_page STATUS… [=[STATUS]] TARGET`.
     pub(super) fn error_page(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
-        let is_allowed = name == "error_page" && self.context != Context::Location;
-        let (target, words) = arguments.split_last().filter(|_| is_allowed)?;
+        if name != "error_page" || self.context == Context::Location {
+            return None;
+        }
+
+        let (target, words) = arguments.split_last()?;
         let (status, statuses) = match words.split_last()? {
             (&"=", statuses) => (PageStatus::OfPage, statuses),
             (word, statuses) if word.starts_with('=') => {
@@ -25,13 +29,14 @@ impl Reader<'_> {
             }
             _ => (PageStatus::OfError, words),
         };
-        let error = |word: &&str| {
-            word.parse()
-                .ok()
-                .filter(|it: &StatusCode| (300..600).contains(&it.as_u16()))
-        };
-        let statuses: Box<[_]> = statuses.iter().map(error).collect::<Option<_>>()?;
-        (!statuses.is_empty() && self.snippet.error_rules.len() < MAX_RULES).then_some(())?;
+        let statuses: Box<[_]> = statuses
+            .iter()
+            .map(|word| error_status(word))
+            .collect::<Option<_>>()?;
+        if statuses.is_empty() || self.snippet.error_rules.len() >= MAX_RULES {
+            return None;
+        }
+
         let rule = if target.starts_with('@') {
             ErrorRule {
                 statuses,
@@ -54,22 +59,11 @@ impl Reader<'_> {
         let mut findings = Findings::default();
         let block = Reader::new(Context::Location, self.context, self.scope, &mut findings)
             .read(directives);
-        let headers = HeaderRules {
-            response: Vec::new(),
-            ..block.headers.clone()
-        };
-        let rest = Snippet {
-            statements: Vec::new(),
-            media_type: None,
-            is_internal: false,
-            headers,
-            ..block.clone()
-        };
-        let responds = match block.statements.last() {
-            Some(Statement::Rewrite(rewrite)) => matches!(rewrite.then, RewriteFlag::Redirect(_)),
-            last => matches!(last, Some(Statement::Return(_))),
-        };
-        if responds && rest == Snippet::default() && findings.causes.listed.is_empty() {
+
+        if ends_with_response(&block)
+            && has_only_page_directives(&block)
+            && findings.causes.listed.is_empty()
+        {
             self.findings.left_out.append(&mut findings.left_out);
             self.findings.unassigned.append(&mut findings.unassigned);
             self.snippet.pages.push((name.into(), block.into()));
@@ -81,17 +75,47 @@ impl Reader<'_> {
             PageStatus::Fixed(status) if matches!(status.as_u16(), 301 | 303 | 307 | 308) => status,
             _ => StatusCode::FOUND,
         };
-        let text = self.text(url).filter(|_| super::statements::is_url(url))?;
+        let text = self.text(url)?;
+        if !super::statements::is_url(url) {
+            return None;
+        }
+
         let statements = vec![Statement::Return(Reply {
             status,
             text: Some(text),
         })];
-        Some(
-            Snippet {
-                statements,
-                ..Snippet::default()
-            }
-            .into(),
-        )
+        Some(Arc::new(Snippet {
+            statements,
+            ..Snippet::default()
+        }))
     }
+}
+
+fn error_status(word: &str) -> Option<StatusCode> {
+    let status: StatusCode = word.parse().ok()?;
+    (300..600).contains(&status.as_u16()).then_some(status)
+}
+
+fn ends_with_response(block: &Snippet) -> bool {
+    match block.statements.last() {
+        Some(Statement::Return(_)) => true,
+        Some(Statement::Rewrite(rewrite)) => matches!(rewrite.then, RewriteFlag::Redirect(_)),
+        _ => false,
+    }
+}
+
+/// Whether nothing is left of `block` without the parts that an error page applies.
+fn has_only_page_directives(block: &Snippet) -> bool {
+    let headers = HeaderRules {
+        response: Vec::new(),
+        ..block.headers.clone()
+    };
+    let rest = Snippet {
+        statements: Vec::new(),
+        media_type: None,
+        is_internal: false,
+        headers,
+        ..block.clone()
+    };
+    rest == Snippet::default()
 }

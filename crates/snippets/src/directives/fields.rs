@@ -3,7 +3,7 @@
 use http::HeaderName;
 use http::header::{CONNECTION, HOST, UPGRADE};
 
-use super::{Reader, units};
+use super::{Case, Reader, units};
 use crate::cookie_flags::{CookieFlags, Cookies};
 use crate::header_rules::{Expiry, InputRule, ResponseRule};
 use crate::replacements::{Replacement, ResponsePart};
@@ -14,6 +14,7 @@ use crate::{Context, replacements};
 impl Reader<'_> {
     /// The directives for responses that are also allowed inside `if`.
     pub(super) fn response_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+        // The rules are collected first, so that an unsupported argument adds none of them.
         let mut rules = Vec::new();
         match (name, arguments) {
             ("more_set_headers", fields) if is_plain(fields) => {
@@ -51,6 +52,7 @@ impl Reader<'_> {
             ("expires", [time]) => rules.push(ResponseRule::Expires(expiry(time)?)),
             _ => return None,
         }
+
         self.snippet.headers.response.append(&mut rules);
         Some(())
     }
@@ -67,6 +69,7 @@ impl Reader<'_> {
                 let has = |name| fields.iter().any(|field| field.eq_ignore_ascii_case(name));
                 headers.ignores_accel_redirect |= has("x-accel-redirect");
                 headers.ignores_accel_buffering |= has("x-accel-buffering");
+
                 // The other `X-Accel-*` fields have no effect anyway.
                 let others = fields.iter().filter(|field| !is_accel(field));
                 self.findings
@@ -80,13 +83,7 @@ impl Reader<'_> {
             ("proxy_cookie_path", _) => self.replacement(ResponsePart::CookiePath, arguments)?,
             ("proxy_cookie_flags", ["off"]) => headers.cookie_flags = Some(Vec::new().into()),
             ("proxy_cookie_flags", [cookies, flags @ ..]) if !flags.is_empty() => {
-                let cookies = match cookies.strip_prefix('~') {
-                    Some("") => Cookies::All,
-                    Some(pattern) => Cookies::Matching(self.pattern(pattern, true)?),
-                    None if cookies.contains('$') => return None,
-                    None => Cookies::Named((*cookies).into()),
-                };
-                let flags = CookieFlags::new(cookies, flags)?;
+                let flags = CookieFlags::new(self.cookies(cookies)?, flags)?;
                 self.snippet.headers.add_cookie_flags([flags]);
             }
             _ => return None,
@@ -94,23 +91,32 @@ impl Reader<'_> {
         Some(())
     }
 
+    fn cookies(&mut self, selector: &str) -> Option<Cookies> {
+        match selector.strip_prefix('~') {
+            Some("") => Some(Cookies::All),
+            Some(pattern) => self
+                .pattern(pattern, Case::Insensitive)
+                .map(Cookies::Matching),
+            None if selector.contains('$') => None,
+            None => Some(Cookies::Named(selector.into())),
+        }
+    }
+
     fn replacement(&mut self, part: ResponsePart, arguments: &[&str]) -> Option<()> {
         match arguments {
             [off] if replacements::is_off(off) => {}
             [from, to] => {
+                // This records an unknown variable as the cause, which `Replacement` would not.
                 self.text(to)?;
-                self.snippet.headers.replacements.push(Replacement::new(
-                    part,
-                    from,
-                    to,
-                    self.scope.variables,
-                )?);
+                let replacement = Replacement::new(part, from, to, self.scope.variables)?;
+                self.snippet.headers.replacements.push(replacement);
             }
             _ => return None,
         }
         Some(())
     }
 
+    /// The directives for the fields of requests.
     pub(super) fn request_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         match (name, arguments) {
             ("proxy_set_header", [name, value]) => {
@@ -180,11 +186,15 @@ impl Reader<'_> {
         let mut known = self.snippet.headers.login_variables.iter();
         match known.find(|(known, _)| variable.strip_prefix('$') == Some(known)) {
             Some((_, value)) => {
-                RequestText::parse("$upstream_http_set_cookie").is_ok_and(|it| it == *value)
+                RequestText::parse("$upstream_http_set_cookie").is_ok_and(|cookie| cookie == *value)
             }
             None => {
                 variable == "$auth_cookie"
-                    && self.scope.variables.iter().all(|it| &**it != "auth_cookie")
+                    && self
+                        .scope
+                        .variables
+                        .iter()
+                        .all(|own| &**own != "auth_cookie")
             }
         }
     }
@@ -195,13 +205,12 @@ impl Reader<'_> {
         let headers = &mut self.snippet.headers;
         match directive {
             "proxy_set_header" => {
-                let name = arguments
-                    .first()
-                    .and_then(|name| name.parse().ok())
-                    .filter(|name| name != HOST);
-                headers
-                    .request
-                    .extend(name.map(|name| (name, RequestText::literal(""))));
+                if let Some(name) = arguments.first()
+                    && let Ok(name) = name.parse::<HeaderName>()
+                    && name != HOST
+                {
+                    headers.request.push((name, RequestText::literal("")));
+                }
             }
             "more_set_input_headers" | "more_clear_input_headers" => {
                 let names = arguments

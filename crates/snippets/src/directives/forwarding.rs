@@ -10,24 +10,29 @@ use crate::request_text::replace_variables;
 const SYSTEM_ROOTS: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/ssl/cert.pem"];
 
 impl Reader<'_> {
-    /// Only for a location, or an `if` in one: the location of a route already has a `proxy_pass`.
+    /// Reads `proxy_pass`. It is only allowed in a location, or in an `if` of one: the location of
+    /// a route already has a `proxy_pass`.
     pub(super) fn pass(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+        let ("proxy_pass", [written]) = (name, arguments) else {
+            return None;
+        };
         let is_allowed = matches!(
             (self.level(), self.context),
             (Context::Location, _) | (Context::Route, Context::If)
         );
-        let ("proxy_pass", [written], true, None) =
-            (name, arguments, is_allowed, &self.snippet.pass)
-        else {
+        if !is_allowed || self.snippet.pass.is_some() {
             return None;
-        };
-        // A variable for the host makes nginx resolve it for each request.
+        }
+
+        // People put the host in a variable to make nginx resolve it for each request. The Service
+        // must be known now, so variables with a single value are replaced.
         let url = replace_variables(written, |name| self.constant(name).map(str::to_owned));
         let (scheme, rest) = url
             .split_once("://")
             .filter(|(scheme, _)| matches!(*scheme, "http" | "https"))?;
         let (authority, target) = rest.split_at(rest.find(['/', '?', '$']).unwrap_or(rest.len()));
         let is_https = scheme == "https";
+
         let namespace = self.scope.namespace?;
         let server = match authority {
             BALANCER => None,
@@ -36,6 +41,8 @@ impl Reader<'_> {
                 authority.into(),
             )),
         };
+
+        // As in nginx, a path replaces the prefix of the location, or with variables the whole target.
         let target = match target {
             "" => PassedTarget::Unchanged,
             _ if written.contains('$') => PassedTarget::Whole(self.text(target)?),
@@ -45,17 +52,16 @@ impl Reader<'_> {
                 to: target.into(),
             },
         };
-        self.findings
-            .services
-            .extend(server.as_ref().map(|(service, _)| service.clone()));
-        self.snippet.pass = Some(
-            ProxyPass {
-                server,
-                is_https,
-                target,
-            }
-            .into(),
-        );
+
+        if let Some((service, _)) = &server {
+            self.findings.services.insert(service.clone());
+        }
+        let pass = ProxyPass {
+            server,
+            is_https,
+            target,
+        };
+        self.snippet.pass = Some(pass.into());
         Some(())
     }
 
@@ -91,6 +97,7 @@ impl Reader<'_> {
         let ([value], Some(_)) = (arguments, self.scope.namespace) else {
             return None;
         };
+
         let proxy = &mut self.snippet.proxy;
         let time = || units::time(value).filter(|time| !time.is_zero());
         match name {
@@ -111,6 +118,7 @@ impl Reader<'_> {
         let is_for_grpc = name.starts_with("grpc_");
         let name = &*name.replacen("grpc_ssl_", "proxy_ssl_", 1);
         let is_number = |text: &str| text.parse::<u8>().is_ok_and(|number| number > 0);
+
         let annotation = match (name, arguments) {
             // The default behavior.
             ("proxy_ssl_verify" | "ssl_verify_client", ["off"])
@@ -138,6 +146,7 @@ impl Reader<'_> {
             ("ssl_verify_depth", [depth]) if is_number(depth) => "auth-tls-verify-depth",
             _ => return None,
         };
+
         let applies = match (self.context, self.scope.namespace) {
             (Context::Server, Some(_)) => true,
             (Context::Route, Some(_)) => name.starts_with("proxy_"),
@@ -147,11 +156,16 @@ impl Reader<'_> {
             }
             _ => false,
         };
+        if !applies {
+            return None;
+        }
+
         let list = if is_for_grpc {
             &mut self.snippet.grpc_annotations
         } else {
             &mut self.snippet.annotations
         };
-        applies.then(|| list.push((annotation, arguments.join(" "))))
+        list.push((annotation, arguments.join(" ")));
+        Some(())
     }
 }

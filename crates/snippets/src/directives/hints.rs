@@ -1,6 +1,8 @@
 //! Suggested alternatives to unsupported directives.
 
 pub(super) const DOLLAR: &str = "write `${literal_dollar}` for the character";
+pub(super) const SEMICOLON: &str =
+    "it is an argument of the directive before it: end that one with a semicolon";
 pub(super) const BALANCER: &str =
     "upstream_balancer requires `set $proxy_upstream_name` in the same location";
 pub(super) const LIMIT_EXCEPT: &str = "only `allow` and `deny` are supported in `limit_except`";

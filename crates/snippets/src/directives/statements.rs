@@ -2,8 +2,8 @@
 
 use http::StatusCode;
 
-use super::Reader;
-use super::declarations::named_groups;
+use super::declarations::{group_number, named_groups};
+use super::{Case, Reader};
 use crate::Context;
 use crate::proxying::ServicePort;
 use crate::request_text::{RequestText, replace_variables};
@@ -16,27 +16,7 @@ impl Reader<'_> {
         let statement = match (name, arguments) {
             ("set", [name, value]) => self.assignment(name.strip_prefix('$')?, value)?,
             ("break", []) if !is_login => Statement::Break,
-            ("return", [url]) if is_url(url) => Statement::Return(Reply {
-                status: StatusCode::FOUND,
-                text: Some(self.text(url)?),
-            }),
-            // nginx closes the connection for 444. An error response denies access too.
-            ("return", ["444"]) => Statement::Return(Reply {
-                status: StatusCode::FORBIDDEN,
-                text: None,
-            }),
-            ("return", [status, text @ ..]) if text.len() < 2 => {
-                let status: StatusCode = status
-                    .parse()
-                    .ok()
-                    .filter(|it: &StatusCode| it.as_u16() >= 200)?;
-                let text = match text {
-                    [text] => Some(self.text(text)?),
-                    _ if matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308) => return None,
-                    _ => None,
-                };
-                Statement::Return(Reply { status, text })
-            }
+            ("return", _) => Statement::Return(self.reply(arguments)?),
             ("rewrite", [pattern, replacement, flag @ ..]) if !is_login => {
                 Statement::Rewrite(self.rewrite(pattern, replacement, flag)?)
             }
@@ -44,6 +24,29 @@ impl Reader<'_> {
         };
         self.snippet.statements.push(statement);
         Some(())
+    }
+
+    /// Reads the arguments of `return`.
+    fn reply(&mut self, arguments: &[&str]) -> Option<Reply> {
+        let (status, text) = match arguments {
+            [url] if is_url(url) => (StatusCode::FOUND, Some(url)),
+            // nginx closes the connection for 444. An error response denies access too.
+            ["444"] => (StatusCode::FORBIDDEN, None),
+            [status] => (status.parse().ok()?, None),
+            [status, text] => (status.parse().ok()?, Some(text)),
+            _ => return None,
+        };
+        if status.is_informational() {
+            return None;
+        }
+
+        let text = match text {
+            Some(text) => Some(self.text(text)?),
+            // A redirect needs its URL.
+            None if matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308) => return None,
+            None => None,
+        };
+        Some(Reply { status, text })
     }
 
     fn assignment(&mut self, name: &str, value: &str) -> Option<Statement> {
@@ -78,19 +81,19 @@ impl Reader<'_> {
             ["break"] => RewriteFlag::Break,
             _ => return None,
         };
+
+        // A match returns its groups by number, so the replacement must refer to them in that way.
         let groups = named_groups(pattern);
-        let number = |name: &str| {
-            groups
-                .iter()
-                .find(|it| it.0 == name)
-                .map(|(_, number)| format!("${number}"))
-        };
-        let replacement = replace_variables(replacement, number);
-        let kept = replacement.strip_suffix('?');
+        let replacement = replace_variables(replacement, |name| {
+            group_number(&groups, name).map(|number| format!("${number}"))
+        });
+
+        // A final `?` drops the query of the request.
+        let without_mark = replacement.strip_suffix('?');
         Some(RewriteDirective {
-            pattern: self.pattern(pattern, false)?,
-            replacement: self.text(kept.unwrap_or(&replacement))?,
-            keeps_query: kept.is_none(),
+            pattern: self.pattern(pattern, Case::Sensitive)?,
+            replacement: self.text(without_mark.unwrap_or(&replacement))?,
+            keeps_query: without_mark.is_none(),
             then,
         })
     }

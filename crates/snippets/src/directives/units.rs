@@ -17,22 +17,23 @@ const TIME_UNITS: [(&str, u64); 9] = [
 ];
 
 pub(super) fn switch(text: &str) -> Option<bool> {
-    ["off", "on"]
-        .iter()
-        .position(|it| it.eq_ignore_ascii_case(text))
-        .map(|at| at == 1)
+    match &*text.to_ascii_lowercase() {
+        "on" => Some(true),
+        "off" => Some(false),
+        _ => None,
+    }
 }
 
-/// In bytes.
+/// Parses a size such as `512` or `8k` into bytes.
 pub(super) fn size(text: &str) -> Option<u64> {
     let (number, unit) = number(text)?;
     let exponent = ["", "k", "m", "g"]
         .iter()
-        .position(|it| it.eq_ignore_ascii_case(unit))?;
+        .position(|suffix| suffix.eq_ignore_ascii_case(unit))?;
     number.checked_mul(1 << (10 * exponent))
 }
 
-/// Such as `90`, `500ms` or `1h 30m`, up to 100 years.
+/// Parses a time such as `90`, `500ms` or `1h 30m`, up to 100 years.
 pub(super) fn time(mut text: &str) -> Option<Duration> {
     let mut total = 0_u64;
     loop {
@@ -43,6 +44,7 @@ pub(super) fn time(mut text: &str) -> Option<Duration> {
         total = total
             .checked_add(number.checked_mul(unit)?)
             .filter(|total| *total <= 36_500 * DAY)?;
+
         text = rest.trim_start();
         if text.is_empty() {
             return Some(Duration::from_millis(total));
@@ -52,7 +54,7 @@ pub(super) fn time(mut text: &str) -> Option<Duration> {
 
 fn number(text: &str) -> Option<(u64, &str)> {
     let (digits, rest) = text.split_at(
-        text.find(|it: char| !it.is_ascii_digit())
+        text.find(|letter: char| !letter.is_ascii_digit())
             .unwrap_or(text.len()),
     );
     Some((digits.parse().ok()?, rest))
