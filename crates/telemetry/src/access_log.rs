@@ -67,6 +67,7 @@ pub struct AccessLogEntry<'a> {
     pub details: Option<&'a Details<'a>>,
 }
 
+/// The endpoint that a request was forwarded to.
 #[derive(Clone, Copy)]
 pub enum LoggedEndpoint<'a> {
     Address(SocketAddr),
@@ -79,6 +80,7 @@ impl LoggedEndpoint<'_> {
         match self {
             Self::Address(address) => digits::socket(out, address),
             Self::Named(name) => {
+                // The name is written in place, so that it only needs a copy if it must be escaped.
                 let start = out.len();
                 _ = write!(out, "{name}");
                 if !out.get(start..).is_some_and(escape::is_plain) {
@@ -90,6 +92,7 @@ impl LoggedEndpoint<'_> {
     }
 }
 
+/// The protocol of a logged request or connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoggedProtocol {
     Http(Version),
@@ -137,11 +140,13 @@ pub enum Lines {
 impl Lines {
     pub fn new(settings: &Settings) -> Self {
         match (settings.log_line(), settings.log_format) {
-            (Some(form), _) if settings.log_format_escape_none => {
-                Self::Custom(form, Escape::Controls)
+            (Some(format), _) if settings.log_format_escape_none => {
+                Self::Custom(format, Escape::Controls)
             }
-            (Some(form), _) if settings.log_format_escape_json => Self::Custom(form, Escape::Json),
-            (Some(form), _) => Self::Custom(form, Escape::Default),
+            (Some(format), _) if settings.log_format_escape_json => {
+                Self::Custom(format, Escape::Json)
+            }
+            (Some(format), _) => Self::Custom(format, Escape::Default),
             (None, LogFormat::Text) => Self::Text,
             (None, LogFormat::Json) => Self::Json,
         }
@@ -189,14 +194,12 @@ impl AccessLogs {
         let out = File::from(stdout().as_fd().try_clone_to_owned()?);
         // A regular file takes any write as a whole.
         let is_file = out.metadata().is_ok_and(|metadata| metadata.is_file());
-        Self::with_writes_of(
-            if is_file {
-                usize::MAX
-            } else {
-                writer::PIPE_BUF
-            },
-            out,
-        )
+        let size = if is_file {
+            usize::MAX
+        } else {
+            writer::PIPE_BUF
+        };
+        Self::with_writes_of(size, out)
     }
 
     fn with_writes_of(size: usize, out: impl Write + Send + 'static) -> std::io::Result<Self> {
@@ -222,10 +225,12 @@ impl AccessLogs {
         let started = Instant::now();
         while let lines @ 1.. = self.counts.waiting.load(Ordering::Relaxed) {
             if started.elapsed() >= LAST_LINES {
-                return tracing::warn!(
+                tracing::warn!(
                     lines,
-                    "standard output is too slow, so the last lines of the access log are dropped: check what receives it"
+                    "standard output is too slow, so the last lines of the access log are dropped: \
+                     check what receives it"
                 );
+                return;
             }
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -249,12 +254,14 @@ impl AccessLog {
         if *count == 0 {
             buffer.reserve_exact(BUFFER + LAST_LINE);
         }
+
         match lines {
             Lines::Text => standard::text(buffer, time, entry),
             Lines::Json => standard::json(buffer, time, entry),
-            Lines::Custom(form, escape) => custom::write(buffer, form, *escape, time, entry),
+            Lines::Custom(format, escape) => custom::write(buffer, format, *escape, time, entry),
         }
         *count += 1;
+
         if buffer.len() >= BUFFER {
             drop(pending);
             self.flush();
@@ -268,6 +275,8 @@ impl AccessLog {
         if lines == 0 {
             return;
         }
+
+        // The lines are counted first, because the writer may subtract them at once.
         self.counts.waiting.fetch_add(lines, Ordering::Relaxed);
         if self.sender.try_send(std::mem::take(buffer)).is_err() {
             self.counts.waiting.fetch_sub(lines, Ordering::Relaxed);

@@ -13,24 +13,26 @@ pub fn otlp_reply(bytes: &[u8]) {
     let [code, status, rest @ ..] = bytes else {
         return;
     };
+
     let mut fields = HeaderMap::new();
     let mut add = |name: &'static str, value: &[u8]| {
-        HeaderValue::from_bytes(value).map(|it| fields.insert(name, it))
+        if let Ok(value) = HeaderValue::from_bytes(value) {
+            fields.insert(name, value);
+        }
     };
     if *code < 128 {
-        _ = add("grpc-status", (code % 18).to_string().as_bytes());
+        add("grpc-status", (code % 18).to_string().as_bytes());
     }
     let encoded = BASE64_NOPAD.encode(rest);
-    _ = add(
-        "grpc-status-details-bin",
-        if status.is_multiple_of(2) {
-            encoded.as_bytes()
-        } else {
-            rest
-        },
-    );
-    _ = add("grpc-message", rest);
-    _ = add("retry-after", rest);
+    let details = if status.is_multiple_of(2) {
+        encoded.as_bytes()
+    } else {
+        rest
+    };
+    add("grpc-status-details-bin", details);
+    add("grpc-message", rest);
+    add("retry-after", rest);
+
     let status = StatusCode::from_u16(400 + u16::from(*status)).unwrap_or_default();
     let text = match Reply::parse(status, &fields, rest, UNIX_EPOCH) {
         Reply::Accepted { message, .. } => message,

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+/// A current value that threads share, such as the number of open connections.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicU64);
 
@@ -31,6 +32,7 @@ impl Gauge {
     }
 }
 
+/// The guard of [`Gauge::count`].
 pub struct Counted<'a>(&'a Gauge);
 
 impl Drop for Counted<'_> {

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+/// An unexpected exit of a generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Crash {
     pub reason: String,
@@ -10,6 +11,7 @@ pub struct Crash {
     pub at: i64,
 }
 
+/// One running generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GenerationStatus {
     pub generation: u64,
@@ -21,6 +23,7 @@ pub struct GenerationStatus {
     pub waiting_for: Option<String>,
 }
 
+/// The phase in the life of a generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GenerationState {

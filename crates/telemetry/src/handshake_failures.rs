@@ -11,7 +11,7 @@ use portcullis_base::names::HostPattern;
 /// Limit for the pairs of a configured host and a cause, in each worker and in the metric.
 pub const MAX_SERIES: usize = 2000;
 
-/// Never contains a name that a client sent.
+/// The label `host` of a failed handshake. It never contains a name that a client sent.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FailedHost {
     /// The server name was not read, or matches no host.
@@ -39,6 +39,7 @@ impl fmt::Display for FailedHost {
     }
 }
 
+/// The labels of one series of failed handshakes.
 pub type FailureKey = (FailedHost, HandshakeCause);
 
 /// The entry of `key`, or that of [`FailedHost::Other`] if `map` has no room for it.
@@ -63,10 +64,8 @@ impl HandshakeFailures {
             total.add_one();
         }
         let key = (FailedHost::of(host), cause);
-        *bounded_entry(
-            &mut self.unread.lock().unwrap_or_else(PoisonError::into_inner),
-            key,
-        ) += 1;
+        let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        *bounded_entry(&mut unread, key) += 1;
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (HandshakeCause, u64)> {

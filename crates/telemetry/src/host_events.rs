@@ -45,12 +45,17 @@ impl HostError {
     /// Keeps the /24 or /48 of a denied client. The admin port has no authentication, so it shows no full addresses.
     #[must_use]
     pub fn with_client(self, client: IpAddr) -> Self {
+        if !self.is_denial() {
+            return Self {
+                network: None,
+                ..self
+            };
+        }
+
         let client = client.to_canonical();
         let network = IpNet::new(client, if client.is_ipv4() { 24 } else { 48 }).ok();
         Self {
-            network: network
-                .filter(|_| self.is_denial())
-                .map(|network| network.trunc()),
+            network: network.map(|network| network.trunc()),
             ..self
         }
     }
@@ -64,6 +69,7 @@ impl HostError {
     }
 }
 
+/// The numbers of handshakes by outcome.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HandshakeCounts {
     pub completed: u32,
@@ -82,7 +88,7 @@ impl CertificateId {
     }
 }
 
-/// Keys are configured hosts, never names that clients sent.
+/// The errors and handshakes of each host. Keys are configured hosts, never names from clients.
 #[derive(Debug, Default)]
 pub struct HostEvents {
     pub errors: HashMap<(HostPattern, HostError), u64>,
@@ -122,8 +128,12 @@ impl HostEvents {
                 1,
             );
         }
-        let judged =
-            certificate.filter(|_| failure.is_none_or(HandshakeCause::is_certificate_alert));
+
+        // A failure only counts against the certificate if the client's alert blames it.
+        let judged = match failure {
+            Some(cause) if !cause.is_certificate_alert() => None,
+            _ => certificate,
+        };
         let handshake = HandshakeCounts {
             completed: failure.is_none().into(),
             failed: failure.is_some().into(),
@@ -145,6 +155,7 @@ impl SharedHostEvents {
         if local.errors.is_empty() && local.handshakes.is_empty() {
             return;
         }
+
         let mut shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for ((host, error), count) in local.errors.drain() {
             shared.add_errors(host, error, count);

@@ -1,5 +1,8 @@
-//! Metrics, the access log and the gateway's own log. Requests never wait for any of them: counters are atomics, and
-//! log lines are dropped and counted if a writer cannot keep up.
+//! Metrics, traces, the access log and the gateway's own log. Requests never wait for any of them:
+//! counters are atomics, and log lines and spans are dropped if a writer cannot keep up.
+//!
+//! Start with [`worker_stats`] and [`route_stats`], which hold the counters, and with
+//! [`access_log`]. [`reasons`] lists why the gateway responds to a request itself.
 
 pub mod access_log;
 #[cfg(any(test, feature = "testing"))]

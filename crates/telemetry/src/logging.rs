@@ -57,6 +57,7 @@ pub struct Logging {
     out: Out,
 }
 
+/// Why the log could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum LoggingError {
     #[error("the log is already started")]
@@ -89,18 +90,17 @@ impl Logging {
             .with(lines)
             .with(level)
             .with(Repeats::default());
+
         let level = move |targets| {
             // Fails only if the subscriber has been dropped.
             let _ = handle.reload(targets);
         };
-        Ok((
-            subscriber,
-            Self {
-                level: Box::new(level),
-                format,
-                out,
-            },
-        ))
+        let logging = Self {
+            level: Box::new(level),
+            format,
+            out,
+        };
+        Ok((subscriber, logging))
     }
 
     /// Applies the level and format of `settings`.
@@ -266,6 +266,7 @@ impl Window {
         if self.reserves.len() >= MAX_RESERVES && !self.reserves.contains_key(&namespace) {
             return false;
         }
+
         let used = self.reserves.entry(namespace).or_default();
         *used = used.saturating_add(1);
         *used <= RESERVE_PER_NAMESPACE
@@ -291,10 +292,14 @@ impl Repeats {
             };
             return (true, held_back);
         }
-        let admitted =
-            window.written < burst || namespace().is_some_and(|it| window.take_reserve(it));
-        window.written += u32::from(admitted);
-        window.held_back += u64::from(!admitted);
+
+        let admitted = window.written < burst
+            || namespace().is_some_and(|namespace| window.take_reserve(namespace));
+        if admitted {
+            window.written += 1;
+        } else {
+            window.held_back += 1;
+        }
         (admitted, 0)
     }
 }
@@ -308,11 +313,12 @@ fn namespace_of(event: &Event<'_>) -> Option<String> {
                 let object = format!("{value:?}");
                 let before_name = object.rsplit_once('/').map(|(before, _)| before);
                 self.0 = before_name
-                    .and_then(|it| it.rsplit([' ', '/']).next())
+                    .and_then(|before| before.rsplit([' ', '/']).next())
                     .map(str::to_owned);
             }
         }
     }
+
     let mut namespace = Namespace(None);
     event.record(&mut namespace);
     namespace.0
@@ -332,6 +338,7 @@ impl<S: Subscriber> Layer<S> for Repeats {
             || namespace_of(event),
             Instant::now(),
         );
+
         if held_back > 0 {
             let place = format_args!(
                 "{}:{}",

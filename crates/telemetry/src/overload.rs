@@ -51,6 +51,7 @@ impl Shedding {
     }
 }
 
+/// What one worker has shed, and the memory use that caused it.
 #[derive(Debug, Default)]
 pub struct OverloadStats {
     /// By [`Shedding`], with the last time in Unix seconds.
@@ -63,7 +64,7 @@ pub struct OverloadStats {
     pub memory: OnceLock<Arc<MemoryStats>>,
 }
 
-/// In bytes.
+/// The last measurement of memory, in bytes.
 #[derive(Debug, Default)]
 pub struct MemoryStats {
     pub limit: Gauge,

@@ -18,6 +18,7 @@ pub struct DryRunResult {
 /// The most series with a policy name; further policies are counted without it.
 const MAX_SERIES: usize = 1000;
 
+/// The authorization decisions of one worker, for the metrics.
 #[derive(Debug, Default)]
 pub struct PolicyStats {
     decided: Mutex<BTreeMap<(Option<ObjectName>, &'static str), u64>>,
@@ -54,9 +55,9 @@ impl PolicyStats {
             .dry_run_results
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        for (tried, count) in dry_run_results {
-            if counts.len() < MAX_SERIES || counts.contains_key(&tried) {
-                *counts.entry(tried).or_default() += count;
+        for (result, count) in dry_run_results {
+            if counts.len() < MAX_SERIES || counts.contains_key(&result) {
+                *counts.entry(result).or_default() += count;
             }
         }
     }

@@ -54,6 +54,7 @@ struct Shards {
 
 impl Shards {
     fn of_this_worker(&self) -> &Counters {
+        // Worker 0 always uses `first`, and so do the others until the route is busy.
         let own = WORKER
             .get()
             .checked_sub(1)
@@ -62,9 +63,11 @@ impl Shards {
     }
 }
 
+/// One set of counters of a route. A scrape adds up all sets.
 #[derive(Debug)]
 pub struct Counters {
     requests: [Slot; SLOTS],
+    /// Requests that found no free slot, by status class.
     other: [AtomicU64; 5],
     pub request_duration: Histogram,
     pub response_duration: Histogram,
@@ -79,7 +82,7 @@ pub struct Counters {
 
 #[derive(Debug, Default)]
 struct Slot {
-    /// Index of the method and status, plus one; 0 while the slot is free.
+    /// `(index of the method << 16 | status) + 1`, or 0 while the slot is free.
     key: AtomicU64,
     count: AtomicU64,
 }
@@ -107,6 +110,7 @@ impl RouteStats {
                 .others
                 .get_or_init(|| (1..SHARDS).map(|_| OnceLock::new()).collect());
         }
+
         counters.request_duration.observe(micros(request.duration));
         if let Some(upstream) = request.upstream {
             counters.response_duration.observe(micros(upstream));
@@ -124,11 +128,8 @@ impl RouteStats {
         measured: &Measured,
     ) {
         let counters = self.0.get_or_init(Box::default).of_this_worker();
-        if let Some(series) = counters
-            .series
-            .get_or_init(Box::default)
-            .get(counters.position(method, status))
-        {
+        let all = counters.series.get_or_init(Box::default);
+        if let Some(series) = all.get(counters.position(method, status)) {
             series
                 .get_or_init(|| Box::new(Series::new(buckets)))
                 .observe(measured);
@@ -232,6 +233,7 @@ impl Counters {
             .each_ref()
             .map(|count| count.load(Ordering::Relaxed));
         for slot in &self.requests {
+            // Slots are taken in order, so the first free one is the end.
             let Some(key) = slot.key.load(Ordering::Relaxed).checked_sub(1) else {
                 break;
             };
@@ -261,6 +263,8 @@ impl Counters {
             .position(|known| known == method)
             .unwrap_or(METHODS.len());
         let key = ((method as u64) << 16 | u64::from(status.as_u16())) + 1;
+
+        // The first request with a key claims the first free slot. Slots are never released.
         for (at, slot) in self.requests.iter().enumerate() {
             let seen = match slot.key.load(Ordering::Relaxed) {
                 0 => match slot

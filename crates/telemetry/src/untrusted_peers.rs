@@ -10,6 +10,7 @@ use tokio::sync::watch;
 /// The most networks that are reported.
 const MAX_NETWORKS: usize = 8;
 
+/// The networks that workers have noted. Subscribers learn of each new one.
 #[derive(Debug, Default)]
 pub struct UntrustedPeers(watch::Sender<BTreeSet<IpNet>>);
 
@@ -20,6 +21,8 @@ impl UntrustedPeers {
         let Ok(network) = IpNet::new(peer, length).map(|network| network.trunc()) else {
             return;
         };
+
+        // The first check takes only a read lock. It is repeated under the write lock.
         let is_new =
             |known: &BTreeSet<IpNet>| known.len() < MAX_NETWORKS && !known.contains(&network);
         if is_new(&self.0.borrow()) {

@@ -23,10 +23,10 @@ pub fn full() -> &'static str {
     FULL.get_or_init(|| describe(NUMBER, commit()))
 }
 
-/// Such as `0.2.0 (1a2b3c4d)`.
+/// Formats a version such as `0.2.0 (1a2b3c4d)`.
 pub fn describe(number: &str, commit: Option<&str>) -> String {
-    commit.map_or_else(
-        || number.to_owned(),
-        |commit| format!("{number} ({commit})"),
-    )
+    match commit {
+        Some(commit) => format!("{number} ({commit})"),
+        None => number.to_owned(),
+    }
 }

@@ -12,6 +12,7 @@ use super::route_stats::RouteStats;
 use super::traces::export::SpanQueue;
 pub use portcullis_base::counter::Counter;
 
+/// The counters and gauges that one worker writes and the admin port reads.
 #[derive(Debug, Default)]
 pub struct WorkerStats {
     pub accepted: Counter,
@@ -58,7 +59,7 @@ pub struct WorkerStats {
     /// TLS passthrough connections.
     pub passed_through: Relayed,
     pub tcp_services: Relayed,
-    /// Sessions.
+    /// Sessions of UDP services, which count like connections.
     pub udp_services: Relayed,
     pub udp_dropped: DroppedDatagrams,
     pub quic: QuicStats,
@@ -77,6 +78,7 @@ pub struct DroppedDatagrams {
     pub send_failed: Counter,
 }
 
+/// Counters of the QUIC endpoints of a worker.
 #[derive(Debug, Default)]
 pub struct QuicStats {
     /// Connections that completed the handshake.

@@ -1,7 +1,7 @@
 //! Access log lines in a user-defined format (`log-format-upstream`), escaped like those of nginx.
 
 use http::HeaderName;
-use portcullis_base::names::object::{ObjectName, ServicePortRef};
+use portcullis_base::names::object::ServicePortRef;
 use portcullis_settings::log_line::{LogLineFormat, Piece, Variable};
 use portcullis_snippets::facts::Upstream;
 
@@ -44,7 +44,7 @@ pub struct Details<'a> {
 
 pub(super) fn write(
     out: &mut Vec<u8>,
-    form: &LogLineFormat,
+    format: &LogLineFormat,
     escape: Escape,
     time: &Time,
     entry: &AccessLogEntry<'_>,
@@ -52,16 +52,27 @@ pub(super) fn write(
     // A request that started before the format was set has no details.
     let none = Details::default();
     let details = entry.details.unwrap_or(&none);
+
     let mut line = Line { out, escape };
-    for piece in &form.pieces {
+    for piece in &format.pieces {
         match piece {
             Piece::Text(text) => line.literal(text),
             Piece::Variable(variable) => line.variable(*variable, time, entry, details),
-            Piece::Field(name) => line.text(details.named.map_or(&[], |it| it.field(name))),
-            Piece::Other(name) => line.text(details.named.map_or(&[], |it| it.variable(name))),
+            Piece::Field(name) => line.text(details.named.map_or(&[], |named| named.field(name))),
+            Piece::Other(name) => {
+                line.text(details.named.map_or(&[], |named| named.variable(name)))
+            }
         }
     }
     line.out.push(b'\n');
+}
+
+/// Splits a request target into its path and its query.
+#[inline]
+fn split_target(target: &[u8]) -> (&[u8], &[u8]) {
+    let mut parts = target.splitn(2, |byte| *byte == b'?');
+    let path = parts.next().unwrap_or_default();
+    (path, parts.next().unwrap_or_default())
 }
 
 struct Line<'a> {
@@ -78,33 +89,25 @@ impl Line<'_> {
         entry: &AccessLogEntry<'_>,
         details: &Details<'_>,
     ) {
-        let target = |part| {
+        let ingress = || {
             entry
-                .path
-                .splitn(2, |byte| *byte == b'?')
-                .nth(part)
-                .unwrap_or_default()
+                .ingress
+                .filter(|ingress| !ingress.namespace.is_empty())
         };
-        let ingress = || entry.ingress.filter(|it| !it.namespace.is_empty());
-        let namespace = || ingress().map_or(&[][..], |it| it.namespace.as_bytes());
+        let namespace = || ingress().map_or(&[][..], |ingress| ingress.namespace.as_bytes());
         let upstreams = || details.earlier_upstreams.iter().chain(&details.upstream);
+
         match variable {
             Variable::Client => digits::address(self.out, entry.client),
             Variable::User => self.text(details.user),
             Variable::LocalTime => time.local(self.out),
             Variable::IsoTime => time.iso(self.out),
             Variable::UnixTime => time.unix(self.out),
-            Variable::Request => {
-                self.literal(entry.method.as_str());
-                self.out.push(b' ');
-                self.text(entry.path);
-                self.out.push(b' ');
-                self.literal(entry.protocol.name());
-            }
+            Variable::Request => self.request_line(entry),
             Variable::Method => self.literal(entry.method.as_str()),
             Variable::Target => self.text(entry.path),
-            Variable::Path => self.text(details.path.unwrap_or_else(|| target(0))),
-            Variable::Query => self.text(target(1)),
+            Variable::Path => self.text(details.path.unwrap_or_else(|| split_target(entry.path).0)),
+            Variable::Query => self.text(split_target(entry.path).1),
             Variable::Protocol => self.literal(entry.protocol.name()),
             Variable::Scheme => self.literal(if entry.tls { "https" } else { "http" }),
             Variable::TlsCipher => self.text(details.tls_cipher.as_bytes()),
@@ -132,50 +135,67 @@ impl Line<'_> {
                 Some(endpoint) if details.earlier_upstreams.is_empty() => {
                     endpoint.write(self.out, |out, name| self.escape.write(out, name))
                 }
-                _ => self.list(upstreams().filter_map(|it| it.address), digits::socket),
+                _ => self.list(
+                    upstreams().filter_map(|upstream| upstream.address),
+                    digits::socket,
+                ),
             },
             Variable::EndpointStatus => self.list(
-                upstreams().map(|it| it.status.as_u16().into()),
+                upstreams().map(|upstream| upstream.status.as_u16().into()),
                 digits::number,
             ),
             Variable::EndpointSent => {
+                // The client got no body from the earlier backends.
                 let earlier = details.earlier_upstreams.iter().map(|_| 0);
                 let last = details
                     .upstream
                     .map(|_| details.original_length.unwrap_or(entry.bytes));
                 self.list(earlier.chain(last), digits::number);
             }
-            Variable::EndpointDuration => {
-                self.list(upstreams().filter_map(|it| it.duration), digits::seconds)
-            }
-            Variable::Backend => {
-                let Some((service, port)) = details.service else {
-                    return self.text(b"");
-                };
-                for part in [namespace(), service.as_bytes()] {
-                    self.escape.write(self.out, part);
-                    self.out.push(b'-');
-                }
-                if *port != ServicePortRef::First {
-                    self.port(port);
-                }
-            }
+            Variable::EndpointDuration => self.list(
+                upstreams().filter_map(|upstream| upstream.duration),
+                digits::seconds,
+            ),
+            Variable::Backend => match details.service {
+                Some((service, port)) => self.backend(namespace(), service, port),
+                None => self.text(b""),
+            },
             Variable::Namespace => self.text(namespace()),
             Variable::Ingress => {
-                self.text(ingress().map_or(&[], |it: &ObjectName| it.name.as_bytes()))
+                self.text(ingress().map_or(&[], |ingress| ingress.name.as_bytes()))
             }
             Variable::Service => {
                 self.text(details.service.map_or(&[], |(name, _)| name.as_bytes()))
             }
-            Variable::Port => self.port(
-                details
-                    .service
-                    .map_or(&ServicePortRef::First, |(_, port)| port),
-            ),
+            Variable::Port => match details.service {
+                Some((_, port)) => self.port(port),
+                None => self.text(b""),
+            },
             Variable::AlternativeBackend => match details.canary {
                 Some(name) => self.escape.write(self.out, name.as_bytes()),
                 None => self.text(b""),
             },
+        }
+    }
+
+    #[inline]
+    fn request_line(&mut self, entry: &AccessLogEntry<'_>) {
+        self.literal(entry.method.as_str());
+        self.out.push(b' ');
+        self.text(entry.path);
+        self.out.push(b' ');
+        self.literal(entry.protocol.name());
+    }
+
+    /// Writes `NAMESPACE-SERVICE-PORT`.
+    #[inline]
+    fn backend(&mut self, namespace: &[u8], service: &str, port: &ServicePortRef) {
+        for part in [namespace, service.as_bytes()] {
+            self.escape.write(self.out, part);
+            self.out.push(b'-');
+        }
+        if *port != ServicePortRef::First {
+            self.port(port);
         }
     }
 
@@ -190,7 +210,8 @@ impl Line<'_> {
     /// Writes one value for each backend.
     fn list<T>(&mut self, mut values: impl Iterator<Item = T>, write: impl Fn(&mut Vec<u8>, T)) {
         let Some(first) = values.next() else {
-            return self.text(b"");
+            self.text(b"");
+            return;
         };
         write(self.out, first);
         for value in values {
@@ -203,7 +224,7 @@ impl Line<'_> {
         self.out.extend_from_slice(text.as_bytes());
     }
 
-    /// Writes an untrusted value.
+    /// Writes an untrusted value. With the default escaping, an empty one is `-`, as in nginx.
     fn text(&mut self, text: &[u8]) {
         if text.is_empty() && self.escape == Escape::Default {
             self.out.push(b'-');

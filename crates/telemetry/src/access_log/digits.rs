@@ -42,6 +42,7 @@ fn thousandths<const STEP: u64>(
         _ = write!(out, "{:.3}", float());
         return;
     }
+
     let steps = (nanos + STEP / 2) / STEP;
     number(out, steps / 1000);
     let [tenths, hundredths, thousandths] = three((steps % 1000) as u32);
@@ -99,12 +100,15 @@ fn ipv4(out: &mut Vec<u8>, address: Ipv4Addr) {
     out.pop();
 }
 
-/// RFC 5952.
+/// Writes the canonical text of RFC 5952.
 fn ipv6(out: &mut Vec<u8>, address: Ipv6Addr) {
     if let Some(mapped) = address.to_ipv4_mapped() {
         out.extend_from_slice(b"::ffff:");
-        return ipv4(out, mapped);
+        ipv4(out, mapped);
+        return;
     }
+
+    // The longest run of two or more zeros becomes `::`; of equal ones, the first (section 4.2).
     let segments = address.segments();
     let mut zeros = 0..0;
     let mut start = 0;
@@ -115,6 +119,7 @@ fn ipv6(out: &mut Vec<u8>, address: Ipv6Addr) {
             zeros = start..end;
         }
     }
+
     for (at, segment) in segments.into_iter().enumerate() {
         if zeros.contains(&at) {
             if at == zeros.start {
@@ -122,9 +127,11 @@ fn ipv6(out: &mut Vec<u8>, address: Ipv6Addr) {
             }
             continue;
         }
+
         if at != zeros.end && at != 0 {
             out.push(b':');
         }
+        // Leading zeros are left out (section 4.1).
         for shift in [12, 8, 4, 0] {
             if segment >> shift != 0 || shift == 0 {
                 out.push(b"0123456789abcdef"[usize::from(segment >> shift & 15)]);

@@ -18,21 +18,25 @@ pub enum Escape {
 /// Whether `value` is printable ASCII without `"` and `\`, which no format escapes.
 pub fn is_plain(value: &[u8]) -> bool {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
-    // Sets the high bit of a byte that is not plain. Only such a byte carries into its neighbour.
+
+    // Tests eight bytes at a time, and sets the high bit of each that is not plain. Only such a byte
+    // carries into its neighbour.
     let marks = |word: &[u8; 8]| {
         let word = u64::from_ne_bytes(*word);
         let equals = |byte: u8| (word ^ (ONES * u64::from(byte))).wrapping_sub(ONES);
-        word.wrapping_sub(ONES * 0x20) | word.wrapping_add(ONES) | equals(b'"') | equals(b'\\')
+        let below_space = word.wrapping_sub(ONES * 0x20);
+        let above_tilde = word.wrapping_add(ONES);
+        below_space | above_tilde | equals(b'"') | equals(b'\\')
     };
+
     match value.last_chunk() {
         Some(last) => {
-            value
-                .as_chunks()
-                .0
+            // The last word overlaps the others, and so covers the remainder.
+            let (words, _) = value.as_chunks();
+            let all = words
                 .iter()
-                .fold(marks(last), |all, it| all | marks(it))
-                & (ONES << 7)
-                == 0
+                .fold(marks(last), |all, word| all | marks(word));
+            all & (ONES << 7) == 0
         }
         None => value
             .iter()
@@ -43,20 +47,24 @@ pub fn is_plain(value: &[u8]) -> bool {
 /// For the text format: as in a Rust string. Invalid UTF-8 becomes U+FFFD.
 pub fn text(out: &mut Vec<u8>, value: &[u8]) {
     if is_plain(value) {
-        return out.extend_from_slice(value);
+        out.extend_from_slice(value);
+        return;
     }
     each_special(out, value, |out, char| {
-        out.extend(char.escape_default().map(|it| it as u8))
+        out.extend(char.escape_default().map(|ascii| ascii as u8))
     });
 }
 
 /// For the JSON format, without the quotes. Invalid UTF-8 becomes U+FFFD.
 pub fn json(out: &mut Vec<u8>, value: &[u8]) {
     if is_plain(value) {
-        return out.extend_from_slice(value);
+        out.extend_from_slice(value);
+        return;
     }
     each_special(out, value, |out, char| match char {
-        '"' | '\\' | '\n' | '\r' | '\t' => out.extend(char.escape_default().map(|it| it as u8)),
+        '"' | '\\' | '\n' | '\r' | '\t' => {
+            out.extend(char.escape_default().map(|ascii| ascii as u8))
+        }
         '\u{8}' => out.extend_from_slice(b"\\b"),
         '\u{c}' => out.extend_from_slice(b"\\f"),
         _ => _ = write!(out, "\\u{:04x}", u32::from(char)),
@@ -86,9 +94,11 @@ impl Escape {
     #[cold]
     fn write_special(self, out: &mut Vec<u8>, value: &[u8]) {
         // Invalid UTF-8 would make the whole line unreadable, so it is escaped.
-        let Some(text) = str::from_utf8(value).ok().filter(|_| self != Self::Default) else {
-            return value.iter().for_each(|byte| self.write_byte(out, *byte));
+        let (Self::Json | Self::Controls, Ok(text)) = (self, str::from_utf8(value)) else {
+            self.write_bytes(out, value);
+            return;
         };
+
         for char in text.chars() {
             let mut buffer = [0; 4];
             let bytes = char.encode_utf8(&mut buffer).as_bytes();
@@ -97,19 +107,21 @@ impl Escape {
                 (false, true) if self == Self::Json => {
                     _ = write!(out, "\\u{:04X}", u32::from(char))
                 }
-                _ => bytes.iter().for_each(|byte| self.write_byte(out, *byte)),
+                _ => self.write_bytes(out, bytes),
             }
         }
     }
 
-    fn write_byte(self, out: &mut Vec<u8>, byte: u8) {
-        match (self, byte) {
-            (Self::Json, b'"' | b'\\') => out.extend_from_slice(&[b'\\', byte]),
-            (Self::Json, 0..0x20 | 0x7f..) => _ = write!(out, "\\u{byte:04X}"),
-            (Self::Default, b'"' | b'\\') | (_, 0..0x20 | 0x7f..) => {
-                _ = write!(out, "\\x{byte:02X}")
+    fn write_bytes(self, out: &mut Vec<u8>, bytes: &[u8]) {
+        for &byte in bytes {
+            match (self, byte) {
+                (Self::Json, b'"' | b'\\') => out.extend_from_slice(&[b'\\', byte]),
+                (Self::Json, 0..0x20 | 0x7f..) => _ = write!(out, "\\u{byte:04X}"),
+                (Self::Default, b'"' | b'\\') | (_, 0..0x20 | 0x7f..) => {
+                    _ = write!(out, "\\x{byte:02X}")
+                }
+                _ => out.push(byte),
             }
-            _ => out.push(byte),
         }
     }
 }

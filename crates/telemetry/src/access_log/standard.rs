@@ -5,10 +5,12 @@ use portcullis_base::names::object::ObjectName;
 use super::times::Time;
 use super::{AccessLogEntry, digits, escape};
 
+/// Writes `TIME CLIENT "METHOD URL PROTOCOL" STATUS BYTES DURATION`, then the optional fields.
 pub fn text(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
     time.timestamp(out);
     out.push(b' ');
     digits::address(out, entry.client);
+
     out.extend_from_slice(b" \"");
     out.extend_from_slice(entry.method.as_str().as_bytes());
     out.push(b' ');
@@ -20,19 +22,21 @@ pub fn text(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
         out.extend(
             String::from_utf8_lossy(entry.host)
                 .escape_default()
-                .map(|it| it as u8),
+                .map(|ascii| ascii as u8),
         );
     }
     escape::text(out, entry.path);
     out.push(b' ');
     out.extend_from_slice(entry.protocol.name().as_bytes());
     out.extend_from_slice(b"\" ");
+
     out.extend_from_slice(&digits::three(entry.status.as_u16().into()));
     out.push(b' ');
     digits::number(out, entry.bytes);
     out.push(b' ');
     digits::milliseconds(out, entry.duration);
     out.extend_from_slice(b"ms");
+
     let mut line = Optional {
         out,
         escape: escape::text,
@@ -49,11 +53,13 @@ pub fn text(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
     out.push(b'\n');
 }
 
+/// Writes one JSON object. Each constant ends the previous value and starts the next one.
 pub fn json(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
     out.extend_from_slice(br#"{"timestamp":""#);
     time.timestamp(out);
     out.extend_from_slice(br#"","level":"INFO","client":""#);
     digits::address(out, entry.client);
+
     out.extend_from_slice(br#"","method":""#);
     out.extend_from_slice(entry.method.as_str().as_bytes());
     out.extend_from_slice(br#"","host":""#);
@@ -67,12 +73,14 @@ pub fn json(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
     } else {
         br#"","tls":false,"status":"#
     });
+
     out.extend_from_slice(&digits::three(entry.status.as_u16().into()));
     out.extend_from_slice(br#","bytes":"#);
     digits::number(out, entry.bytes);
     out.extend_from_slice(br#","duration":"#);
     // Writing a number into a vector cannot fail.
     _ = serde_json::to_writer(&mut *out, &entry.duration.as_secs_f64());
+
     let mut line = Optional {
         out,
         escape: escape::json,
@@ -93,6 +101,7 @@ pub fn json(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
         entry.destination_principal.as_bytes(),
     );
     line.object(br#","policy":""#, entry.policy);
+
     out.extend_from_slice(br#","user_agent":""#);
     escape::json(out, entry.user_agent);
     out.extend_from_slice(b"\"}\n");
@@ -121,8 +130,10 @@ impl<E: Fn(&mut Vec<u8>, &[u8])> Optional<'_, E> {
         let namespace = &object.namespace;
         let name = &object.name;
         if namespace.is_empty() {
-            return self.value(start, name.as_bytes());
+            self.value(start, name.as_bytes());
+            return;
         }
+
         self.out.extend_from_slice(start);
         (self.escape)(self.out, namespace.as_bytes());
         self.out.push(b'/');

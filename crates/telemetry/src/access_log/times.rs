@@ -13,6 +13,7 @@ const ISO: &[BorrowedFormatItem<'_>] =
 const LOCAL: &[BorrowedFormatItem<'_>] =
     format_description!("[day]/[month repr:short]/[year]:[hour]:[minute]:[second] +0000");
 
+/// The current time, with the texts of its second.
 #[derive(Default)]
 pub struct Time {
     since_epoch: Duration,
@@ -33,18 +34,20 @@ impl Time {
         let time = seconds
             .try_into()
             .ok()
-            .and_then(|it| OffsetDateTime::from_unix_timestamp(it).ok());
+            .and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
         let text = |format| {
             time.and_then(|time| time.format(format).ok())
                 .unwrap_or_default()
         };
-        (self.iso, self.local) = (text(ISO), text(LOCAL));
+        self.iso = text(ISO);
+        self.local = text(LOCAL);
     }
 
     /// With microseconds, like the gateway's own log.
     pub fn timestamp(&self, out: &mut Vec<u8>) {
         let micros = self.since_epoch.subsec_micros();
-        let ([a, b, c], [d, e, f]) = (digits::three(micros / 1000), digits::three(micros % 1000));
+        let [a, b, c] = digits::three(micros / 1000);
+        let [d, e, f] = digits::three(micros % 1000);
         out.extend_from_slice(self.iso.as_bytes());
         out.extend_from_slice(&[b'.', a, b, c, d, e, f, b'Z']);
     }

@@ -32,6 +32,8 @@ pub fn run(receiver: &Receiver<Vec<u8>>, out: impl Write, write_size: usize, cou
     for text in receiver {
         let mut rest = &text[..];
         let outcome = output.write_lines(&mut rest);
+
+        // Only the start and the end of a failure are logged.
         match (&outcome, is_failing) {
             (Err(error), false) => tracing::warn!(
                 %error,
@@ -41,6 +43,7 @@ pub fn run(receiver: &Receiver<Vec<u8>>, out: impl Write, write_size: usize, cou
             _ => {}
         }
         is_failing = outcome.is_err();
+
         let lost = count_lines(rest);
         counts.dropped.fetch_add(lost, Ordering::Relaxed);
         counts.waiting.fetch_sub(lost, Ordering::Relaxed);
@@ -75,6 +78,7 @@ impl<W: Write> Output<'_, W> {
             self.write(b"\n")?;
             self.is_within_line = false;
         }
+
         while !rest.is_empty() {
             let count = self.write(first_lines(rest, self.write_size))?;
             let written = rest.split_off(..count).unwrap_or_default();

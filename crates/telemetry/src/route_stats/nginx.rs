@@ -8,7 +8,7 @@ use portcullis_settings::buckets::Bound;
 
 const MAX_BOUNDS: usize = 32;
 
-/// Durations are in microseconds, sizes in bytes with the head.
+/// The subject of a histogram. Durations are in microseconds, sizes in bytes with the head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
     RequestDuration,
@@ -20,7 +20,7 @@ pub enum Measure {
     BytesSent,
 }
 
-/// By [`Measure`]. `None` does not count.
+/// The values of one request, indexed by [`Measure`]. `None` is not counted.
 pub type Measured = [Option<u64>; 6];
 
 /// The sorted upper bounds of each [`Measure`].
@@ -30,12 +30,14 @@ pub struct Buckets([Box<[u64]>; 6]);
 impl Buckets {
     /// `None` without `nginx-metrics`.
     pub fn new(settings: &Settings) -> Option<Arc<Self>> {
+        if !settings.has_nginx_metrics() {
+            return None;
+        }
+
         let time = || sorted(&settings.time_buckets, 1e6);
-        let [length, size] =
-            [&settings.length_buckets, &settings.size_buckets].map(|it| sorted(it, 1.0));
-        settings
-            .has_nginx_metrics()
-            .then(|| Self([time(), time(), time(), length.clone(), length, size]).into())
+        let length = || sorted(&settings.length_buckets, 1.0);
+        let size = sorted(&settings.size_buckets, 1.0);
+        Some(Self([time(), time(), time(), length(), length(), size]).into())
     }
 }
 
@@ -55,6 +57,7 @@ fn sorted(bounds: &[Bound], factor: f64) -> Box<[u64]> {
     bounds.into()
 }
 
+/// One histogram for each [`Measure`].
 #[derive(Debug)]
 pub struct Series {
     buckets: Arc<Buckets>,

@@ -21,9 +21,10 @@ const METHOD: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Expor
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE: usize = 64 * 1024;
 
+/// A gRPC client that reuses its connection between exports.
 #[derive(Default)]
 pub struct Collector {
-    /// With its authority. Kept only after a successful call.
+    /// The connection, with its authority. It is kept only after a successful call.
     connection: Option<(String, SendRequest<Full<Bytes>>)>,
 }
 
@@ -45,6 +46,7 @@ impl Collector {
             Some((connected, sender)) if connected == authority && !sender.is_closed() => sender,
             _ => connect(authority).await?,
         };
+
         let request = Request::post(format!("http://{authority}{METHOD}"))
             .header(CONTENT_TYPE, "application/grpc")
             .header(TE, "trailers")
@@ -53,6 +55,7 @@ impl Collector {
             .send_request(request)
             .await
             .context("the port must accept gRPC without TLS")?;
+
         let (head, body) = response.into_parts();
         let body = match Limited::new(body, MAX_RESPONSE).collect().await {
             Ok(body) => body,
@@ -63,6 +66,8 @@ impl Collector {
             }
             Err(error) => return Err(anyhow::Error::from_boxed(error)),
         };
+
+        // A gRPC response without a message has its status in the header.
         let fields = body.trailers().cloned().unwrap_or(head.headers);
         let reply = Reply::parse(head.status, &fields, &body.to_bytes(), SystemTime::now());
         if matches!(reply, Reply::Accepted { .. }) {

@@ -5,6 +5,7 @@ use std::fmt;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Sampler;
 
+/// The content of a `traceparent` header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TraceContext {
     pub trace_id: u128,
@@ -25,6 +26,7 @@ impl TraceContext {
         let trace_id = next(32)?;
         let span_id = next(16)?;
         let flags = next(2)?;
+
         // Later versions may append fields.
         let is_valid = version != 0xff
             && (version > 0 || fields.next().is_none())
@@ -63,9 +65,10 @@ fn position(trace_id: u128) -> f64 {
 
 fn lower_hex(digits: &[u8]) -> Option<u128> {
     digits.iter().try_fold(0, |number, digit| {
-        let value = char::from(*digit)
-            .to_digit(16)
-            .filter(|_| !digit.is_ascii_uppercase())?;
+        if digit.is_ascii_uppercase() {
+            return None;
+        }
+        let value = char::from(*digit).to_digit(16)?;
         Some(number << 4 | u128::from(value))
     })
 }

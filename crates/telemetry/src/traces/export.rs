@@ -23,6 +23,7 @@ const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(
 const LAST_WAIT: Duration = Duration::from_millis(1500);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The finished spans of all workers, on their way to the exporter.
 #[derive(Debug)]
 pub struct SpanQueue {
     sender: mpsc::UnboundedSender<Span>,
@@ -57,15 +58,15 @@ impl SpanQueue {
     /// Starts the exporter on the local runtime. `instance` names this replica.
     pub fn start(settings: watch::Receiver<Arc<Settings>>, instance: String) -> Arc<Self> {
         let (sender, spans) = mpsc::unbounded_channel();
-        let (length, has_batch, stopping, exported, dropped) = Default::default();
         let queue = Arc::new(Self {
             sender,
-            length,
-            has_batch,
-            stopping,
-            exported,
-            dropped,
+            length: AtomicUsize::new(0),
+            has_batch: Notify::new(),
+            stopping: CancellationToken::new(),
+            exported: Counter::default(),
+            dropped: Counter::default(),
         });
+
         let collector = Collector::default();
         let exporter = Exporter {
             queue: queue.clone(),
@@ -120,12 +121,15 @@ impl Exporter {
         }
     }
 
+    /// Waits for a span, then for a full batch or the schedule delay. Returns `None` when the
+    /// process stops and the queue is empty.
     async fn next_batch(&mut self) -> Option<Vec<Span>> {
         let first = tokio::select! {
             biased;
             span = self.spans.recv() => span?,
             () = self.queue.stopping.cancelled() => self.spans.try_recv().ok()?,
         };
+
         let settings = self.settings.borrow().clone();
         let size = batch_size(&settings);
         if self.queue.length.load(Ordering::Relaxed) < size {
@@ -135,6 +139,7 @@ impl Exporter {
                 () = sleep(Duration::from_millis(settings.otel_schedule_delay_millis.into())) => {}
             }
         }
+
         let others = std::iter::from_fn(|| self.spans.try_recv().ok());
         let batch: Vec<_> = [first].into_iter().chain(others).take(size).collect();
         self.queue.length.fetch_sub(batch.len(), Ordering::Relaxed);
@@ -151,53 +156,18 @@ impl Exporter {
             KeyValue::text("service.instance.id", &self.instance),
         ];
         let request = ExportRequest::new(resource, spans);
+
         for attempt in 0..ATTEMPTS {
             let Some(collector) = self.next_call().await else {
                 break;
             };
-            match self.collector.export(&collector, &request).await {
-                Reply::Accepted {
-                    rejected: 0,
-                    message,
-                } if message.is_empty() => {
-                    if self.trouble.take().is_some() {
-                        tracing::info!("spans are exported again");
-                    }
-                    return count;
-                }
-                Reply::Accepted {
-                    rejected,
-                    message: reason,
-                } => {
-                    if self.is_new(Trouble::PartialSuccess) {
-                        tracing::warn!(
-                            collector,
-                            rejected,
-                            reason,
-                            "the collector objects to spans: check its log"
-                        );
-                    }
-                    return count.saturating_sub(rejected);
-                }
-                Reply::Refused { error } => {
-                    if self.is_new(Trouble::Refused) {
-                        tracing::warn!(
-                            collector,
-                            error,
-                            "cannot export spans: check that the collector has a pipeline for OTLP traces, and its log"
-                        );
-                    }
-                    break;
-                }
-                Reply::Retry { delay, error } => {
-                    // The first failure is normal: collectors close connections when they restart.
-                    if (attempt > 0 || delay > RETRY.first) && self.is_new(Trouble::Unavailable) {
-                        tracing::warn!(
-                            collector,
-                            error,
-                            "cannot export spans: check the collector, otlp-collector-host and otlp-collector-port"
-                        );
-                    }
+            let reply = self.collector.export(&collector, &request).await;
+            self.log_reply(&collector, &reply, attempt);
+
+            match reply {
+                Reply::Accepted { rejected, .. } => return count.saturating_sub(rejected),
+                Reply::Refused { .. } => break,
+                Reply::Retry { delay, .. } => {
                     // The jitter keeps replicas from calling at the same time.
                     let backoff = RETRY.delay(attempt).mul_f32(1.0 + fastrand::f32() / 4.0);
                     self.paused = Some((collector, Instant::now() + backoff.max(delay)));
@@ -207,13 +177,62 @@ impl Exporter {
         0
     }
 
+    /// Logs when a kind of trouble starts, and when the export works again.
+    fn log_reply(&mut self, collector: &str, reply: &Reply, attempt: u32) {
+        match reply {
+            Reply::Accepted {
+                rejected: 0,
+                message,
+            } if message.is_empty() => {
+                if self.trouble.take().is_some() {
+                    tracing::info!("spans are exported again");
+                }
+            }
+            Reply::Accepted {
+                rejected,
+                message: reason,
+            } => {
+                if self.is_new(Trouble::PartialSuccess) {
+                    tracing::warn!(
+                        collector,
+                        rejected,
+                        reason,
+                        "the collector objects to spans: check its log"
+                    );
+                }
+            }
+            Reply::Refused { error } => {
+                if self.is_new(Trouble::Refused) {
+                    tracing::warn!(
+                        collector,
+                        error,
+                        "cannot export spans: check that the collector has a pipeline for OTLP \
+                         traces, and its log"
+                    );
+                }
+            }
+            Reply::Retry { delay, error } => {
+                // The first failure is normal: collectors close connections when they restart.
+                if (attempt > 0 || *delay > RETRY.first) && self.is_new(Trouble::Unavailable) {
+                    tracing::warn!(
+                        collector,
+                        error,
+                        "cannot export spans: check the collector, otlp-collector-host and \
+                         otlp-collector-port"
+                    );
+                }
+            }
+        }
+    }
+
     /// Waits until the collector may be called, and returns its authority. `None` if the spans must be dropped.
     async fn next_call(&mut self) -> Option<String> {
         if let Some((paused, until)) = &self.paused {
             tokio::select! {
                 biased;
                 () = sleep_until(*until) => {}
-                Ok(_) = self.settings.wait_for(|it| authority(it).as_ref() != Some(paused)) => {}
+                // The pause does not apply to another collector.
+                Ok(_) = self.settings.wait_for(|new| authority(new).as_ref() != Some(paused)) => {}
                 () = self.queue.stopping.cancelled() => {
                     if *until > Instant::now() + LAST_WAIT {
                         return None;
@@ -222,6 +241,7 @@ impl Exporter {
                 }
             }
         }
+
         self.paused = None;
         authority(&self.settings.borrow())
     }

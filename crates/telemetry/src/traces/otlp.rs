@@ -7,12 +7,14 @@ pub const STATUS_CODE_ERROR: i32 = 2;
 /// In bytes. Keeps a batch below the 4 MiB that collectors accept, whatever clients send.
 pub const MAX_TEXT: usize = 512;
 
+/// `ExportTraceServiceRequest`: one batch of spans.
 #[derive(Message)]
 pub struct ExportRequest {
     #[prost(message, repeated, tag = 1)]
     pub resource_spans: Vec<ResourceSpans>,
 }
 
+/// The spans of one resource.
 #[derive(Message)]
 pub struct ResourceSpans {
     #[prost(message, required, tag = 1)]
@@ -21,18 +23,21 @@ pub struct ResourceSpans {
     pub scope_spans: Vec<ScopeSpans>,
 }
 
+/// The process that produced the spans.
 #[derive(Message)]
 pub struct Resource {
     #[prost(message, repeated, tag = 1)]
     pub attributes: Vec<KeyValue>,
 }
 
+/// The spans of one instrumentation scope.
 #[derive(Message)]
 pub struct ScopeSpans {
     #[prost(message, repeated, tag = 2)]
     pub spans: Vec<Span>,
 }
 
+/// One traced request.
 #[derive(Message)]
 pub struct Span {
     #[prost(bytes, tag = 1)]
@@ -57,12 +62,14 @@ pub struct Span {
     pub status: Option<Status>,
 }
 
+/// The outcome of a span.
 #[derive(Message)]
 pub struct Status {
     #[prost(int32, tag = 3)]
     pub code: i32,
 }
 
+/// An attribute of a span or a resource.
 #[derive(Message, PartialEq)]
 pub struct KeyValue {
     #[prost(string, tag = 1)]
@@ -105,6 +112,7 @@ impl KeyValue {
     }
 }
 
+/// Shortens `text` to at most [`MAX_TEXT`] bytes of whole characters.
 pub fn truncated(text: &str) -> String {
     (0..=text.len().min(MAX_TEXT))
         .rev()

@@ -14,7 +14,7 @@ pub const MAX_DELAY: Duration = Duration::from_secs(300);
 /// In characters, before they are escaped.
 const MAX_MESSAGE: usize = 200;
 
-/// The texts are short and have no control characters.
+/// What a collector did with a batch. The texts are short and have no control characters.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reply {
     /// A message without rejected spans is a warning.
@@ -75,14 +75,12 @@ impl Reply {
         let field = |name: &str| fields.get(name).map(|value| value.as_bytes());
         let delay = retry_after(fields, now);
         let Some(code) = field("grpc-status").map(Code::from_bytes) else {
-            // From a proxy in front of the collector.
-            return Self::failure(
-                matches!(status.as_u16(), 429 | 502..=504),
-                delay,
-                format!("HTTP status {status}"),
-            );
+            // Without a gRPC status, the response is from a proxy in front of the collector.
+            let is_retryable = matches!(status.as_u16(), 429 | 502..=504);
+            return Self::failure(is_retryable, delay, format!("HTTP status {status}"));
         };
-        let info = field("grpc-status-details-bin").and_then(retry_info);
+
+        let requested_delay = field("grpc-status-details-bin").and_then(retry_info);
         let is_retryable = match code {
             Code::Ok => return Self::accepted(body),
             Code::Cancelled
@@ -91,16 +89,19 @@ impl Reply {
             | Code::OutOfRange
             | Code::Unavailable
             | Code::DataLoss => true,
-            Code::ResourceExhausted => info.is_some(),
+            // With `RetryInfo`, the collector signals that it can recover.
+            Code::ResourceExhausted => requested_delay.is_some(),
             _ => false,
         };
-        let error = match field("grpc-message").map(|it| percent_decode(it).collect::<Vec<_>>()) {
+
+        let error = match field("grpc-message").map(|text| percent_decode(text).collect::<Vec<_>>())
+        {
             Some(message) if !message.is_empty() => {
                 format!("gRPC status {code:?}: {}", printable(&message))
             }
             _ => format!("gRPC status {code:?}"),
         };
-        Self::failure(is_retryable, info.max(delay), error)
+        Self::failure(is_retryable, requested_delay.max(delay), error)
     }
 
     fn failure(is_retryable: bool, delay: Option<Duration>, error: String) -> Self {
@@ -115,12 +116,14 @@ impl Reply {
     /// The status counts if the message is missing or unreadable.
     fn accepted(body: &[u8]) -> Self {
         let partial = match body {
+            // A gRPC frame: the flag for "not compressed", and four bytes of length.
             [0, _, _, _, _, message @ ..] => ExportResponse::decode(message).ok(),
             _ => None,
         };
         let partial = partial
-            .and_then(|it| it.partial_success)
+            .and_then(|response| response.partial_success)
             .unwrap_or_default();
+
         let rejected = partial.rejected_spans.try_into().unwrap_or(0);
         Self::Accepted {
             rejected,
@@ -137,7 +140,8 @@ fn retry_info(details: &[u8]) -> Option<Duration> {
     let details = RpcStatus::decode(&details[..]).ok()?.details;
     let info = details
         .iter()
-        .find(|it| it.type_url.ends_with("/google.rpc.RetryInfo"))?;
+        .find(|detail| detail.type_url.ends_with("/google.rpc.RetryInfo"))?;
+
     let Delay { seconds, nanos } = RetryInfo::decode(&info.value[..])
         .ok()?
         .retry_delay
@@ -148,17 +152,12 @@ fn retry_info(details: &[u8]) -> Option<Duration> {
 
 fn retry_after(fields: &HeaderMap, now: SystemTime) -> Option<Duration> {
     let value = fields.get(RETRY_AFTER)?.to_str().ok()?;
-    let until_date = || {
-        httpdate::parse_http_date(value)
-            .ok()?
-            .duration_since(now)
-            .ok()
-    };
-    value
-        .parse()
-        .ok()
-        .map(Duration::from_secs)
-        .or_else(until_date)
+    if let Ok(seconds) = value.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+
+    let date = httpdate::parse_http_date(value).ok()?;
+    date.duration_since(now).ok()
 }
 
 fn printable(message: &[u8]) -> String {
