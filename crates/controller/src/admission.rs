@@ -27,6 +27,7 @@ use service::Service;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot, watch};
 
+/// A review on its way from the webhook to the control loop.
 pub struct ReviewRequest {
     pub candidate: Candidate,
     pub decision: oneshot::Sender<AdmissionDecision>,
@@ -34,6 +35,7 @@ pub struct ReviewRequest {
     pub turn: Slot<String>,
 }
 
+/// The server of the webhook.
 pub struct Admission {
     pub listener: TcpListener,
     /// Each new connection uses the latest certificate.

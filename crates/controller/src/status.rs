@@ -45,7 +45,7 @@ use portcullis_settings::Settings;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{Changes, Event, Store};
 use replicas::Replicas;
-use rights::general;
+use rights::general_warning;
 use rotations::PendingRotations;
 pub use rotations::Rotation;
 use tokio::sync::{mpsc, watch};
@@ -94,6 +94,7 @@ impl Outbox {
         let leader = election.leader();
         let no_lease = election.problem();
         let (stop, stopped) = watch::channel(false);
+
         let wanted = watch::Sender::new(DesiredStatus::new(settings));
         let flush = watch::Sender::new(false);
         let diagnostics = watch::Sender::new(Vec::new());
@@ -112,6 +113,7 @@ impl Outbox {
             flush: flush.subscribe(),
             diagnostics,
         };
+
         Self {
             wanted,
             rotations,
@@ -168,9 +170,9 @@ impl Outbox {
     pub fn observe(&self, events: &[Event], statuses: Vec<ObjectStatus>) {
         self.wanted.send_if_modified(|wanted| {
             let mut changed = !statuses.is_empty();
-            statuses
-                .into_iter()
-                .for_each(|status| wanted.observe(status));
+            for status in statuses {
+                wanted.observe(status);
+            }
             for (kind, name) in deleted(events) {
                 changed |= wanted.forget(kind, name);
             }
@@ -198,6 +200,7 @@ impl Outbox {
     /// Reports new certificates as Events.
     pub fn rotated(&self, rotations: Vec<Rotation>) {
         if !rotations.is_empty() && self.rotations.send(rotations).is_ok() {
+            // Nothing changes, but the writer wakes up.
             self.wanted.send_modify(|_| ());
         }
     }
@@ -217,30 +220,31 @@ impl Outbox {
         let leads = self.is_leader();
         self.flush.send_replace(true);
         let _ = timeout(FLUSH, self.writer).await;
+
         let wanted = self.wanted.borrow().clone();
         let settings = &wanted.settings;
         if is_shutdown && settings.update_status && settings.update_status_on_shutdown && leads {
-            match timeout(CLEAR, self.replicas.others(&self.client)).await {
-                Ok(Ok(0)) => {
-                    let nothing = LoadBalancer::default();
-                    let clear = records::overwrite(&self.client, wanted.served(), &nothing);
-                    if let Ok(ingresses) = timeout(CLEAR, clear).await {
-                        tracing::info!(ingresses, "status cleared");
-                    }
-                }
-                Ok(Ok(others)) => {
-                    tracing::debug!(others, "the status is left to the other replicas")
-                }
-                Ok(Err(error)) => {
-                    tracing::warn!(%error, "status not cleared: other replicas may be left")
-                }
-                Err(_) => {
-                    tracing::warn!("status not cleared: the API server did not answer in time")
-                }
-            }
+            clear_if_last(&self.client, &self.replicas, &wanted).await;
         }
+
         self.stop.send_replace(true);
         let _ = self.election.await;
+    }
+}
+
+/// Removes the addresses from the served Ingresses, if it is certain that no other replica runs.
+async fn clear_if_last(client: &Client, replicas: &Replicas, wanted: &DesiredStatus) {
+    match timeout(CLEAR, replicas.others(client)).await {
+        Ok(Ok(0)) => {
+            let nothing = LoadBalancer::default();
+            let clear = records::overwrite(client, wanted.served(), &nothing);
+            if let Ok(ingresses) = timeout(CLEAR, clear).await {
+                tracing::info!(ingresses, "status cleared");
+            }
+        }
+        Ok(Ok(others)) => tracing::debug!(others, "the status is left to the other replicas"),
+        Ok(Err(error)) => tracing::warn!(%error, "status not cleared: other replicas may be left"),
+        Err(_) => tracing::warn!("status not cleared: the API server did not answer in time"),
     }
 }
 
@@ -249,7 +253,9 @@ fn deleted(events: &[Event]) -> BTreeSet<(Kind, &ObjectName)> {
     let mut deleted = BTreeSet::new();
     for event in events {
         match event {
-            Event::Delete(kind, name) => drop(deleted.insert((*kind, name))),
+            Event::Delete(kind, name) => {
+                deleted.insert((*kind, name));
+            }
             Event::Apply(object) | Event::Close(object) => {
                 deleted.remove(&(object.kind(), &object.metadata().name));
             }
@@ -260,7 +266,7 @@ fn deleted(events: &[Event]) -> BTreeSet<(Kind, &ObjectName)> {
 }
 
 fn no_lease(error: &str) -> Diagnostic {
-    general(
+    general_warning(
         Reason::NoLease,
         format!("Status and Events are not written, because the leader election failed: {error}."),
     )

@@ -39,30 +39,32 @@ impl Bodies {
             .upper()
             .and_then(|size| usize::try_from(size).ok());
         let limit = declared.map_or(MAX_SIZE, |size| size.min(MAX_SIZE));
+
         let mut body = pin!(body);
         let mut bytes = Vec::with_capacity(limit.min(SMALL));
         let mut share = None;
-        loop {
-            let data = match body.frame().await {
-                Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
-                Some(Err(_)) => return Err(BodyError::Incomplete),
-                None => {
-                    return Ok(ReadBody {
-                        bytes,
-                        _share: share,
-                    });
-                }
-            };
+        while let Some(frame) = body.frame().await {
+            let frame = frame.map_err(|_| BodyError::Incomplete)?;
+            let data = frame.into_data().unwrap_or_default();
+
             let length = bytes.len() + data.len();
             if length > limit {
                 return Err(BodyError::TooLarge);
             }
+
+            // The room for the whole body is taken at once, so that half-read bodies cannot block
+            // each other.
             if length > SMALL && share.is_none() {
                 share = self.0.acquire_many(limit as u32).await.ok();
                 bytes.reserve_exact(limit - bytes.len());
             }
             bytes.extend_from_slice(&data);
         }
+
+        Ok(ReadBody {
+            bytes,
+            _share: share,
+        })
     }
 }
 

@@ -17,6 +17,7 @@ use zeroize::Zeroizing;
 const REREAD: Duration = Duration::from_secs(30);
 const RETRY: Duration = Duration::from_secs(2);
 
+/// Polls the files of the webhook's certificate, and publishes each new one.
 pub struct CertificateFiles {
     certificate: PathBuf,
     key: PathBuf,
@@ -54,7 +55,7 @@ impl CertificateFiles {
     /// Waits until the files have a usable certificate.
     pub async fn first(&mut self) -> watch::Receiver<ServiceTls> {
         loop {
-            let pause = self.turn().await;
+            let pause = self.poll_files().await;
             if let Some(tls) = &self.tls {
                 return tls.subscribe();
             }
@@ -65,11 +66,12 @@ impl CertificateFiles {
     /// Reloads the files when they change.
     pub async fn keep(&mut self) {
         loop {
-            sleep(self.turn().await).await;
+            sleep(self.poll_files().await).await;
         }
     }
 
-    async fn turn(&mut self) -> Duration {
+    /// Reads the files once, and returns the time until the next attempt.
+    async fn poll_files(&mut self) -> Duration {
         match self.refresh().await {
             Ok(()) => {
                 self.logged = None;
@@ -93,14 +95,17 @@ impl CertificateFiles {
         if text == self.known {
             return Ok(());
         }
+
         let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
         let chain = chain.ok().filter(|chain| !chain.is_empty());
         let chain = chain
             .ok_or_else(|| CertificateFilesError::Pem(self.certificate.clone(), "certificate"))?;
+
         let key = Zeroizing::new(read(&self.key).await?);
         // The parser's error may quote a line of the key.
         let key = PrivateKeyDer::from_pem_slice(&key);
         let key = key.map_err(|_| CertificateFilesError::Pem(self.key.clone(), "private key"))?;
+
         let tls = ServiceTls::new((chain, key), Protocol::Http1)?;
         match &self.tls {
             Some(sender) => drop(sender.send_replace(tls)),
@@ -142,14 +147,14 @@ mod tests {
         ));
         write();
         let mut tls = certificate_files.first().await;
-        assert_eq!(certificate_files.turn().await, REREAD);
+        assert_eq!(certificate_files.poll_files().await, REREAD);
         assert!(!tls.has_changed().unwrap());
         write();
-        certificate_files.turn().await;
+        certificate_files.poll_files().await;
         assert!(tls.has_changed().unwrap());
         tls.mark_unchanged();
         std::fs::write(&certificate, "no certificate").unwrap();
-        assert_eq!(certificate_files.turn().await, RETRY);
+        assert_eq!(certificate_files.poll_files().await, RETRY);
         assert!(!tls.has_changed().unwrap());
     }
 }

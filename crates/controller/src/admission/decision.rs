@@ -33,6 +33,7 @@ const INVALID: [Reason; 5] = [
     Reason::InvalidSecretName,
 ];
 
+/// The result of a review. The default allows the object without warnings.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct AdmissionDecision {
     /// The problems that deny the Ingress; empty if it is allowed.
@@ -46,6 +47,7 @@ pub enum Candidate {
     Secret(Box<Secret>),
 }
 
+/// A decoded and translated Ingress that waits for its decision.
 pub struct IngressCandidate {
     pub(super) routes: RouteSet,
     /// Set if `routes` lack variables that only the store knows.
@@ -62,6 +64,7 @@ impl Candidate {
             return secrets::decode(&review.candidate.take()?)
                 .map(|secret| Self::Secret(secret.into()));
         }
+
         let decoding_before = review
             .before
             .take()
@@ -70,17 +73,15 @@ impl Candidate {
         let (ingress, decoding) = decode(&review.candidate.take()?);
         // Without a decoded class, the Ingress could belong to another controller.
         let ingress = ingress?;
+
         let routes = translate(&ingress, annotation_options);
         let source = shared_variables::are_read_by(&ingress).then(|| ingress.into());
-        Some(Self::Ingress(
-            IngressCandidate {
-                routes,
-                source,
-                decoding,
-                decoding_before,
-            }
-            .into(),
-        ))
+        Some(Self::Ingress(Box::new(IngressCandidate {
+            routes,
+            source,
+            decoding,
+            decoding_before,
+        })))
     }
 }
 
@@ -103,66 +104,78 @@ pub fn judge(
 }
 
 fn judge_ingress(
-    IngressCandidate {
-        routes,
-        source,
-        decoding,
-        decoding_before,
-    }: IngressCandidate,
+    candidate: IngressCandidate,
     store: &mut Store,
     compiled: &Compiled,
     settings: &Arc<Settings>,
     now: i64,
 ) -> AdmissionDecision {
+    let IngressCandidate {
+        routes,
+        source,
+        decoding,
+        decoding_before,
+    } = candidate;
     if !is_watched(store, settings, &routes.name().namespace)
         || !is_served(store, settings, &routes)
     {
         return AdmissionDecision::default();
     }
-    let routes = source.map_or(routes, |ingress| store.translate(&ingress));
+
+    // Compile the store as it would be with this Ingress.
+    let routes = match source {
+        Some(ingress) => store.translate(&ingress),
+        None => routes,
+    };
     let about = ObjectRef::new(Kind::Ingress, routes.name());
     let compile_candidate =
         |store: &Store, changes: &Changes| compile(store, changes, settings, compiled, now);
     let next = store.with_candidate(routes, compile_candidate);
 
+    // Only new problems deny, so that an Ingress with old ones can still be updated.
     let introduced = next.report.new_since(&compiled.report);
-    let is_ours = |diagnostic: &Diagnostic| diagnostic.object.as_ref() == Some(&about);
-    let conflicts = introduced
+    let invalid = introduced
         .iter()
         .copied()
-        .filter(|diagnostic| CONFLICTS.contains(&diagnostic.reason));
-    let invalid = introduced.iter().copied().filter(|diagnostic| {
-        is_ours(diagnostic)
-            && diagnostic.severity == Severity::Error
-            && INVALID.contains(&diagnostic.reason)
-    });
+        .filter(|diagnostic| denies(diagnostic, &about));
     let undecodable = decoding.iter().filter(|diagnostic| {
         diagnostic.severity == Severity::Error && !decoding_before.contains(diagnostic)
     });
-    let mut refused: Vec<&Diagnostic> = conflicts.chain(invalid).chain(undecodable).collect();
-    refused.sort();
-    refused.dedup();
+    let refused: Vec<&Diagnostic> = invalid.chain(undecodable).collect();
 
-    let known = decoding.iter().chain(next.report.all());
-    let mut warned: Vec<&Diagnostic> = known
+    // All other problems of this Ingress are warnings, whether they are old or new.
+    let warned = decoding
+        .iter()
+        .chain(next.report.all())
         .filter(|diagnostic| {
-            is_ours(diagnostic)
+            diagnostic.object.as_ref() == Some(&about)
                 && diagnostic.severity > Severity::Info
                 && !refused.contains(diagnostic)
         })
         .collect();
-    warned.sort();
-    warned.dedup();
     AdmissionDecision {
-        refusals: refused
-            .into_iter()
-            .map(|diagnostic| sentence(diagnostic, &about))
-            .collect(),
-        warnings: warned
-            .into_iter()
-            .map(|diagnostic| sentence(diagnostic, &about))
-            .collect(),
+        refusals: sentences(refused, &about),
+        warnings: sentences(warned, &about),
     }
+}
+
+/// Whether a new diagnostic of the compiler denies `ingress`.
+fn denies(diagnostic: &Diagnostic, ingress: &ObjectRef) -> bool {
+    if CONFLICTS.contains(&diagnostic.reason) {
+        return true;
+    }
+    diagnostic.object.as_ref() == Some(ingress)
+        && diagnostic.severity == Severity::Error
+        && INVALID.contains(&diagnostic.reason)
+}
+
+fn sentences(mut diagnostics: Vec<&Diagnostic>, about: &ObjectRef) -> Vec<String> {
+    diagnostics.sort();
+    diagnostics.dedup();
+    diagnostics
+        .into_iter()
+        .map(|diagnostic| sentence(diagnostic, about))
+        .collect()
 }
 
 /// `None` if nothing in the Ingress is usable.
@@ -175,7 +188,9 @@ fn decode(element: &Element<'_>) -> (Option<Ingress>, Vec<Diagnostic>) {
         &mut diagnostics,
     ) {
         Decoded::Object(Object::Ingress(ingress)) => Some(ingress),
-        _ => entries::excess(Kind::Ingress, element).and_then(|_| Ingress::without_rules(element)),
+        // An Ingress with too many entries is not decoded, but its class is needed to deny it.
+        _ if entries::excess(Kind::Ingress, element).is_some() => Ingress::without_rules(element),
+        _ => None,
     };
     (ingress, diagnostics.into_list())
 }
@@ -197,6 +212,7 @@ fn sentence(diagnostic: &Diagnostic, about: &ObjectRef) -> String {
     } else {
         "."
     };
+
     match &diagnostic.object {
         Some(object) if object != about => {
             format!(

@@ -37,6 +37,7 @@ pub async fn serve<F>(
         max_connections: CONNECTIONS,
         stop,
     };
+
     port.serve(|stream, stop| {
         let _ = rustix::net::sockopt::set_socket_recv_buffer_size(&stream, RECEIVE_BUFFER);
         let tls = tls.borrow().clone();

@@ -27,6 +27,7 @@ pub struct Review<'a> {
     pub before: Option<Element<'a>>,
 }
 
+/// Why a request body is not a usable review.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReviewError {
     #[error("the body is not an AdmissionReview in JSON")]
@@ -83,7 +84,9 @@ impl<'a> Review<'a> {
         struct Request {
             namespace: String,
         }
-        let namespace = serde_json::from_slice(text).map(|it: Envelope| it.request.namespace);
+
+        let namespace =
+            serde_json::from_slice(text).map(|review: Envelope| review.request.namespace);
         namespace
             .ok()
             .filter(|namespace| namespace.len() <= MAX_NAME_LENGTH)
@@ -100,6 +103,7 @@ impl<'a> Review<'a> {
         if request.uid.len() > MAX_NAME_LENGTH {
             return Err(ReviewError::Malformed);
         }
+
         let GroupVersionKind {
             group,
             version,
@@ -110,6 +114,8 @@ impl<'a> Review<'a> {
             ("", "v1", "Secret") => Some(Kind::Secret),
             _ => None,
         };
+
+        // Other kinds and operations are no error. They get no candidate, and are thus allowed.
         let ours = kind.is_some() && matches!(&*request.operation, "CREATE" | "UPDATE");
         let present = |element: Option<Element<'a>>| {
             element.filter(|element| ours && *element != Element::Null)
@@ -128,21 +134,19 @@ impl<'a> Review<'a> {
             let message = shortened(&decision.refusals.join(" "), MAX_MESSAGE_LENGTH);
             response["status"] = json!({ "code": 422, "reason": "Invalid", "message": message });
         }
+
         let warnings = decision.warnings.iter().take(MAX_WARNINGS);
         let mut warnings: Vec<_> = warnings
             .map(|warning| shortened(warning, MAX_WARNING_LENGTH))
             .collect();
-        if let Some(more) = decision
-            .warnings
-            .len()
-            .checked_sub(MAX_WARNINGS)
-            .filter(|more| *more > 0)
-        {
+        let more = decision.warnings.len() - warnings.len();
+        if more > 0 {
             warnings.push(format!("{more} more warnings are not shown"));
         }
         if !warnings.is_empty() {
             response["warnings"] = warnings.into_iter().map(Value::from).collect();
         }
+
         let review = json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response });
         review.to_string()
     }

@@ -7,7 +7,7 @@ use http::header::{ALLOW, CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use http_body::Body;
 use http_body_util::Full;
-use portcullis_base::fair_queue::FairSlots;
+use portcullis_base::fair_queue::{FairSlots, Slot};
 use portcullis_store::annotations::AnnotationOptions;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -64,14 +64,11 @@ impl Service {
                 .insert(ALLOW, HeaderValue::from_static("POST"));
             return answer;
         }
-        timeout(DEADLINE, self.review(request.into_body()))
-            .await
-            .unwrap_or_else(|_| {
-                text(
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    "timeout: the gateway did not finish the review within 5 s",
-                )
-            })
+
+        match timeout(DEADLINE, self.review(request.into_body())).await {
+            Ok(answer) => answer,
+            Err(_) => unavailable("timeout: the gateway did not finish the review within 5 s"),
+        }
     }
 
     async fn review(&self, body: impl Body<Data = Bytes>) -> Answer {
@@ -87,43 +84,43 @@ impl Service {
                 return text(StatusCode::BAD_REQUEST, "the request body is incomplete");
             }
         };
+
+        // Clients need no credentials, so even the decoding waits for the turn of its namespace.
         let Some(turn) = self.turns.acquire(Review::namespace(&body.bytes)).await else {
-            return text(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "too many concurrent reviews",
-            );
+            return unavailable("too many concurrent reviews");
         };
         let mut review = match Review::parse(&body.bytes) {
             Ok(review) => review,
             Err(error) => return text(StatusCode::BAD_REQUEST, error.to_string()),
         };
-        let mut decision = AdmissionDecision::default();
-        if let Some(candidate) = Candidate::take(&mut review, &self.annotation_options) {
-            let (sender, decided) = oneshot::channel();
-            // If the control loop has ended, `sender` is dropped.
-            let _ = self
-                .reviews
-                .send(ReviewRequest {
-                    candidate,
-                    decision: sender,
-                    turn,
-                })
-                .await;
-            match decided.await {
-                Ok(decided) => decision = decided,
-                Err(_) => {
-                    return text(
-                        StatusCode::SERVICE_UNAVAILABLE,
-                        "the gateway is shutting down",
-                    );
-                }
-            }
-        }
-        response(
-            StatusCode::OK,
-            "application/json",
-            Full::from(review.answer(&decision)),
-        )
+
+        let decision = match Candidate::take(&mut review, &self.annotation_options) {
+            Some(candidate) => self.ask_control_loop(candidate, turn).await,
+            // There is nothing to judge, so the request is allowed.
+            None => Some(AdmissionDecision::default()),
+        };
+        let Some(decision) = decision else {
+            return unavailable("the gateway is shutting down");
+        };
+
+        let json = Full::from(review.answer(&decision));
+        response(StatusCode::OK, "application/json", json)
+    }
+
+    /// Returns `None` if the control loop has ended.
+    async fn ask_control_loop(
+        &self,
+        candidate: Candidate,
+        turn: Slot<String>,
+    ) -> Option<AdmissionDecision> {
+        let (decision, decided) = oneshot::channel();
+        let request = ReviewRequest {
+            candidate,
+            decision,
+            turn,
+        };
+        self.reviews.send(request).await.ok()?;
+        decided.await.ok()
     }
 }
 
@@ -136,6 +133,9 @@ fn response<B>(status: StatusCode, content_type: &'static str, body: B) -> Respo
     answer
 }
 
+fn unavailable(message: &str) -> Answer {
+    text(StatusCode::SERVICE_UNAVAILABLE, message)
+}
 fn text(status: StatusCode, message: impl Into<String>) -> Answer {
     response(
         status,

@@ -13,7 +13,7 @@ use portcullis_store::objects::ObjectName;
 use tokio::time::Instant;
 
 use super::replicas::Replicas;
-use super::rights::general;
+use super::rights::general_warning;
 
 /// Interval of reading the Service or the nodes, which rarely change.
 const REREAD: Duration = Duration::from_secs(10);
@@ -26,11 +26,12 @@ pub(super) enum Address {
 
 pub(super) struct Addresses {
     replicas: Replicas,
-    read: Option<Read>,
+    last: Option<Lookup>,
 }
 
-struct Read {
-    of: Origin,
+/// The result of reading the addresses from the API server.
+struct Lookup {
+    origin: Origin,
     at: Instant,
     addresses: Vec<Address>,
     /// The response of the API server, if it refused the request.
@@ -47,7 +48,7 @@ impl Addresses {
     pub fn new(replicas: Replicas) -> Self {
         Self {
             replicas,
-            read: None,
+            last: None,
         }
     }
 
@@ -59,31 +60,35 @@ impl Addresses {
         if let Some(addresses) = &settings.publish_status_address {
             return parse_list(addresses);
         }
-        let of = match &settings.publish_service {
+
+        let origin = match &settings.publish_service {
             Some(name) => Origin::Service(name.clone()),
             None => Origin::Nodes {
                 internal: settings.report_node_internal_ip_address,
             },
         };
-        // The last result is used until it can be read again.
-        self.read.take_if(|read| read.of != of);
-        if let Some(read) = self.read.as_ref().filter(|read| read.at.elapsed() < REREAD) {
-            return read.addresses.clone();
+        self.last.take_if(|last| last.origin != origin);
+        if let Some(last) = &self.last
+            && last.at.elapsed() < REREAD
+        {
+            return last.addresses.clone();
         }
-        let before = self.read.take();
+
+        // After an error, the last addresses stay in use until they can be read again.
+        let before = self.last.take();
         let mut refusal = None;
-        let addresses = match self.read(client, &of).await {
+        let addresses = match self.read(client, &origin).await {
             Ok(addresses) => addresses,
             Err(error) => {
-                tracing::warn!(from = ?of, %error, "cannot read the addresses to publish");
+                tracing::warn!(from = ?origin, %error, "cannot read the addresses to publish");
                 if let Error::Api(status) = error {
                     refusal = Some(status.message);
                 }
-                before.map(|read| read.addresses).unwrap_or_default()
+                before.map(|last| last.addresses).unwrap_or_default()
             }
         };
-        self.read = Some(Read {
-            of,
+        self.last = Some(Lookup {
+            origin,
             at: Instant::now(),
             addresses: addresses.clone(),
             refusal,
@@ -94,11 +99,12 @@ impl Addresses {
     /// Why no address is published, if one should be.
     pub fn diagnostic(&self, settings: &Settings) -> Option<Diagnostic> {
         let is_read = settings.update_status && settings.publish_status_address.is_none();
-        let read = self
-            .read
-            .as_ref()
-            .filter(|read| is_read && read.addresses.is_empty())?;
-        let why = match (&read.of, &read.refusal) {
+        let last = self.last.as_ref()?;
+        if !is_read || !last.addresses.is_empty() {
+            return None;
+        }
+
+        let why = match (&last.origin, &last.refusal) {
             (Origin::Service(name), Some(refusal)) => format!(
                 "Service {name} of publish-service cannot be read: {refusal}. Correct that, or remove the setting to \
                  publish the addresses of the nodes"
@@ -112,14 +118,14 @@ impl Addresses {
             }
             (Origin::Nodes { .. }, None) => return None,
         };
-        Some(general(
+        Some(general_warning(
             Reason::AddressNotPublished,
             format!("Ingresses get no address, because {why}."),
         ))
     }
 
-    async fn read(&self, client: &Client, of: &Origin) -> Result<Vec<Address>, Error> {
-        match of {
+    async fn read(&self, client: &Client, origin: &Origin) -> Result<Vec<Address>, Error> {
+        match origin {
             Origin::Service(name) => {
                 let services: Api<Service> = Api::namespaced(client.clone(), &name.namespace);
                 Ok(addresses_of(&services.get(&name.name).await?))
@@ -171,6 +177,7 @@ pub(super) fn addresses_of(service: &Service) -> Vec<Address> {
             .map(|name| Address::Hostname(name.clone()))
             .collect();
     }
+
     let balancer = service
         .status
         .as_ref()
@@ -186,6 +193,7 @@ pub(super) fn addresses_of(service: &Service) -> Vec<Address> {
         })
         .collect();
     addresses.extend(spec.external_ips.iter().flatten().map(|ip| parse(ip)));
+
     // A load balancer that is being created has no address yet, and the cluster IP would be wrong.
     if addresses.is_empty() && kind != "LoadBalancer" {
         let cluster = spec

@@ -23,7 +23,7 @@ const TYPES: [&str; 9] = [
     CLOSED,
 ];
 
-/// Comparison ignores the time of the last transition.
+/// A condition without its type. Comparison ignores the time of the last transition.
 #[derive(Clone, Debug)]
 pub(super) struct StatusCondition {
     /// `status`: `True` or `False`; `None` is `Unknown`.
@@ -65,6 +65,7 @@ impl StatusCondition {
             .iter()
             .find(|condition| condition["type"] == name)?;
         let text = |key| found[key].as_str().unwrap_or_default();
+
         Some(Self {
             holds: match found["status"].as_str() {
                 Some("True") => Some(true),
@@ -118,31 +119,25 @@ impl StatusConditions {
 
     pub fn new(conditions: &[assessments::Condition], observed_generation: i64) -> Self {
         let condition = |name| {
-            let it = conditions.iter().find(|it| it.name == name)?;
-            let reason = it.reason_name().into();
-            let message = it.message.as_str().into();
-            Some((
-                name,
-                StatusCondition {
-                    holds: Some(it.holds),
-                    reason,
-                    message,
-                    observed_generation,
-                    since: None,
-                },
-            ))
+            let assessed = conditions.iter().find(|condition| condition.name == name)?;
+            let condition = StatusCondition {
+                holds: Some(assessed.holds),
+                reason: assessed.reason_name().into(),
+                message: assessed.message.as_str().into(),
+                observed_generation,
+                since: None,
+            };
+            Some((name, condition))
         };
         Self(TYPES.into_iter().filter_map(condition).collect())
     }
 
     /// The defaults of the CRDs, for an object that no controller has assessed.
     pub fn pending(observed_generation: i64) -> Self {
-        let reason = "Pending".into();
-        let message = "Waiting for controller".into();
         let condition = StatusCondition {
             holds: None,
-            reason,
-            message,
+            reason: "Pending".into(),
+            message: "Waiting for controller".into(),
             observed_generation,
             since: None,
         };

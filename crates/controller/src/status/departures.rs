@@ -21,7 +21,7 @@ pub(super) trait Addressed: Status {
 pub(super) struct Departures(BTreeMap<ObjectName, Departure>);
 
 struct Departure {
-    /// Those that the gateway published for the object.
+    /// The addresses that the gateway published for the object.
     addresses: Arc<[Address]>,
     at: Instant,
 }
@@ -42,7 +42,7 @@ impl Departures {
     }
 
     /// Drops the objects that are served again, or whose status is no longer ours.
-    pub fn check<S: Addressed>(
+    pub fn remove_obsolete<S: Addressed>(
         &mut self,
         records: &Records<S>,
         is_served: impl Fn(&ObjectName) -> bool,
@@ -53,12 +53,14 @@ impl Departures {
                 .map_or(&[][..], |record| record.status.addresses());
             !is_served(name)
                 && !current.is_empty()
-                && current.iter().all(|it| departure.addresses.contains(it))
+                && current
+                    .iter()
+                    .all(|address| departure.addresses.contains(address))
         });
     }
 
     /// Drops the objects whose status `writer` has cleared.
-    pub fn settle<S: Status>(&mut self, writer: &StatusWriter<S>) {
+    pub fn remove_cleared<S: Status>(&mut self, writer: &StatusWriter<S>) {
         self.0
             .retain(|name, departure| !writer.has_written(name, departure.at));
     }

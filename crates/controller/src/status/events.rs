@@ -66,6 +66,32 @@ struct Announced {
     of: Option<Arc<str>>,
 }
 
+/// A diagnostic that has no Event for the current period and the current uid of its object.
+struct PendingEvent<'a> {
+    namespace: Arc<str>,
+    about: &'a ObjectRef,
+    diagnostic: &'a Diagnostic,
+    tracked: &'a mut Tracked,
+    /// What `tracked` records once the Event exists.
+    announced: Announced,
+}
+
+impl PendingEvent<'_> {
+    fn has_lasted(&self) -> bool {
+        self.tracked.since.elapsed() >= lasting(self.diagnostic)
+    }
+
+    async fn create(&self, client: &Client, instance: &str) -> Outcome {
+        let uid = uid_of(client, self.about, self.announced.of.clone()).await;
+        let period = self.announced.period;
+        create(
+            client,
+            event(self.diagnostic, self.about, period, uid, instance),
+        )
+        .await
+    }
+}
+
 enum Outcome {
     /// The Event exists, or can never be created.
     Done,
@@ -89,11 +115,13 @@ impl EventWriter {
     /// Sets the current diagnostics.
     pub fn observe(&mut self, diagnostics: &DiagnosticSet) {
         let before = std::mem::replace(&mut self.observed, diagnostics.clone());
-        let (since, (new, resolved)) = (Instant::now(), diagnostics.changes_since(&before));
+        let since = Instant::now();
+        let (new, resolved) = diagnostics.changes_since(&before);
+
         for diagnostic in resolved {
             self.diagnostics.remove(diagnostic);
         }
-        for diagnostic in new.into_iter().filter(|it| needs_event(it)) {
+        for diagnostic in new.into_iter().filter(|diagnostic| needs_event(diagnostic)) {
             self.diagnostics.insert(
                 diagnostic.clone(),
                 Tracked {
@@ -111,84 +139,79 @@ impl EventWriter {
         known_uid: impl Fn(&ObjectRef) -> Option<Arc<str>>,
         leader: &watch::Receiver<bool>,
     ) -> bool {
-        let now = clock::seconds();
-        let pending = self
-            .diagnostics
-            .iter_mut()
-            .filter_map(|(diagnostic, tracked)| {
-                let about = diagnostic.object.as_ref()?;
-                let announced = Announced {
-                    period: period(diagnostic, now),
-                    of: known_uid(about),
-                };
-                let is_pending = tracked.announced.as_ref() != Some(&announced);
-                is_pending.then(|| (namespace_of(about), about, diagnostic, tracked, announced))
-            });
-        let mut pending: Vec<_> = pending.collect();
-        let open: BTreeSet<_> = pending
+        // Diagnostics come first, so rotations only get the tokens that those leave.
+        let has_diagnostics = self.write_diagnostics(client, &known_uid, leader).await;
+        let has_rotations = self.write_rotations(client, known_uid, leader).await;
+        has_diagnostics || has_rotations
+    }
+
+    async fn write_diagnostics(
+        &mut self,
+        client: &Client,
+        known_uid: impl Fn(&ObjectRef) -> Option<Arc<str>>,
+        leader: &watch::Receiver<bool>,
+    ) -> bool {
+        let mut pending = pending_events(&mut self.diagnostics, known_uid);
+        let namespaces: BTreeSet<_> = pending
             .iter()
-            .map(|(namespace, ..)| namespace.clone())
+            .map(|event| event.namespace.clone())
             .collect();
         self.last_turns
-            .retain(|namespace, _| open.contains(namespace));
-        pending.retain(|(namespace, ..)| !self.missing.holds(namespace, Instant::now()));
-        let waiting = pending.len();
-        pending.retain(|(_, _, diagnostic, tracked, _)| {
-            tracked.since.elapsed() >= lasting(diagnostic)
-        });
-        let mut left = pending.len() < waiting;
-        pending.sort_by_cached_key(|(namespace, ..)| self.last_turns.get(namespace).copied());
-        for (namespace, about, diagnostic, tracked, announced) in
-            in_turns(pending, |it| it.0.clone())
-        {
-            if self.missing.holds(&namespace, Instant::now()) {
+            .retain(|namespace, _| namespaces.contains(namespace));
+
+        // A diagnostic that is too young needs another pass soon; a forbidden one does not.
+        pending.retain(|event| !self.missing.is_paused(&event.namespace, Instant::now()));
+        let permitted = pending.len();
+        pending.retain(PendingEvent::has_lasted);
+        let mut has_more = pending.len() < permitted;
+
+        // The namespace that has waited longest gets the first token.
+        pending.sort_by_cached_key(|event| self.last_turns.get(&event.namespace).copied());
+        for event in in_turns(pending, |event| event.namespace.clone()) {
+            // An earlier Event of this pass may have been forbidden.
+            let namespace = &event.namespace;
+            if self.missing.is_paused(namespace, Instant::now()) {
                 continue;
             }
             if !*leader.borrow() || !self.bucket.take(Instant::now()) {
-                left = true;
+                has_more = true;
                 break;
             }
+
             self.last_turns.insert(namespace.clone(), Instant::now());
-            let uid = uid_of(client, about, announced.of.clone()).await;
-            let outcome = create(
-                client,
-                event(diagnostic, about, announced.period, uid, &self.instance),
-            )
-            .await;
-            match outcome {
+            match event.create(client, &self.instance).await {
                 Outcome::Forbidden(message) => {
-                    self.missing.refused(&namespace, message, Instant::now());
+                    self.missing
+                        .record_forbidden(namespace, message, Instant::now());
                     continue;
                 }
-                Outcome::Done => tracked.announced = Some(announced),
-                Outcome::Failed => left = true,
+                Outcome::Done => event.tracked.announced = Some(event.announced),
+                Outcome::Failed => has_more = true,
             }
-            self.missing.given(&namespace);
+            self.missing.record_permitted(namespace);
         }
-        self.missing.only(&open);
-        left | self.write_rotations(client, known_uid, leader).await
+
+        self.missing.retain_namespaces(&namespaces);
+        has_more
     }
 
-    /// They get the tokens that diagnostics have left. A missing permission is reported for those.
+    /// A forbidden Event is dropped: the missing permission is only reported for diagnostics.
     async fn write_rotations(
         &mut self,
         client: &Client,
         known_uid: impl Fn(&ObjectRef) -> Option<Arc<str>>,
         leader: &watch::Receiver<bool>,
     ) -> bool {
-        self.rotations.receive(true);
+        self.rotations.receive();
         for (key, notice) in self.rotations.first(BURST as usize) {
             if !*leader.borrow() || !self.bucket.take(Instant::now()) {
                 break;
             }
-            let uid = uid_of(client, &key.0, known_uid(&key.0)).await;
-            let event = event(
-                &notice,
-                &key.0,
-                clock::seconds() / ROTATION_PERIOD,
-                uid,
-                &self.instance,
-            );
+
+            let (about, _) = &key;
+            let uid = uid_of(client, about, known_uid(about)).await;
+            let period = clock::seconds() / ROTATION_PERIOD;
+            let event = event(&notice, about, period, uid, &self.instance);
             match create(client, event).await {
                 Outcome::Done | Outcome::Forbidden(_) => self.rotations.remove(&key),
                 Outcome::Failed => break,
@@ -201,6 +224,34 @@ impl EventWriter {
     pub fn diagnostics(&self) -> Option<Diagnostic> {
         self.missing.diagnostic(Reason::EventsForbidden, "Events")
     }
+}
+
+fn pending_events(
+    diagnostics: &mut HashMap<Diagnostic, Tracked>,
+    known_uid: impl Fn(&ObjectRef) -> Option<Arc<str>>,
+) -> Vec<PendingEvent<'_>> {
+    let now = clock::seconds();
+    let mut pending = Vec::new();
+    for (diagnostic, tracked) in diagnostics {
+        let Some(about) = &diagnostic.object else {
+            continue;
+        };
+
+        let announced = Announced {
+            period: period(diagnostic, now),
+            of: known_uid(about),
+        };
+        if tracked.announced.as_ref() != Some(&announced) {
+            pending.push(PendingEvent {
+                namespace: namespace_of(about),
+                about,
+                diagnostic,
+                tracked,
+                announced,
+            });
+        }
+    }
+    pending
 }
 
 /// Returns the number of the period. Periods of different diagnostics start at different times, to spread the Events.
@@ -221,6 +272,7 @@ async fn uid_of(client: &Client, about: &ObjectRef, known: Option<Arc<str>>) -> 
     if let Some(uid) = known {
         return Some(uid.to_string());
     }
+
     let resource = api_resource(about.kind, about.kind.api_versions().first()?);
     let objects = objects(client, &resource, &about.namespace);
     // The gateway may list objects, but not get them.
@@ -274,6 +326,7 @@ fn event(
     uid: Option<String>,
     instance: &str,
 ) -> Event {
+    // The same content gives the same name, so the API server rejects duplicates.
     let hash = hash_of(&(hash_of(diagnostic), period, &uid));
     let short: String = about.name.chars().take(200).collect();
     let metadata = ObjectMeta {
@@ -284,30 +337,25 @@ fn event(
         namespace: Some(namespace_of(about).to_string()),
         ..ObjectMeta::default()
     };
+
+    let action = match about.kind {
+        Kind::ConfigMap => "Configure",
+        _ => "Compile",
+    };
+    let event_type = match diagnostic.severity {
+        Severity::Info => "Normal",
+        Severity::Warning | Severity::Error => "Warning",
+    };
     Event {
         metadata,
         event_time: Some(MicroTime(Timestamp::now())),
-        action: Some(
-            if about.kind == Kind::ConfigMap {
-                "Configure"
-            } else {
-                "Compile"
-            }
-            .into(),
-        ),
+        action: Some(action.into()),
         reason: Some(diagnostic.reason.to_string()),
         note: Some(note(diagnostic)),
         regarding: Some(reference(about, uid)),
         reporting_controller: Some(MANAGER.into()),
         reporting_instance: Some(cut(instance, MAX_INSTANCE_LENGTH).to_owned()),
-        type_: Some(
-            if diagnostic.severity == Severity::Info {
-                "Normal"
-            } else {
-                "Warning"
-            }
-            .into(),
-        ),
+        type_: Some(event_type.into()),
         ..Event::default()
     }
 }
@@ -326,10 +374,10 @@ fn note(diagnostic: &Diagnostic) -> String {
         "" => diagnostic.message.clone(),
         field => format!("{field}: {}", diagnostic.message),
     };
-    match cut(&note, MAX_NOTE_LENGTH) {
-        whole if whole.len() == note.len() => note,
-        _ => format!("{}…", cut(&note, MAX_NOTE_LENGTH - '…'.len_utf8())),
+    if note.len() <= MAX_NOTE_LENGTH {
+        return note;
     }
+    format!("{}…", cut(&note, MAX_NOTE_LENGTH - '…'.len_utf8()))
 }
 
 /// Shortens `text` to at most `limit` bytes of whole characters.
@@ -377,9 +425,12 @@ impl Bucket {
         if self.tokens == BURST {
             self.filled = now;
         }
-        let taken = self.tokens.checked_sub(1);
-        self.tokens = taken.unwrap_or_default();
-        taken.is_some()
+
+        if self.tokens == 0 {
+            return false;
+        }
+        self.tokens -= 1;
+        true
     }
 }
 

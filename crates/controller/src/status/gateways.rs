@@ -66,14 +66,18 @@ impl ClassStatus {
     ) -> Option<Cow<'static, Self>> {
         let assessment = assessments.classes.get(&record.name)?;
         let conditions = StatusConditions::new(&assessment.conditions, assessment.generation);
-        Some(Cow::Owned(Self {
-            conditions,
-            features: assessment
+        let features = if with_features {
+            assessment
                 .features
                 .iter()
-                .filter(|_| with_features)
                 .map(ToString::to_string)
-                .collect(),
+                .collect()
+        } else {
+            Vec::new()
+        };
+        Some(Cow::Owned(Self {
+            conditions,
+            features,
         }))
     }
 }
@@ -102,41 +106,55 @@ struct ListenerStatus {
     conditions: StatusConditions,
 }
 
+impl ListenerStatus {
+    /// Returns the name and the status of an entry of `status.listeners`.
+    fn read(entry: &Value) -> Option<(String, Self)> {
+        let kinds = items(&entry["supportedKinds"])
+            .iter()
+            .filter_map(|kind| kind["kind"].as_str());
+        let status = Self {
+            kinds: kinds.map(str::to_owned).collect(),
+            attached: count(&entry["attachedRoutes"]),
+            conditions: StatusConditions::read(&entry["conditions"]),
+        };
+        Some((entry["name"].as_str()?.to_owned(), status))
+    }
+
+    /// The listeners `before` supply the transition times of unchanged conditions.
+    fn to_json(&self, name: &str, before: &Listeners) -> Value {
+        let conditions = match before.iter().find(|(other, _)| other == name) {
+            Some((_, before)) => self.conditions.to_json(&before.conditions),
+            None => self.conditions.to_json(&StatusConditions::default()),
+        };
+        let kind = |kind: &String| json!({ "group": GROUP, "kind": kind });
+        json!({
+            "name": name,
+            "supportedKinds": self.kinds.iter().map(kind).collect::<Value>(),
+            "attachedRoutes": self.attached,
+            "conditions": conditions,
+        })
+    }
+}
+
+fn read_address(entry: &Value) -> Option<Address> {
+    let value = entry["value"].as_str()?.to_owned();
+    if entry["type"] == "Hostname" {
+        Some(Address::Hostname(value))
+    } else {
+        Some(Address::Ip(value))
+    }
+}
+
 impl Status for GatewayStatus {
     const WHAT: &'static str = "the status of Gateways";
 
     fn read(status: &Value) -> Self {
-        let address = |address: &Value| {
-            let value = address["value"].as_str()?.to_owned();
-            Some(if address["type"] == "Hostname" {
-                Address::Hostname(value)
-            } else {
-                Address::Ip(value)
-            })
-        };
-        let listener = |listener: &Value| {
-            let kinds = items(&listener["supportedKinds"])
-                .iter()
-                .filter_map(|kind| kind["kind"].as_str());
-            let status = ListenerStatus {
-                kinds: kinds.map(str::to_owned).collect(),
-                attached: count(&listener["attachedRoutes"]),
-                conditions: StatusConditions::read(&listener["conditions"]),
-            };
-            Some((listener["name"].as_str()?.to_owned(), status))
-        };
+        let addresses = items(&status["addresses"]).iter();
+        let listeners = items(&status["listeners"]).iter();
         Self {
             conditions: StatusConditions::read(&status["conditions"]),
-            addresses: items(&status["addresses"])
-                .iter()
-                .filter_map(address)
-                .collect(),
-            listeners: sorted(
-                items(&status["listeners"])
-                    .iter()
-                    .filter_map(listener)
-                    .collect(),
-            ),
+            addresses: addresses.filter_map(read_address).collect(),
+            listeners: sorted(listeners.filter_map(ListenerStatus::read).collect()),
             sets: count(&status["attachedListenerSets"]),
         }
     }
@@ -146,26 +164,14 @@ impl Status for GatewayStatus {
             Address::Ip(value) => json!({ "type": "IPAddress", "value": value }),
             Address::Hostname(value) => json!({ "type": "Hostname", "value": value }),
         };
-        let listener = |(name, listener): &(String, ListenerStatus)| {
-            let before = before
-                .listeners
-                .iter()
-                .find(|it| it.0 == *name)
-                .map(|it| it.1.clone())
-                .unwrap_or_default();
-            let kind = |kind: &String| json!({ "group": GROUP, "kind": kind });
-            json!({
-                "name": name,
-                "supportedKinds": listener.kinds.iter().map(kind).collect::<Value>(),
-                "attachedRoutes": listener.attached,
-                "conditions": listener.conditions.to_json(&before.conditions),
-            })
-        };
+        let listener =
+            |(name, status): &(String, ListenerStatus)| status.to_json(name, &before.listeners);
         let mut status = json!({
             "conditions": self.conditions.to_json(&before.conditions),
             "addresses": self.addresses.iter().map(address).collect::<Value>(),
             "listeners": self.listeners.iter().map(listener).collect::<Value>(),
         });
+
         // Older releases of the Gateway API do not have the field.
         if self.sets > 0 {
             status["attachedListenerSets"] = self.sets.into();
@@ -224,7 +230,7 @@ impl Addressed for GatewayStatus {
 }
 
 impl GatewayStatus {
-    /// For a Gateway that is no longer served.
+    /// The status of a Gateway that is no longer served.
     pub fn released(record: &Record<Self>) -> Self {
         Self {
             conditions: StatusConditions::pending(record.generation),
@@ -232,7 +238,7 @@ impl GatewayStatus {
         }
     }
 
-    /// `shared` are the addresses that Ingresses have.
+    /// Returns `None` while the status is not known yet. `shared` are the addresses of Ingresses.
     pub fn wanted(
         assessments: &Assessments,
         record: &Record<Self>,
@@ -244,6 +250,7 @@ impl GatewayStatus {
             .get(&record.name)
             .filter(|assessment| assessment.is_final)?;
         let generation = assessment.generation;
+
         let mut conditions = assessment.conditions.clone();
         let mut addresses: Vec<_> = match (&assessment.addresses, &assessment.service) {
             (Some(own), _) => own
@@ -251,17 +258,18 @@ impl GatewayStatus {
                 .map(|address| Address::Ip(address.to_string()))
                 .collect(),
             (None, None) => shared.to_vec(),
-            (None, Some(service)) => {
-                services
-                    .addresses(service)?
-                    .unwrap_or_else(|(reason, message)| {
-                        conditions.retain(|condition| condition.name != PROGRAMMED);
-                        conditions.push(assessments::Condition::fails(PROGRAMMED, reason, message));
-                        Vec::new()
-                    })
-            }
+            (None, Some(service)) => match services.addresses(service)? {
+                Ok(addresses) => addresses,
+                // A Gateway is not programmed while its Service has no usable address.
+                Err((reason, message)) => {
+                    conditions.retain(|condition| condition.name != PROGRAMMED);
+                    conditions.push(assessments::Condition::fails(PROGRAMMED, reason, message));
+                    Vec::new()
+                }
+            },
         };
         addresses.truncate(MAX_ADDRESSES);
+
         Some(Cow::Owned(Self {
             conditions: StatusConditions::new(&conditions, generation),
             addresses,

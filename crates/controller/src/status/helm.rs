@@ -28,31 +28,26 @@ impl Adoption {
         let Some(release) = &wanted.settings.helm_release else {
             return;
         };
+
         let ours = wanted
             .gateway_assessments
             .classes
             .keys()
             .filter_map(|name| wanted.classes.get(name));
-        for class in ours.filter(|it| {
-            wanted
-                .settings
-                .helm_gateway_classes
-                .iter()
-                .any(|name| **name == *it.name.name)
-        }) {
-            if self.done.contains(&class.uid) {
+        let of_chart = &wanted.settings.helm_gateway_classes;
+        for class in ours {
+            let is_of_chart = of_chart.iter().any(|name| **name == *class.name.name);
+            if !is_of_chart || self.done.contains(&class.uid) {
                 continue;
             }
-            match timeout(
-                REQUEST,
-                adopt(client, class.api_version, &class.name.name, release),
-            )
-            .await
-            {
+
+            let adoption = adopt(client, class.api_version, &class.name.name, release);
+            match timeout(REQUEST, adoption).await {
                 Ok(Ok(())) => {}
                 Ok(Err(Error::Api(status))) if status.code == 403 => {
                     tracing::warn!(class = %class.name, message = status.message, "cannot record the Helm release of a GatewayClass");
                 }
+                // Unlike a missing permission, other errors are tried again in the next pass.
                 Ok(Err(_)) | Err(_) => continue,
             }
             self.done.insert(class.uid.clone());
@@ -60,6 +55,7 @@ impl Adoption {
     }
 }
 
+/// Adds the marks of Helm to a class, unless it belongs to a release already.
 async fn adopt(
     client: &Client,
     api_version: &str,
@@ -70,11 +66,10 @@ async fn adopt(
     let found = classes
         .list_metadata(&ListParams::default().fields(&format!("metadata.name={name}")))
         .await?;
+
     for metadata in found.items.into_iter().map(|class| class.metadata) {
-        if metadata
-            .annotations
-            .is_none_or(|annotations| !annotations.contains_key(RELEASE))
-        {
+        let annotations = metadata.annotations.unwrap_or_default();
+        if !annotations.contains_key(RELEASE) {
             let marks = json!({ "metadata": {
                 "resourceVersion": metadata.resource_version,
                 "labels": { "app.kubernetes.io/managed-by": "Helm" },

@@ -16,13 +16,9 @@ impl Status for LoadBalancer {
 
     fn read(status: &Value) -> Self {
         let points = items(&status["loadBalancer"]["ingress"]);
-        let address = |point: &Value| {
-            let ip = point["ip"].as_str().map(|ip| Address::Ip(ip.to_owned()));
-            ip.or_else(|| {
-                point["hostname"]
-                    .as_str()
-                    .map(|name| Address::Hostname(name.to_owned()))
-            })
+        let address = |point: &Value| match point["ip"].as_str() {
+            Some(ip) => Some(Address::Ip(ip.to_owned())),
+            None => Some(Address::Hostname(point["hostname"].as_str()?.to_owned())),
         };
         Self(points.iter().filter_map(address).collect())
     }

@@ -29,14 +29,10 @@ impl Status for PolicyStatus {
     }
 
     fn to_apply(&self, before: &Self) -> Value {
-        let condition = self
-            .0
-            .as_ref()
-            .map(|condition| condition.to_json(ACCEPTED, before.0.as_ref()));
-        condition.map_or(
-            Value::Null,
-            |condition| json!({ "conditions": [condition] }),
-        )
+        let Some(condition) = &self.0 else {
+            return Value::Null;
+        };
+        json!({ "conditions": [condition.to_json(ACCEPTED, before.0.as_ref())] })
     }
 }
 
@@ -56,41 +52,36 @@ impl PolicyAssessments {
         policies: &Arc<Policies>,
         outdated: impl FnOnce() -> OrdSet<ObjectName>,
     ) -> bool {
-        if self
-            .policies
-            .as_ref()
-            .is_some_and(|known| Arc::ptr_eq(known, policies))
+        if let Some(known) = &self.policies
+            && Arc::ptr_eq(known, policies)
         {
             return false;
         }
-        (self.policies, self.outdated) = (Some(policies.clone()), outdated());
+
+        self.policies = Some(policies.clone());
+        self.outdated = outdated();
         true
     }
 
+    /// Returns `None` before the first compile. A policy without a result loses its condition.
     pub fn wanted(&self, policy: &Record<PolicyStatus>) -> Option<Cow<'static, PolicyStatus>> {
-        let acceptance = self.policies.as_ref()?.acceptances.get(&policy.name);
-        let condition = acceptance.map(|acceptance| {
-            let (holds, reason, message) = if self.outdated.contains(&policy.name) {
-                let message = "the policy is invalid: its last valid version stays in use";
-                (false, "Invalid", message.to_owned())
-            } else {
-                (
-                    acceptance.accepted,
-                    acceptance.reason.map_or("Accepted", Reason::as_str),
-                    acceptance.message.clone(),
-                )
-            };
-            let holds = Some(holds);
-            let reason = reason.into();
-            let message = message.into();
-            StatusCondition {
-                holds,
-                reason,
-                message,
-                observed_generation: policy.generation,
-                since: None,
-            }
-        });
-        Some(Cow::Owned(PolicyStatus(condition)))
+        let Some(acceptance) = self.policies.as_ref()?.acceptances.get(&policy.name) else {
+            return Some(Cow::Owned(PolicyStatus(None)));
+        };
+
+        let mut condition = StatusCondition {
+            holds: Some(acceptance.accepted),
+            reason: acceptance.reason.map_or("Accepted", Reason::as_str).into(),
+            message: acceptance.message.as_str().into(),
+            observed_generation: policy.generation,
+            since: None,
+        };
+        // The result is then that of an earlier version, not of the one that the user sees.
+        if self.outdated.contains(&policy.name) {
+            condition.holds = Some(false);
+            condition.reason = "Invalid".into();
+            condition.message = "the policy is invalid: its last valid version stays in use".into();
+        }
+        Some(Cow::Owned(PolicyStatus(Some(condition))))
     }
 }

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::api::{MANAGER, REQUEST, api_resource, objects};
-use super::rights::{MissingPermissions, general, pause};
+use super::rights::{MissingPermissions, general_warning, pause};
 
 /// Limit for concurrent requests.
 const CONCURRENT: usize = 8;
@@ -116,12 +116,20 @@ struct Attempt {
     count: u32,
 }
 
+impl Attempt {
+    fn is_recent_success(&self) -> bool {
+        self.outcome == WriteOutcome::Written && self.at.elapsed() < FORGET
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum WriteOutcome {
     Written,
     /// The object has changed or is deleted, or another field manager owns the fields.
     Conflict,
+    /// The gateway lacks the permission (403).
     Forbidden(String),
+    /// The status is invalid for the schema of the object (422).
     Refused(String),
     Failed,
 }
@@ -154,49 +162,73 @@ impl<S: Status> StatusWriter<S> {
         leader: &watch::Receiver<bool>,
     ) -> bool {
         let now = Instant::now();
-        let mut open = Vec::new();
+        let mut outdated = Vec::new();
         let mut due = Vec::new();
         for record in records.values() {
-            if let Some(wanted) = wanted(record).filter(|wanted| **wanted != record.status) {
-                open.push(&record.name);
-                due.extend(self.is_due(record, &wanted, now).then_some(record));
+            let Some(status) = wanted(record).filter(|status| **status != record.status) else {
+                continue;
+            };
+            outdated.push(&record.name);
+            if self.is_due(record, &status, now) {
+                due.push(record);
             }
         }
-        self.attempts.retain(|name, attempt| {
-            let is_ours = || {
-                records
-                    .get(name)
-                    .is_some_and(|record| wanted(record).is_some())
-            };
-            open.binary_search(&name).is_ok()
-                || attempt.outcome == WriteOutcome::Written
-                    && attempt.at.elapsed() < FORGET
-                    && is_ours()
-        });
-        self.missing
-            .only(&open.iter().map(|name| name.namespace.clone()).collect());
+
+        let is_ours = |name: &ObjectName| {
+            records
+                .get(name)
+                .is_some_and(|record| wanted(record).is_some())
+        };
+        self.forget_finished(&outdated, is_ours);
 
         let (due, has_more) =
             one_pass(due, WRITES_PER_PASS, |record| record.name.namespace.clone());
-        // After a 403, further writes would probably fail too. Other namespaces follow in the next pass.
+        let was_forbidden = self.write_concurrently(client, due, &wanted, leader).await;
+        has_more && !was_forbidden
+    }
+
+    /// Drops what is known about objects that need no write. `outdated` is sorted.
+    fn forget_finished(&mut self, outdated: &[&ObjectName], is_ours: impl Fn(&ObjectName) -> bool) {
+        // A successful write is remembered for a while, to notice a controller that undoes it.
+        self.attempts.retain(|name, attempt| {
+            outdated.binary_search(&name).is_ok() || (attempt.is_recent_success() && is_ours(name))
+        });
+
+        let namespaces = outdated.iter().map(|name| name.namespace.clone());
+        self.missing.retain_namespaces(&namespaces.collect());
+    }
+
+    /// Writes the statuses and records the outcomes. Returns whether a write was forbidden.
+    async fn write_concurrently<'w>(
+        &mut self,
+        client: &Client,
+        due: Vec<&Arc<Record<S>>>,
+        wanted: &impl Fn(&Record<S>) -> Option<Cow<'w, S>>,
+        leader: &watch::Receiver<bool>,
+    ) -> bool {
+        // After a 403, further writes would probably fail too. Other namespaces follow in the next
+        // pass.
         let forbidden = &Cell::new(false);
-        let wanted = &wanted;
         let writes = futures_util::stream::iter(due).map(|record| async move {
             if forbidden.get() || !*leader.borrow() {
                 return None;
             }
-            // Built again, so that only the statuses of in-flight requests take memory.
+
+            // The status is built again, so that only those of in-flight requests take memory.
             let wanted = wanted(record)?;
             let outcome = apply(client, record, &*wanted, Some(&record.version)).await;
-            forbidden.set(forbidden.get() || matches!(outcome, WriteOutcome::Forbidden(_)));
+            if matches!(outcome, WriteOutcome::Forbidden(_)) {
+                forbidden.set(true);
+            }
             Some((record, hash_of(&*wanted), outcome))
         });
         let outcomes: Vec<_> = writes.buffer_unordered(CONCURRENT).collect().await;
+
         let now = Instant::now();
         for (record, wanted, outcome) in outcomes.into_iter().flatten() {
-            self.note(record, wanted, outcome, now);
+            self.record_outcome(record, wanted, outcome, now);
         }
-        has_more && !forbidden.get()
+        forbidden.get()
     }
 
     /// Whether the last write for an object succeeded after `since`.
@@ -206,21 +238,27 @@ impl<S: Status> StatusWriter<S> {
             .is_some_and(|last| last.outcome == WriteOutcome::Written && last.at > since)
     }
 
+    /// Whether an outdated status may be written now, given the last attempt.
     fn is_due(&self, record: &Record<S>, wanted: &S, now: Instant) -> bool {
-        if self.missing.holds(&record.name.namespace, now) {
+        if self.missing.is_paused(&record.name.namespace, now) {
             return false;
         }
+
         // An object that was deleted and created again has the same name.
         let last = self
             .attempts
             .get(&record.name)
             .filter(|last| last.uid == record.uid);
         let Some(last) = last else { return true };
+
+        // The back-off is for repeating a status, so a new one waits only after an error.
         if last.outcome.is_final() && last.wanted != hash_of(wanted) {
             return true;
         }
+
         let is_observed = last.version != record.version;
         let wait = match last.outcome {
+            // With the same `resourceVersion`, the write would conflict again.
             WriteOutcome::Conflict if !is_observed => return false,
             // The first conflict is usually a concurrent change of the object.
             WriteOutcome::Conflict if last.count == 1 => return true,
@@ -230,70 +268,68 @@ impl<S: Status> StatusWriter<S> {
         now >= last.at + wait
     }
 
-    fn note(&mut self, before: &Record<S>, wanted: u64, outcome: WriteOutcome, now: Instant) {
+    fn record_outcome(
+        &mut self,
+        before: &Record<S>,
+        wanted: u64,
+        outcome: WriteOutcome,
+        now: Instant,
+    ) {
         let name = &before.name;
         if let WriteOutcome::Forbidden(message) = outcome {
-            self.missing.refused(&name.namespace, message, now);
+            self.missing.record_forbidden(&name.namespace, message, now);
             return;
         }
-        self.missing.given(&name.namespace);
+        self.missing.record_permitted(&name.namespace);
+
+        // The count grows with each attempt after an error, and with each one for the same status.
         let last = self
             .attempts
             .get(name)
             .filter(|last| now < last.at + FORGET);
         let again = last.filter(|last| !last.outcome.is_final() || last.wanted == wanted);
         let count = again.map_or(1, |last| last.count.saturating_add(1));
-        let kind = before.kind;
-        let uid = before.uid.clone();
-        let version = before.version.clone();
-        self.attempts.insert(
-            name.clone(),
-            Attempt {
-                kind,
-                uid,
-                version,
-                wanted,
-                outcome,
-                at: now,
-                count,
-            },
-        );
+
+        let attempt = Attempt {
+            kind: before.kind,
+            uid: before.uid.clone(),
+            version: before.version.clone(),
+            wanted,
+            outcome,
+            at: now,
+            count,
+        };
+        self.attempts.insert(name.clone(), attempt);
     }
 
     /// Returns one diagnostic for each cause of an outdated status.
     pub fn diagnostics(&self) -> Vec<Diagnostic> {
         let missing = self.missing.diagnostic(S::FORBIDDEN, S::WHAT);
         let mut diagnostics: Vec<_> = missing.into_iter().collect();
+
+        // The first name is the example, so that the message is the same in each pass.
         let first = |is: fn(&Attempt) -> bool| {
             self.attempts
                 .iter()
                 .filter(|(_, attempt)| is(attempt))
                 .min_by_key(|(name, _)| *name)
         };
-        let contested = first(|attempt| {
-            attempt.outcome == WriteOutcome::Written
-                && attempt.count >= CONTESTED
-                && attempt.at.elapsed() < FORGET
-        });
+        let contested = first(|attempt| attempt.count >= CONTESTED && attempt.is_recent_success());
         if let Some((name, _)) = contested {
             let message = format!(
                 "Another controller overwrites {}, such as {name}. Check that only one controller serves the class.",
                 S::WHAT
             );
-            diagnostics.push(general(Reason::StatusContested, message));
+            diagnostics.push(general_warning(Reason::StatusContested, message));
         }
+
         let refused = first(|attempt| matches!(attempt.outcome, WriteOutcome::Refused(_)));
-        if let Some((
-            name,
-            Attempt {
-                outcome: WriteOutcome::Refused(message),
-                kind,
-                ..
-            },
-        )) = refused
+        if let Some((name, attempt)) = refused
+            && let WriteOutcome::Refused(message) = &attempt.outcome
         {
+            let kind = attempt.kind;
             let message = format!("The API server rejects the status of {kind} {name}: {message}.");
-            diagnostics.push(general(Reason::StatusRefused, message));
+            diagnostics.push(general_warning(Reason::StatusRefused, message));
         }
         diagnostics
     }
@@ -313,7 +349,7 @@ async fn apply<S: Status>(
     version: Option<&str>,
 ) -> WriteOutcome {
     let status = wanted.to_apply(&record.status);
-    match patch(
+    let written = patch(
         client,
         record.kind,
         record.api_version,
@@ -321,9 +357,9 @@ async fn apply<S: Status>(
         version,
         status,
         S::FORCE,
-    )
-    .await
-    {
+    );
+
+    match written.await {
         // Fields that remain after they were omitted belong to another field manager.
         Ok(written) if S::read(&written["status"]) != *wanted => WriteOutcome::Conflict,
         Ok(_) => WriteOutcome::Written,
@@ -353,45 +389,46 @@ async fn patch(
     if !status.is_null() {
         document["status"] = status;
     }
+
     let params = PatchParams {
         force,
         ..PatchParams::apply(MANAGER)
     };
-    Err(
-        match timeout(
-            REQUEST,
-            objects.patch_status(&name.name, &params, &Patch::Apply(document)),
-        )
-        .await
-        {
-            Ok(Ok(written)) => return Ok(written.data),
-            Ok(Err(Error::Api(status))) => match status.code {
-                404 | 409 => {
-                    tracing::info!(%kind, object = %name, message = status.message, "status left as it is");
-                    WriteOutcome::Conflict
-                }
-                403 | 422 => {
-                    tracing::warn!(%kind, object = %name, message = status.message, "status refused");
-                    match status.code {
-                        403 => WriteOutcome::Forbidden(status.message),
-                        _ => WriteOutcome::Refused(status.message),
-                    }
-                }
-                _ => {
-                    tracing::warn!(%kind, object = %name, message = status.message, "status not written");
-                    WriteOutcome::Failed
-                }
-            },
-            Ok(Err(error)) => {
-                tracing::warn!(%kind, object = %name, %error, "status not written");
-                WriteOutcome::Failed
+    let patch = Patch::Apply(document);
+    match timeout(REQUEST, objects.patch_status(&name.name, &params, &patch)).await {
+        Ok(Ok(written)) => Ok(written.data),
+        Ok(Err(error)) => Err(log_failure(kind, name, error)),
+        Err(_) => {
+            tracing::warn!(%kind, object = %name, "status not written: the API server did not answer in time");
+            Err(WriteOutcome::Failed)
+        }
+    }
+}
+
+/// Logs the error of a write, and returns what it means for the next attempt.
+fn log_failure(kind: Kind, name: &ObjectName, error: Error) -> WriteOutcome {
+    let Error::Api(status) = error else {
+        tracing::warn!(%kind, object = %name, %error, "status not written");
+        return WriteOutcome::Failed;
+    };
+
+    match status.code {
+        404 | 409 => {
+            tracing::info!(%kind, object = %name, message = status.message, "status left as it is");
+            WriteOutcome::Conflict
+        }
+        403 | 422 => {
+            tracing::warn!(%kind, object = %name, message = status.message, "status refused");
+            match status.code {
+                403 => WriteOutcome::Forbidden(status.message),
+                _ => WriteOutcome::Refused(status.message),
             }
-            Err(_) => {
-                tracing::warn!(%kind, object = %name, "status not written: the API server did not answer in time");
-                WriteOutcome::Failed
-            }
-        },
-    )
+        }
+        _ => {
+            tracing::warn!(%kind, object = %name, message = status.message, "status not written");
+            WriteOutcome::Failed
+        }
+    }
 }
 
 /// Applies `wanted` to all `records` that have another status, regardless of their version. Returns their number.

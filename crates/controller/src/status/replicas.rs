@@ -52,6 +52,7 @@ impl Replicas {
             .iter()
             .filter_map(|pod| pod.data["spec"]["nodeName"].as_str())
             .collect();
+
         let nodes = objects(client, &ApiResource::erase::<Node>(&()), "");
         let mut addresses = BTreeSet::new();
         for name in names {
@@ -65,11 +66,14 @@ impl Replicas {
         let Some(own) = &self.own else {
             return Ok(Vec::new());
         };
+
         let pods = objects(client, &ApiResource::erase::<Pod>(&()), &own.namespace);
         let by_name = ListParams::default().fields(&format!("metadata.name={}", own.name));
         let Some(pod) = pods.list(&by_name).await?.items.into_iter().next() else {
             return Ok(Vec::new());
         };
+
+        // An empty selector would match all pods of the namespace.
         let selector = selector(&pod.metadata.labels.clone().unwrap_or_default());
         if selector.is_empty() {
             return Ok(vec![pod]);
@@ -102,12 +106,14 @@ fn address_of(node: &Value, internal: bool) -> Option<String> {
             .filter(|entry| entry["type"] == kind);
         entries
             .filter_map(|entry| entry["address"].as_str())
-            .find(|it| !it.is_empty())
+            .find(|address| !address.is_empty())
             .map(str::to_owned)
     };
-    of("ExternalIP")
-        .filter(|_| !internal)
-        .or_else(|| of("InternalIP"))
+
+    if !internal && let Some(external) = of("ExternalIP") {
+        return Some(external);
+    }
+    of("InternalIP")
 }
 
 #[cfg(test)]

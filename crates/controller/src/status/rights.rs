@@ -17,9 +17,9 @@ pub(super) fn pause(count: u32) -> Duration {
 }
 
 #[derive(Default)]
-pub(super) struct MissingPermissions(BTreeMap<Arc<str>, Refusal>);
+pub(super) struct MissingPermissions(BTreeMap<Arc<str>, ForbiddenWrite>);
 
-struct Refusal {
+struct ForbiddenWrite {
     message: String,
     at: Instant,
     count: u32,
@@ -27,19 +27,22 @@ struct Refusal {
 
 impl MissingPermissions {
     /// Whether the next attempt is not due yet.
-    pub fn holds(&self, namespace: &str, now: Instant) -> bool {
+    pub fn is_paused(&self, namespace: &str, now: Instant) -> bool {
         self.0
             .get(namespace)
-            .is_some_and(|it| now < it.at + pause(it.count))
+            .is_some_and(|last| now < last.at + pause(last.count))
     }
 
     /// Records a forbidden write. Concurrent ones count once.
-    pub fn refused(&mut self, namespace: &Arc<str>, message: String, now: Instant) {
-        let before = self.0.get(namespace);
-        let count = before.map_or(1, |it| it.count.saturating_add(u32::from(it.at != now)));
+    pub fn record_forbidden(&mut self, namespace: &Arc<str>, message: String, now: Instant) {
+        let count = match self.0.get(namespace) {
+            Some(last) if last.at == now => last.count,
+            Some(last) => last.count.saturating_add(1),
+            None => 1,
+        };
         self.0.insert(
             namespace.clone(),
-            Refusal {
+            ForbiddenWrite {
                 message,
                 at: now,
                 count,
@@ -48,12 +51,12 @@ impl MissingPermissions {
     }
 
     /// Records a successful write.
-    pub fn given(&mut self, namespace: &str) {
+    pub fn record_permitted(&mut self, namespace: &str) {
         self.0.remove(namespace);
     }
 
     /// Removes namespaces without pending writes.
-    pub fn only(&mut self, namespaces: &BTreeSet<Arc<str>>) {
+    pub fn retain_namespaces(&mut self, namespaces: &BTreeSet<Arc<str>>) {
         self.0.retain(|namespace, _| namespaces.contains(namespace));
     }
 
@@ -65,13 +68,13 @@ impl MissingPermissions {
             count => format!(" and {} others", count - 1),
         };
         let message = &refusal.message;
-        Some(general(
+        Some(general_warning(
             reason,
             format!("No permission to write {what} in namespace {namespace}{others}: {message}."),
         ))
     }
 }
 
-pub(super) fn general(reason: Reason, message: String) -> Diagnostic {
+pub(super) fn general_warning(reason: Reason, message: String) -> Diagnostic {
     Diagnostic::general(Severity::Warning, "", reason, message)
 }

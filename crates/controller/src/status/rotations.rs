@@ -12,6 +12,7 @@ use tokio::time::Instant;
 /// How long a replica keeps them while it is not the leader. Covers an election.
 const KEPT: Duration = Duration::from_secs(30);
 
+/// A certificate that the gateway has started to serve, for an Event.
 pub struct Rotation {
     /// The object that gets the Event.
     pub object: ObjectRef,
@@ -38,7 +39,7 @@ impl PendingRotations {
         }
     }
 
-    pub fn receive(&mut self, is_leader: bool) {
+    pub fn receive(&mut self) {
         while let Ok(rotations) = self.new.try_recv() {
             for rotation in rotations {
                 let notice = notice(&rotation);
@@ -46,11 +47,14 @@ impl PendingRotations {
                     .insert((rotation.object, rotation.secret), (Instant::now(), notice));
             }
         }
-        self.waiting
-            .retain(|_, (since, _)| is_leader || since.elapsed() < KEPT);
     }
 
-    /// At most `count`. Namespaces take turns.
+    /// Drops the rotations that the leader has had time to report. Only other replicas call this.
+    pub fn remove_expired(&mut self) {
+        self.waiting.retain(|_, (since, _)| since.elapsed() < KEPT);
+    }
+
+    /// Returns the next `count` rotations at most. Namespaces take turns.
     pub fn first(&self, count: usize) -> Vec<(Key, Diagnostic)> {
         let all = in_turns(&self.waiting, |((object, _), _)| object.namespace.clone());
         all.take(count)
@@ -67,15 +71,14 @@ impl PendingRotations {
     }
 }
 
-fn notice(
-    Rotation {
+fn notice(rotation: &Rotation) -> Diagnostic {
+    let Rotation {
         secret,
         serial,
         not_after,
         previous,
         ..
-    }: &Rotation,
-) -> Diagnostic {
+    } = rotation;
     let message =
         format!("Serving certificate {serial} of Secret {secret}, valid until {not_after}");
     let (reason, message) = match previous {

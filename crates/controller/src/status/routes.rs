@@ -50,13 +50,16 @@ impl Entry {
     }
 
     fn to_json(&self, reference: &str, before: &Self) -> Value {
-        serde_json::from_str(&self.written).unwrap_or_else(|_| {
-            let own = self.conditions.to_json(&before.conditions);
-            let observed: Value = serde_json::from_str(&before.written).unwrap_or_default();
-            let all = items(&own).iter().chain(foreign(&observed["conditions"]));
-            let conditions: Value = all.take(MAX_CONDITIONS).cloned().collect();
-            json!({ "controllerName": self.controller, reference: self.parent, "conditions": conditions })
-        })
+        // An entry of another controller is written back as it was read.
+        if let Ok(written) = serde_json::from_str(&self.written) {
+            return written;
+        }
+
+        let own = self.conditions.to_json(&before.conditions);
+        let observed: Value = serde_json::from_str(&before.written).unwrap_or_default();
+        let all = items(&own).iter().chain(foreign(&observed["conditions"]));
+        let conditions: Value = all.take(MAX_CONDITIONS).cloned().collect();
+        json!({ "controllerName": self.controller, reference: self.parent, "conditions": conditions })
     }
 }
 
@@ -66,7 +69,7 @@ impl PartialEq for RouteStatus {
         let is_in_other = |entry: &Entry| {
             other
                 .find(entry)
-                .is_some_and(|it| it.conditions == entry.conditions)
+                .is_some_and(|found| found.conditions == entry.conditions)
         };
         self.entries.len() == other.entries.len() && self.entries.iter().all(is_in_other)
     }
@@ -77,7 +80,7 @@ impl Hash for RouteStatus {
         let hashes = self
             .entries
             .iter()
-            .map(|it| hash_of(&(&it.controller, &it.parent, &it.conditions)));
+            .map(|entry| hash_of(&(&entry.controller, &entry.parent, &entry.conditions)));
         state.write_u64(hashes.fold(0, u64::wrapping_add));
     }
 }
@@ -100,7 +103,7 @@ impl Status for RouteStatus {
         let entries = self
             .entries
             .iter()
-            .map(|it| it.to_json(reference, before.find(it).unwrap_or(it)));
+            .map(|entry| entry.to_json(reference, before.find(entry).unwrap_or(entry)));
         json!({ list: entries.collect::<Value>() })
     }
 }
@@ -127,20 +130,28 @@ impl RouteStatus {
                 written: Box::default(),
             }
         };
+
+        // The entries of other controllers come first, so that the limit cuts off only ours.
         let is_policy = kind == Kind::BackendTlsPolicy;
         let entries = if is_policy {
             let assessment = assessments.tls_policies.get(&record.name)?;
-            let own = assessment
-                .gateways
-                .iter()
-                .map(|it| entry(ancestor(it), &assessment.conditions, assessment.generation));
+            let own = assessment.gateways.iter().map(|gateway| {
+                entry(
+                    ancestor(gateway),
+                    &assessment.conditions,
+                    assessment.generation,
+                )
+            });
             others.chain(own).take(MAX_ANCESTORS).collect()
         } else {
             let assessment = assessments.routes.get(&(kind, record.name.clone()))?;
-            let own = assessment
-                .parents
-                .iter()
-                .map(|it| entry((*it.parent).clone(), &it.conditions, assessment.generation));
+            let own = assessment.parents.iter().map(|result| {
+                entry(
+                    (*result.parent).clone(),
+                    &result.conditions,
+                    assessment.generation,
+                )
+            });
             others.chain(own).take(MAX_PARENTS).collect()
         };
         Some(Cow::Owned(Self { is_policy, entries }))
@@ -149,7 +160,7 @@ impl RouteStatus {
     fn find(&self, like: &Entry) -> Option<&Entry> {
         self.entries
             .iter()
-            .find(|it| it.controller == like.controller && it.parent == like.parent)
+            .find(|entry| entry.controller == like.controller && entry.parent == like.parent)
     }
 }
 

@@ -36,14 +36,17 @@ pub(super) struct ClassSchema {
 }
 
 impl ClassSchema {
-    /// Also `true` if the document cannot be read: a rejected write is then reported.
+    /// Whether the CRD has the field. If the document cannot be read, this is assumed, and a
+    /// rejected write is then reported.
     pub async fn has_features(&mut self, client: &Client) -> bool {
         if let Some((has_features, _)) = self.last.filter(|(_, at)| at.elapsed() < REREAD) {
             return has_features;
         }
+
         let Some(Document { components }) = read(client).await else {
             return true;
         };
+
         // Before 1.2, the experimental channel has a list of strings.
         let items = components
             .schemas
@@ -60,11 +63,6 @@ async fn read(client: &Client) -> Option<Document> {
         .header(http::header::ACCEPT, "application/json")
         .body(Vec::new())
         .ok()?;
-    serde_json::from_str(
-        &timeout(REQUEST, client.request_text(request))
-            .await
-            .ok()?
-            .ok()?,
-    )
-    .ok()
+    let response = timeout(REQUEST, client.request_text(request)).await.ok()?;
+    serde_json::from_str(&response.ok()?).ok()
 }

@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::addresses::{Address, addresses_of};
 use super::api::{MANAGER, REQUEST};
 use super::records::WRITES_PER_PASS;
-use super::rights::general;
+use super::rights::general_warning;
 
 /// Below node ports and the ephemeral ports of Linux.
 const TARGET_PORTS: Range<i32> = 20_000..30_000;
@@ -35,6 +35,7 @@ const GATEWAY: &str = "portcullis.dev/gateway";
 /// Reason and message for the condition `Programmed`.
 type Unassigned = (Reason, String);
 
+/// The Services of Gateways, as they were last written and read.
 #[derive(Default)]
 pub(super) struct Services {
     /// Input and time of the last reconciliation.
@@ -62,26 +63,26 @@ impl Services {
         let is_used =
             settings.gateway_addresses == GatewayAddresses::Service || !self.states.is_empty();
         // Without a class, the permission to read the Gateway API may be missing.
-        let Some(published) = settings
-            .publish_service
-            .as_ref()
-            .filter(|_| is_used && !assessments.classes.is_empty())
-        else {
-            self.error = None;
-            return false;
+        let published = match &settings.publish_service {
+            Some(published) if is_used && !assessments.classes.is_empty() => published,
+            _ => {
+                self.error = None;
+                return false;
+            }
         };
+
         let wanted: Vec<_> = assessments
             .gateways
             .values()
-            .filter_map(|it| it.service.clone())
+            .filter_map(|gateway| gateway.service.clone())
             .collect();
-        if self
-            .last
-            .as_ref()
-            .is_some_and(|(last, at)| *last == wanted && at.elapsed() < REREAD)
+        if let Some((last, at)) = &self.last
+            && *last == wanted
+            && at.elapsed() < REREAD
         {
             return false;
         }
+
         let api = Api::namespaced(client.clone(), &published.namespace);
         let written = self.write(&api, published, &wanted).await;
         let has_more = written == Ok(true);
@@ -90,6 +91,7 @@ impl Services {
         has_more
     }
 
+    /// Makes the Services in the cluster match `wanted`. Returns whether some had to wait.
     async fn write(
         &mut self,
         api: &Api<Service>,
@@ -99,17 +101,20 @@ impl Services {
         let template = request(api.get(&published.name)).await?;
         let ours = ListParams::default().labels(&format!("{SERVICE_LABEL}={}", published.name));
         let existing = request(api.list(&ours)).await?.items;
-        let mut taken = existing
+        let mut taken_ports = existing
             .iter()
             .flat_map(ports)
             .filter_map(target_port)
             .collect();
         let mut existing: BTreeMap<_, _> = existing
             .into_iter()
-            .filter_map(|it| Some((it.metadata.name.clone()?, it)))
+            .filter_map(|service| Some((service.metadata.name.clone()?, service)))
             .collect();
+
+        // Namespaces take turns and have a limit, so that one with many Gateways delays no other.
         let namespace = |service: &&GatewayService| service.gateway.metadata.name.namespace.clone();
-        let (mut writes, mut has_more) = (BTreeMap::<_, usize>::new(), false);
+        let mut writes = BTreeMap::<_, usize>::new();
+        let mut has_more = false;
         for service in in_turns(wanted, namespace) {
             let observed = existing.remove(&*service.name.name);
             let writes = writes.entry(namespace(&service)).or_default();
@@ -117,28 +122,19 @@ impl Services {
                 has_more = true;
                 continue;
             }
-            let desired = desired(service, &template, observed.as_ref(), &mut taken);
+
+            let desired = desired(service, &template, observed.as_ref(), &mut taken_ports);
             let state = self.states.entry(service.name.clone()).or_default();
             if state.applied.as_ref() == Some(&desired) && state.observed == observed {
                 continue;
             }
-            let params = PatchParams::apply(MANAGER).force();
-            *state = match request(api.patch(&service.name.name, &params, &Patch::Apply(&desired)))
-                .await
-            {
-                Ok(written) => ServiceState {
-                    applied: Some(desired),
-                    observed: Some(written),
-                    error: None,
-                },
-                Err(error) => ServiceState {
-                    applied: None,
-                    observed,
-                    error: Some(error),
-                },
-            };
-            *writes += usize::from(state.error.is_none());
+            *state = apply(api, &service.name.name, desired, observed).await;
+            if state.error.is_none() {
+                *writes += 1;
+            }
         }
+
+        // The remaining Services belong to no Gateway.
         for name in existing.keys() {
             request(api.delete(name, &DeleteParams::default())).await?;
         }
@@ -156,25 +152,23 @@ impl Services {
             .as_ref()
             .map(addresses_of)
             .unwrap_or_default();
+        if addresses.is_empty() {
+            let message = match &state.error {
+                Some(error) => format!("Cannot write Service {name}: {error}."),
+                None => format!("Service {name} has no address yet."),
+            };
+            return Some(Err((Reason::AddressNotAssigned, message)));
+        }
+
         let missing = service
             .gateway
             .requested_addresses()
-            .find(|it| !addresses.contains(&Address::Ip((*it).into())));
-        Some(match (&addresses[..], &state.error, missing) {
-            ([], Some(error), _) => Err((
-                Reason::AddressNotAssigned,
-                format!("Cannot write Service {name}: {error}."),
-            )),
-            ([], None, _) => Err((
-                Reason::AddressNotAssigned,
-                format!("Service {name} has no address yet."),
-            )),
-            (.., Some(address)) => Err((
-                Reason::AddressNotUsable,
-                format!("Service {name} did not get the address {address}."),
-            )),
-            _ => Ok(addresses),
-        })
+            .find(|address| !addresses.contains(&Address::Ip((*address).into())));
+        if let Some(address) = missing {
+            let message = format!("Service {name} did not get the address {address}.");
+            return Some(Err((Reason::AddressNotUsable, message)));
+        }
+        Some(Ok(addresses))
     }
 
     pub fn diagnostic(&self) -> Option<Diagnostic> {
@@ -182,10 +176,31 @@ impl Services {
             .error
             .as_ref()
             .or_else(|| self.states.values().find_map(|state| state.error.as_ref()))?;
-        Some(general(
+        Some(general_warning(
             Reason::ServiceNotWritten,
             format!("Cannot update the Services of Gateways: {error}."),
         ))
+    }
+}
+
+async fn apply(
+    api: &Api<Service>,
+    name: &str,
+    desired: Service,
+    observed: Option<Service>,
+) -> ServiceState {
+    let params = PatchParams::apply(MANAGER).force();
+    match request(api.patch(name, &params, &Patch::Apply(&desired))).await {
+        Ok(written) => ServiceState {
+            applied: Some(desired),
+            observed: Some(written),
+            error: None,
+        },
+        Err(error) => ServiceState {
+            applied: None,
+            observed,
+            error: Some(error),
+        },
     }
 }
 
@@ -212,40 +227,51 @@ fn target_port(port: &ServicePort) -> Option<i32> {
     }
 }
 
-/// Random, so that a load balancer that is being deleted is unlikely to reach the next Gateway.
+/// Takes a free target port. It is random, so that a load balancer that is being deleted is
+/// unlikely to reach the next Gateway.
 fn allocate(taken: &mut BTreeSet<i32>) -> Option<i32> {
     (fastrand::i32(TARGET_PORTS)..TARGET_PORTS.end)
         .chain(TARGET_PORTS)
         .find(|port| taken.insert(*port))
 }
 
+/// A port keeps the target port that it has. Returns `None` if it needs one and none is free.
+fn desired_port(
+    protocol: PortProtocol,
+    number: u16,
+    observed: Option<&Service>,
+    taken: &mut BTreeSet<i32>,
+) -> Option<ServicePort> {
+    let protocol = match protocol {
+        PortProtocol::Tcp => "TCP",
+        PortProtocol::Udp => "UDP",
+    };
+    let name = Some(format!("{}-{number}", protocol.to_lowercase()));
+
+    let existing = observed
+        .into_iter()
+        .flat_map(ports)
+        .find(|port| port.name == name);
+    let target = match existing.and_then(target_port) {
+        Some(target) => target,
+        None => allocate(taken)?,
+    };
+    Some(ServicePort {
+        name,
+        protocol: Some(protocol.into()),
+        port: number.into(),
+        target_port: Some(IntOrString::Int(target)),
+        ..ServicePort::default()
+    })
+}
+
+/// The Service of a Gateway: its own ports and metadata, and the pods and options of `template`.
 fn desired(
     service: &GatewayService,
     template: &Service,
     observed: Option<&Service>,
     taken: &mut BTreeSet<i32>,
 ) -> Service {
-    let port = |(protocol, number): &(PortProtocol, u16)| {
-        let protocol = if *protocol == PortProtocol::Udp {
-            "UDP"
-        } else {
-            "TCP"
-        };
-        let name = Some(format!("{}-{number}", protocol.to_lowercase()));
-        let assigned = observed
-            .into_iter()
-            .flat_map(ports)
-            .find(|it| it.name == name)
-            .and_then(target_port);
-        let target_port = Some(IntOrString::Int(assigned.or_else(|| allocate(taken))?));
-        Some(ServicePort {
-            name,
-            protocol: Some(protocol.into()),
-            port: (*number).into(),
-            target_port,
-            ..ServicePort::default()
-        })
-    };
     let gateway = &service.gateway;
     let mut labels = gateway.service_labels.clone();
     let mut annotations = gateway.service_annotations.clone();
@@ -261,10 +287,16 @@ fn desired(
         owner_references: template.owner_ref(&()).map(|owner| vec![owner]),
         ..ObjectMeta::default()
     };
+
+    let mut ports = Vec::new();
+    for &(protocol, number) in &service.ports {
+        ports.extend(desired_port(protocol, number, observed, taken));
+    }
+
     let template = template.spec.clone().unwrap_or_default();
     let spec = ServiceSpec {
         type_: Some("LoadBalancer".into()),
-        ports: Some(service.ports.iter().filter_map(port).collect()),
+        ports: Some(ports),
         load_balancer_ip: gateway.requested_addresses().next().map(str::to_owned),
         selector: template.selector,
         external_traffic_policy: template.external_traffic_policy,

@@ -15,7 +15,7 @@ use portcullis_store::{Changes, Store};
 use super::gateways::{ClassStatus, GatewayStatus, SetStatus};
 use super::ingresses::LoadBalancer;
 use super::policies::{PolicyAssessments, PolicyStatus};
-use super::records::{Record, Records};
+use super::records::{Record, Records, Status};
 use super::routes::RouteStatus;
 
 /// Input of the writer, from the control loop. Copies share structure.
@@ -39,6 +39,10 @@ pub(super) struct DesiredStatus {
     pub missing_ticket_secret: Option<ObjectName>,
 }
 
+fn insert<S: Status>(records: &mut Records<S>, seen: ObjectStatus) {
+    records.insert(seen.name.clone(), Arc::new(seen.into()));
+}
+
 impl DesiredStatus {
     pub fn new(settings: Arc<Settings>) -> Self {
         Self {
@@ -48,19 +52,13 @@ impl DesiredStatus {
     }
 
     pub fn observe(&mut self, seen: ObjectStatus) {
-        let name = seen.name.clone();
         match seen.kind {
-            Kind::Ingress => drop(self.ingresses.insert(name, Arc::new(seen.into()))),
-            Kind::AuthorizationPolicy => drop(self.policies.insert(name, Arc::new(seen.into()))),
-            Kind::GatewayClass => drop(self.classes.insert(name, Arc::new(seen.into()))),
-            Kind::Gateway => drop(self.gateways.insert(name, Arc::new(seen.into()))),
-            Kind::ListenerSet => drop(self.sets.insert(name, Arc::new(seen.into()))),
-            kind => drop(
-                self.routes
-                    .entry(kind)
-                    .or_default()
-                    .insert(name, Arc::new(seen.into())),
-            ),
+            Kind::Ingress => insert(&mut self.ingresses, seen),
+            Kind::AuthorizationPolicy => insert(&mut self.policies, seen),
+            Kind::GatewayClass => insert(&mut self.classes, seen),
+            Kind::Gateway => insert(&mut self.gateways, seen),
+            Kind::ListenerSet => insert(&mut self.sets, seen),
+            kind => insert(self.routes.entry(kind).or_default(), seen),
         }
     }
 
@@ -122,10 +120,12 @@ impl DesiredStatus {
         policies: &Arc<Policies>,
     ) -> bool {
         let outdated = || store.authorization_policies().outdated().cloned().collect();
-        let other_policies = self.assessments.update(policies, outdated);
-        let all = changes.all_hosts || !Arc::ptr_eq(settings, &self.settings);
+        let policies_changed = self.assessments.update(policies, outdated);
+
+        // The settings decide which classes are served, so new ones can affect every Ingress.
+        let affects_all = changes.all_hosts || !Arc::ptr_eq(settings, &self.settings);
         self.settings = settings.clone();
-        let names: Vec<_> = if all {
+        let names: Vec<_> = if affects_all {
             self.ingresses.keys().chain(&self.served).cloned().collect()
         } else {
             changes.ingresses.iter().cloned().collect()
@@ -140,6 +140,7 @@ impl DesiredStatus {
                 self.served.remove(name);
             }
         }
-        all || !names.is_empty() || other_policies
+
+        affects_all || !names.is_empty() || policies_changed
     }
 }

@@ -46,48 +46,50 @@ struct Pass<'a> {
 #[derive(Default)]
 struct IngressWriter {
     status: StatusWriter<LoadBalancer>,
-    /// The served Ingresses and their addresses in the last pass.
-    last: (OrdSet<ObjectName>, Arc<[Address]>),
+    /// The Ingresses that were served in the last pass, and the addresses that they got.
+    last_served: OrdSet<ObjectName>,
+    last_addresses: Arc<[Address]>,
     departures: Departures,
 }
 
 impl IngressWriter {
     /// Returns whether another pass must follow.
-    async fn write(
-        &mut self,
-        Pass {
-            client,
-            wanted,
-            addresses,
-            leader,
-        }: Pass<'_>,
-    ) -> bool {
-        let (served, published) = std::mem::replace(
-            &mut self.last,
-            (wanted.served.clone(), addresses.0[..].into()),
-        );
-        for change in served.diff(&wanted.served) {
-            if let DiffItem::Remove(name) = change {
-                self.departures.add(name.clone(), published.clone());
-            }
-        }
-        self.departures
-            .check(&wanted.ingresses, |name| wanted.served.contains(name));
+    async fn write(&mut self, pass: Pass<'_>) -> bool {
+        self.track_departures(pass);
+
         let status = |ingress: &Record<LoadBalancer>| {
-            let is_ours = !addresses.0.is_empty() && wanted.served.contains(&ingress.name);
-            let cleared = || {
-                self.departures
-                    .contains(ingress)
-                    .then(|| Cow::Owned(LoadBalancer::default()))
-            };
-            is_ours.then_some(Cow::Borrowed(addresses)).or_else(cleared)
+            // Without known addresses, a served Ingress keeps the status that it has.
+            if !pass.addresses.0.is_empty() && pass.wanted.served.contains(&ingress.name) {
+                Some(Cow::Borrowed(pass.addresses))
+            } else if self.departures.contains(ingress) {
+                Some(Cow::Owned(LoadBalancer::default()))
+            } else {
+                None
+            }
         };
         let has_more = self
             .status
-            .write(client, &wanted.ingresses, status, leader)
+            .write(pass.client, &pass.wanted.ingresses, status, pass.leader)
             .await;
-        self.departures.settle(&self.status);
+
+        self.departures.remove_cleared(&self.status);
         has_more
+    }
+
+    /// Notes the Ingresses that are no longer served, so that their addresses are removed.
+    fn track_departures(&mut self, pass: Pass<'_>) {
+        let served = &pass.wanted.served;
+        for change in self.last_served.diff(served) {
+            if let DiffItem::Remove(name) = change {
+                self.departures
+                    .add(name.clone(), self.last_addresses.clone());
+            }
+        }
+        self.departures
+            .remove_obsolete(&pass.wanted.ingresses, |name| served.contains(name));
+
+        self.last_served = served.clone();
+        self.last_addresses = pass.addresses.0[..].into();
     }
 }
 
@@ -117,17 +119,9 @@ impl GatewayWriters {
         } = pass;
         let assessments = &wanted.gateway_assessments;
         let controller = &wanted.settings.gateway_controller;
-        let mut classes = assessments
-            .classes
-            .keys()
-            .filter_map(|name| wanted.classes.get(name));
-        let with_features =
-            classes.all(|it| it.status.has_features()) || self.schema.has_features(client).await;
-        let class = |record: &_| ClassStatus::wanted(assessments, record, with_features);
-        let mut has_more = self
-            .classes
-            .write(client, &wanted.classes, class, leader)
-            .await;
+        let mut has_more = self.write_classes(pass).await;
+
+        // The Services come before the Gateways, whose status has their addresses.
         if *leader.borrow() {
             self.adoption.reconcile(client, wanted).await;
             has_more |= self
@@ -135,30 +129,46 @@ impl GatewayWriters {
                 .reconcile(client, &wanted.settings, assessments)
                 .await;
         }
+
         has_more |= self.write_gateways(pass).await;
         for (kind, records) in &wanted.routes {
             let route = |record: &_| RouteStatus::wanted(assessments, *kind, record, controller);
-            has_more |= self
-                .routes
-                .entry(*kind)
-                .or_default()
-                .write(client, records, route, leader)
-                .await;
+            let writer = self.routes.entry(*kind).or_default();
+            has_more |= writer.write(client, records, route, leader).await;
         }
         let set = |record: &_| SetStatus::wanted(assessments, record);
-        has_more | self.sets.write(client, &wanted.sets, set, leader).await
+        has_more |= self.sets.write(client, &wanted.sets, set, leader).await;
+        has_more
     }
 
-    async fn write_gateways(
-        &mut self,
-        Pass {
+    async fn write_classes(&mut self, pass: Pass<'_>) -> bool {
+        let assessments = &pass.wanted.gateway_assessments;
+        let records = &pass.wanted.classes;
+
+        // If the classes have `supportedFeatures` already, the schema need not be read.
+        let mut ours = assessments
+            .classes
+            .keys()
+            .filter_map(|name| records.get(name));
+        let with_features = ours.all(|class| class.status.has_features())
+            || self.schema.has_features(pass.client).await;
+
+        let status = |record: &_| ClassStatus::wanted(assessments, record, with_features);
+        self.classes
+            .write(pass.client, records, status, pass.leader)
+            .await
+    }
+
+    async fn write_gateways(&mut self, pass: Pass<'_>) -> bool {
+        let Pass {
             client,
             wanted,
             addresses,
             leader,
-        }: Pass<'_>,
-    ) -> bool {
+        } = pass;
         let assessments = &wanted.gateway_assessments;
+
+        // A Gateway that is no longer served loses the addresses that were published for it.
         let is_served = |name: &ObjectName| assessments.gateways.contains_key(name);
         self.published.retain(|name, addresses| {
             if !is_served(name) {
@@ -166,46 +176,60 @@ impl GatewayWriters {
             }
             is_served(name)
         });
-        self.departures.check(&wanted.gateways, is_served);
+        self.departures.remove_obsolete(&wanted.gateways, is_served);
+
         let served = |record: &Record<_>| {
             GatewayStatus::wanted(assessments, record, &addresses.0, &self.services)
         };
         for record in wanted.gateways.values() {
-            self.published.extend(
-                served(record).map(|status| (record.name.clone(), status.addresses().into())),
-            );
+            if let Some(status) = served(record) {
+                self.published
+                    .insert(record.name.clone(), status.addresses().into());
+            }
         }
-        let status = |record: &Record<_>| {
-            let released = || {
-                self.departures
-                    .contains(record)
-                    .then(|| Cow::Owned(GatewayStatus::released(record)))
-            };
-            served(record).or_else(released)
+
+        let status = |record: &Record<_>| match served(record) {
+            None if self.departures.contains(record) => {
+                Some(Cow::Owned(GatewayStatus::released(record)))
+            }
+            status => status,
         };
         let has_more = self
             .gateways
             .write(client, &wanted.gateways, status, leader)
             .await;
-        self.departures.settle(&self.gateways);
+
+        self.departures.remove_cleared(&self.gateways);
         has_more
     }
 
     fn diagnostics(&self) -> Vec<Diagnostic> {
-        let gateways = self
-            .classes
-            .diagnostics()
-            .into_iter()
-            .chain(self.gateways.diagnostics());
-        let routes = self.routes.values().flat_map(StatusWriter::diagnostics);
-        gateways
-            .chain(self.sets.diagnostics())
-            .chain(routes)
-            .chain(self.services.diagnostic())
-            .collect()
+        let mut diagnostics = self.classes.diagnostics();
+        diagnostics.extend(self.gateways.diagnostics());
+        diagnostics.extend(self.sets.diagnostics());
+        diagnostics.extend(self.routes.values().flat_map(StatusWriter::diagnostics));
+        diagnostics.extend(self.services.diagnostic());
+        diagnostics
     }
 }
 
+/// What the writers of all kinds remember between passes.
+#[derive(Default)]
+struct ObjectWriters {
+    ingresses: IngressWriter,
+    policies: StatusWriter<PolicyStatus>,
+    gateways: GatewayWriters,
+    ticket_secret: TicketSecretWriter,
+}
+
+/// What a pass has left for a later one.
+#[derive(Clone, Copy, Default)]
+struct Backlog {
+    has_statuses: bool,
+    has_events: bool,
+}
+
+/// The task that writes to the API server while this replica is the leader.
 pub(super) struct Writer {
     pub client: Client,
     pub addresses: Addresses,
@@ -221,65 +245,90 @@ pub(super) struct Writer {
 impl Writer {
     /// Runs until `flush` is set or the outbox is dropped.
     pub async fn run(mut self) {
-        let mut ingresses = IngressWriter::default();
-        let mut policies = StatusWriter::<PolicyStatus>::default();
-        let mut gateways = GatewayWriters::default();
-        let mut ticket_secret = TicketSecretWriter::default();
-        let mut left = false;
-        let mut has_more = false;
+        let mut writers = ObjectWriters::default();
+        let mut backlog = Backlog::default();
         loop {
-            let again = if left { events::LASTING } else { RESYNC };
+            let again = if backlog.has_events {
+                events::LASTING
+            } else {
+                RESYNC
+            };
             tokio::select! {
                 changed = self.wanted.changed() => if changed.is_err() { return },
                 changed = self.leader.changed() => if changed.is_err() { return },
                 () = sleep(again) => {}
-                () = ready(()), if has_more => {}
+                () = ready(()), if backlog.has_statuses => {}
                 _ = self.flush.wait_for(|last| *last) => break,
             }
+
+            // A short pause lets consecutive changes share one pass.
             tokio::select! {
                 () = sleep(PAUSE) => {}
                 _ = self.flush.wait_for(|last| *last) => continue,
             }
-            if !*self.leader.borrow_and_update() {
-                self.events
-                    .observe(&self.wanted.borrow_and_update().diagnostics);
-                self.events.rotations.receive(false);
-                (left, has_more) = (false, false);
-                self.report(Vec::new());
-                continue;
+
+            if *self.leader.borrow_and_update() {
+                backlog = self.write_all(&mut writers).await;
+            } else {
+                self.follow();
+                backlog = Backlog::default();
             }
-            let wanted = self.wanted.borrow_and_update().clone();
-            ticket_secret
-                .reconcile(&self.client, wanted.missing_ticket_secret.as_ref())
-                .await;
-            let addresses =
-                LoadBalancer(self.addresses.current(&self.client, &wanted.settings).await);
-            let pass = Pass {
-                client: &self.client,
-                wanted: &wanted,
-                addresses: &addresses,
-                leader: &self.leader,
-            };
-            has_more = ingresses.write(pass).await;
-            let accepted = |policy: &Record<PolicyStatus>| wanted.assessments.wanted(policy);
-            has_more |= policies
-                .write(&self.client, &wanted.policies, accepted, &self.leader)
-                .await;
-            has_more |= gateways.write(pass).await;
-            left = self.write_events(&wanted).await;
-            let mut diagnostics = ingresses.status.diagnostics();
-            diagnostics.extend(policies.diagnostics());
-            diagnostics.extend(gateways.diagnostics());
-            diagnostics.extend(self.events.diagnostics());
-            diagnostics.extend(
-                self.addresses
-                    .diagnostic(&wanted.settings)
-                    .filter(|_| !wanted.served.is_empty()),
-            );
-            self.report(diagnostics);
         }
+
         let wanted = self.wanted.borrow().clone();
         self.write_events(&wanted).await;
+    }
+
+    /// A replica that does not lead writes nothing, but tracks the Events in case it takes over.
+    fn follow(&mut self) {
+        self.events
+            .observe(&self.wanted.borrow_and_update().diagnostics);
+        self.events.rotations.receive();
+        self.events.rotations.remove_expired();
+        self.report(Vec::new());
+    }
+
+    /// One pass of the leader.
+    async fn write_all(&mut self, writers: &mut ObjectWriters) -> Backlog {
+        let wanted = self.wanted.borrow_and_update().clone();
+        let client = &self.client;
+        writers
+            .ticket_secret
+            .reconcile(client, wanted.missing_ticket_secret.as_ref())
+            .await;
+
+        let addresses = LoadBalancer(self.addresses.current(client, &wanted.settings).await);
+        let pass = Pass {
+            client,
+            wanted: &wanted,
+            addresses: &addresses,
+            leader: &self.leader,
+        };
+        let mut has_statuses = writers.ingresses.write(pass).await;
+        let accepted = |policy: &Record<PolicyStatus>| wanted.assessments.wanted(policy);
+        has_statuses |= writers
+            .policies
+            .write(client, &wanted.policies, accepted, &self.leader)
+            .await;
+        has_statuses |= writers.gateways.write(pass).await;
+
+        let has_events = self.write_events(&wanted).await;
+        self.report(self.problems(writers, &wanted));
+        Backlog {
+            has_statuses,
+            has_events,
+        }
+    }
+
+    fn problems(&self, writers: &ObjectWriters, wanted: &DesiredStatus) -> Vec<Diagnostic> {
+        let mut diagnostics = writers.ingresses.status.diagnostics();
+        diagnostics.extend(writers.policies.diagnostics());
+        diagnostics.extend(writers.gateways.diagnostics());
+        diagnostics.extend(self.events.diagnostics());
+        if !wanted.served.is_empty() {
+            diagnostics.extend(self.addresses.diagnostic(&wanted.settings));
+        }
+        diagnostics
     }
 
     /// Returns whether some are left for later.

@@ -11,6 +11,9 @@ use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, Sec
 
 use super::{is_watched, sentence};
 
+const INCOMPLETE_CHAIN: &str = "tls.crt lacks an intermediate certificate, which the gateway adds \
+    from an earlier or another chain of the namespace. A new replica may lack it: append it.";
+
 /// `None` for Secrets without a certificate.
 pub(super) fn decode(element: &Element<'_>) -> Option<Secret> {
     match Object::decode(
@@ -24,7 +27,7 @@ pub(super) fn decode(element: &Element<'_>) -> Option<Secret> {
     }
 }
 
-/// The warnings. `store` is unchanged afterwards.
+/// Returns the warnings about `secret`. `store` is unchanged afterwards.
 pub(super) fn review(
     secret: Secret,
     store: &mut Store,
@@ -36,44 +39,49 @@ pub(super) fn review(
     if !is_watched(store, settings, &name.namespace) {
         return Vec::new();
     }
-    let length = |secret: &Secret| {
-        secret
-            .key_pair()
-            .map_or(0, |pair| pair.certified.cert.len())
-    };
-    let about = ObjectRef::new(Kind::Secret, &name);
-    let written = length(&secret);
+
+    // The store completes chains, so the stored one can be longer than the submitted one.
+    let submitted_length = chain_length(&secret);
     let mut found = secret.diagnostics();
-    let served = store.with_secret(secret, |store, changes| {
+    let served_length = store.with_secret(secret, |store, changes| {
         found.extend(preview(store, changes, settings, compiled, now));
-        store.secret(&name).map_or(0, |secret| length(secret))
+        store.secret(&name).map_or(0, |secret| chain_length(secret))
     });
-    // A Gateway of another namespace may refer to the Secret: its message is shown, but not its name.
-    let mention = format!("Secret {name} ");
-    found.retain(|it| {
-        it.severity > Severity::Info
-            && (it.object.as_ref() == Some(&about) || it.message.contains(&mention))
-    });
-    let anonymous = |it: Diagnostic| {
-        let field = if it.object.as_ref() == Some(&about) {
-            it.field
-        } else {
-            String::new()
-        };
-        sentence(
-            &Diagnostic {
-                object: None,
-                field,
-                ..it
-            },
-            &about,
-        )
-    };
-    let mut warnings: Vec<_> = found.into_iter().map(anonymous).collect();
+
+    let mut warnings = warnings_about(&ObjectRef::new(Kind::Secret, &name), found);
+    if served_length > submitted_length {
+        warnings.push(INCOMPLETE_CHAIN.into());
+    }
+    warnings
+}
+
+fn chain_length(secret: &Secret) -> usize {
+    secret
+        .key_pair()
+        .map_or(0, |pair| pair.certified.cert.len())
+}
+
+/// The sentences for the diagnostics of `secret`, and for those of other objects that mention it.
+fn warnings_about(secret: &ObjectRef, diagnostics: Vec<Diagnostic>) -> Vec<String> {
+    let mention = format!("Secret {} ", secret.id);
+    let mut warnings = Vec::new();
+    for mut diagnostic in diagnostics {
+        let is_own = diagnostic.object.as_ref() == Some(secret);
+        let is_relevant = is_own || diagnostic.message.contains(&mention);
+        if diagnostic.severity == Severity::Info || !is_relevant {
+            continue;
+        }
+
+        // A Gateway of another namespace may refer to the Secret. Its message is shown, but not
+        // its name.
+        if !is_own {
+            diagnostic.object = None;
+            diagnostic.field.clear();
+        }
+        warnings.push(sentence(&diagnostic, secret));
+    }
+
     warnings.sort();
     warnings.dedup();
-    if served > written {
-        warnings.push("tls.crt lacks an intermediate certificate, which the gateway adds from an earlier or another chain of the namespace. A new replica may lack it: append it.".into());
-    }
     warnings
 }

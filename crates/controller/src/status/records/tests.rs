@@ -177,7 +177,7 @@ fn a_contested_status_is_reported_and_written_with_backoff() {
     while now < end {
         let record = seen_at(writes, "web", ip("203.0.113.99"));
         if writer.is_due(&record, &ours, now) {
-            writer.note(&record, hash_of(&ours), WriteOutcome::Written, now);
+            writer.record_outcome(&record, hash_of(&ours), WriteOutcome::Written, now);
             writes += 1;
         }
         now += Duration::from_millis(500);
@@ -197,7 +197,7 @@ fn an_unobserved_write_is_not_repeated_immediately() {
     let mut writer = StatusWriter::default();
     let now = Instant::now();
     assert!(writer.is_due(&record, &wanted, now));
-    writer.note(&record, hash_of(&wanted), WriteOutcome::Written, now);
+    writer.record_outcome(&record, hash_of(&wanted), WriteOutcome::Written, now);
     assert!(!writer.is_due(&record, &wanted, now + pause(1)));
     assert!(writer.is_due(&record, &wanted, now + RETRY));
     assert!(writer.diagnostics().is_empty());
@@ -214,7 +214,7 @@ fn a_missing_permission_applies_to_the_namespace() {
         for at in 0..300 {
             let record = seen(&format!("i{at}"), none.clone());
             if writer.is_due(&record, &wanted, now) {
-                writer.note(
+                writer.record_outcome(
                     &record,
                     hash_of(&wanted),
                     WriteOutcome::Forbidden("no".into()),
@@ -231,7 +231,7 @@ fn a_missing_permission_applies_to_the_namespace() {
         .map(|it| it.reason.as_str())
         .collect();
     assert_eq!(reasons, ["StatusForbidden"]);
-    writer.note(
+    writer.record_outcome(
         &seen("i0", none),
         hash_of(&wanted),
         WriteOutcome::Written,
