@@ -115,7 +115,7 @@ pub fn is_direct(url: &HttpUrl) -> bool {
     matches!(Connector::system().variables.proxy_for(url), Ok(None))
 }
 
-/// For protocols that do not pass through HTTP proxies.
+/// Connects without a proxy, for protocols that do not pass through HTTP proxies.
 pub async fn connect_directly(target: impl lookup::Destination) -> io::Result<TcpStream> {
     let invalid = || io::Error::new(io::ErrorKind::InvalidInput, "expected HOST:PORT");
     let (host, port) = target.host_and_port().ok_or_else(invalid)?;

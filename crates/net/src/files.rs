@@ -16,7 +16,7 @@ pub struct FileLimit(pub usize);
 pub struct WorkerFiles {
     /// For client connections, and one for each request in flight.
     pub active: usize,
-    /// For idle connections to backends.
+    /// The descriptors for idle connections to backends.
     pub idle: usize,
 }
 

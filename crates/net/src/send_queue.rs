@@ -59,7 +59,7 @@ impl SendQueue for TcpStream {
     }
 }
 
-/// For simulated connections.
+/// A simulated connection has no queue.
 impl SendQueue for tokio::io::DuplexStream {}
 
 /// Returns 0 if the kernel does not know the request.

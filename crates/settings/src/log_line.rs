@@ -72,7 +72,7 @@ variables! {
     Https = "https",
     /// `TLSv1.2` or `TLSv1.3`.
     TlsVersion = "ssl_protocol",
-    /// With the name of OpenSSL.
+    /// The cipher suite, by its name in OpenSSL.
     TlsCipher = "ssl_cipher",
     /// The server name that the client requested.
     ServerName = "ssl_server_name",
@@ -82,7 +82,7 @@ variables! {
     SentBody = "body_bytes_sent",
     /// The same; with the controller class of ingress-nginx, the head counts too.
     Sent = "bytes_sent",
-    /// The same for the request.
+    /// The size of the request, counted like `Sent`.
     Received = "request_length",
     /// Seconds from the request head to the end of the response.
     Duration = "request_time",

@@ -132,7 +132,7 @@ pub struct ResponseValues<'a> {
     /// The status for the client.
     pub status: Option<StatusCode>,
     pub sent: Option<&'a Fields>,
-    /// Since the head of the request arrived.
+    /// The time since the head of the request arrived.
     pub duration: Duration,
     /// Several after `X-Accel-Redirect`, and with an error page.
     pub upstreams: &'a [Upstream],

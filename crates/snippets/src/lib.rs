@@ -83,7 +83,7 @@ pub struct Snippet {
     pub media_type: Option<Box<str>>,
     /// The annotations that have the effect of some of the directives, with their values.
     pub annotations: Vec<(&'static str, String)>,
-    /// Likewise for `grpc_ssl_*`.
+    /// The annotations that have the effect of `grpc_ssl_*`.
     pub grpc_annotations: Vec<(&'static str, String)>,
     /// The variables that any block assigns.
     pub variables: Vec<Box<str>>,

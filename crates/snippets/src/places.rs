@@ -14,7 +14,7 @@ pub(super) const UNKNOWN: &str = "use one that docs/snippets.md lists, or assign
 /// Where a text with variables is used, which decides when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// Is read before the backend responds.
+    /// Any text that is filled before the backend responds.
     Request,
     /// `auth_request_set`.
     LoginResult,

@@ -30,7 +30,7 @@ pub struct RateRule {
     pub zone: Box<str>,
     /// The requests above the rate that are served.
     pub burst: u32,
-    /// Those of them that do not wait.
+    /// The requests of the burst that are served without a delay.
     pub undelayed: u32,
     /// `limit_req_dry_run` of its block, or of one around that in the same snippet.
     pub is_dry_run: Option<bool>,

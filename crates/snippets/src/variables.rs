@@ -121,7 +121,7 @@ pub struct RequestValues<'a> {
     pub assigned: Option<&'a Assigned>,
     /// Set for the rules of a host on the route of a guest, whose variables and groups they do not read.
     pub of_owner: Option<&'a OwnerVariables>,
-    /// For the variables that no snippet has assigned.
+    /// Provides the variables that no snippet has assigned.
     pub definitions: Option<&'a dyn Defined>,
     /// Is set if a definition is read while its database is missing.
     pub lacks_data: Option<&'a Cell<bool>>,

@@ -37,7 +37,7 @@ impl Shedding {
         Self::RequestBuffer,
     ];
 
-    /// As in the metric.
+    /// The label value in the metric.
     pub fn name(self) -> &'static str {
         match self {
             Self::Compression => "compression_skipped",

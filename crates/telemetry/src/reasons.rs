@@ -14,7 +14,7 @@ macro_rules! reasons {
         }
 
         impl Reason {
-            /// As in the access log.
+            /// The value of `reason` in the access log.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)+
@@ -187,7 +187,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// As in the access log.
+    /// The value of `reason` in the access log.
     pub fn name(self) -> &'static str {
         match self {
             Self::Refusal(reason) => reason.name(),

@@ -29,7 +29,7 @@ pub enum Exit {
     Intended,
     /// By `SIGKILL` from the kernel or a user, or in an unknown way.
     Killed,
-    /// By an abort or an invalid memory access.
+    /// It aborted, or made an invalid memory access.
     Fault,
 }
 

@@ -108,7 +108,7 @@ impl Automaton {
         size_of::<Self>() + self.cache.memory_usage() + self.regex.size()
     }
 
-    /// Runs the DFA over `text`. `rest` keeps the unread bytes, for which the caller is not charged.
+    /// Runs the DFA over `text`. `rest` keeps the unread bytes, which are not charged.
     fn search(&mut self, text: &[u8], rest: &mut std::slice::Iter<'_, u8>) -> Option<bool> {
         let Self {
             regex,

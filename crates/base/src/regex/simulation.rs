@@ -18,7 +18,7 @@ const STATE_COST: usize = 9;
 
 thread_local! {
     static SCRATCH: RefCell<Scratch> = RefCell::default();
-    /// For a search within another one.
+    /// The memory for the search of a look-ahead, which runs within another search.
     static INNER_SCRATCH: RefCell<Scratch> = RefCell::default();
 }
 

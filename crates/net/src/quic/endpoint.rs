@@ -26,7 +26,7 @@ const VERSION_1: u32 = 1;
 const RESET_INTERVAL: Duration = Duration::from_micros(100);
 /// For the datagrams that follow the first one while an [`Attempt`] waits. Clients repeat those that are dropped.
 const EARLY_BYTES: u64 = 16 << 10;
-/// For all attempts of an endpoint.
+/// The limit of those bytes for all attempts of an endpoint together.
 const ALL_EARLY_BYTES: u64 = 2 << 20;
 /// Read without a pause while they start handshakes, which would otherwise run before the packets of open connections
 /// are found.

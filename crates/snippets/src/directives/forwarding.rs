@@ -42,7 +42,7 @@ impl Reader<'_> {
             )),
         };
 
-        // As in nginx, a path replaces the prefix of the location, or with variables the whole target.
+        // As in nginx, a path replaces the location's prefix, or with variables the whole target.
         let target = match target {
             "" => PassedTarget::Unchanged,
             _ if written.contains('$') => PassedTarget::Whole(self.text(target)?),

@@ -20,12 +20,12 @@ pub const fn three(number: u32) -> [u8; 3] {
     ]
 }
 
-/// With three decimals.
+/// Writes seconds with three decimals.
 pub fn seconds(out: &mut Vec<u8>, duration: Duration) {
     thousandths::<1_000_000>(out, duration, || duration.as_secs_f64());
 }
 
-/// With three decimals.
+/// Writes milliseconds with three decimals.
 pub fn milliseconds(out: &mut Vec<u8>, duration: Duration) {
     thousandths::<1_000>(out, duration, || duration.as_secs_f64() * 1e3);
 }

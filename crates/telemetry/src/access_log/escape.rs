@@ -19,7 +19,7 @@ pub enum Escape {
 pub fn is_plain(value: &[u8]) -> bool {
     const ONES: u64 = u64::from_ne_bytes([1; 8]);
 
-    // Tests eight bytes at a time, and sets the high bit of each that is not plain. Only such a byte
+    // Tests eight bytes at once, and sets the high bit of each that is not plain. Only such a byte
     // carries into its neighbour.
     let marks = |word: &[u8; 8]| {
         let word = u64::from_ne_bytes(*word);
