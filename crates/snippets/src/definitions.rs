@@ -1,7 +1,8 @@
 //! What `http-snippet` defines: zones for rate limits, and variables that are looked up in a table at each use.
 
+mod table;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,10 +11,10 @@ use ipnet::IpNet;
 use portcullis_base::regex::{BoundedRegex, Bounds, Options};
 use portcullis_base::work;
 
+use self::table::{Entries, Map, Table};
 use super::access_rules::parse_network;
 use super::directives::declarations::{group_number, named_groups};
-use super::geoip::{DatabaseFile, NoData, RecordField};
-use super::locations::matches_path;
+use super::geoip::{DatabaseFile, RecordField};
 use super::rate_rules::{self, Zone};
 use super::request_text::{
     RequestText, RequestValues, replace_variables, unknown_variables, variable_names,
@@ -27,8 +28,6 @@ const MAX_DEFINITIONS: usize = 128;
 const MAX_DEPTH: usize = 8;
 /// The variables of an Ingress that one definition reads.
 const MAX_NEEDS: usize = 8;
-/// Work units.
-const LOOKUP_COST: usize = 100;
 
 /// The names of definitions that are not supported, each with the reason.
 type Refused = Vec<(String, &'static str)>;
@@ -57,30 +56,6 @@ struct Definition {
     /// as empty, so only an Ingress that assigns them can use it.
     needs: Box<[Box<str>]>,
     table: Table,
-}
-
-/// Maps the value of `source` to the value of a variable.
-#[derive(Debug)]
-struct Table {
-    source: RequestText,
-    default: RequestText,
-    entries: Entries,
-}
-
-#[derive(Debug)]
-enum Entries {
-    Map(Map),
-    /// The networks, and the lengths of their prefixes.
-    Geo(HashMap<IpNet, RequestText>, BTreeSet<u8>),
-    Database(RecordField),
-}
-
-#[derive(Debug, Default)]
-struct Map {
-    /// In lower case. With `has_hostnames`, also `*.example.com` and `www.example.*`.
-    texts: HashMap<String, RequestText>,
-    has_hostnames: bool,
-    patterns: Vec<(BoundedRegex, RequestText)>,
 }
 
 impl Definitions {
@@ -413,29 +388,7 @@ impl Definitions {
 impl Defined for Definitions {
     fn value(&self, name: &str, request: &RequestValues<'_>) -> Option<Vec<u8>> {
         work::spend(8 * self.all.len());
-        let table = &self.find(name)?.table;
-        let source = table.source.fill(request);
-
-        let found = match &table.entries {
-            Entries::Map(map) => map.find(&source, table.source.is_path()),
-            Entries::Geo(networks, lengths) => {
-                longest_prefix_match(networks, lengths, &source).map(|value| (value, Vec::new()))
-            }
-            Entries::Database(field) => match field.find(&source) {
-                Ok(Some(value)) => return Some(value.into_bytes()),
-                Ok(None) => None,
-                Err(NoData) => {
-                    if let Some(lacks_data) = request.lacks_data {
-                        lacks_data.set(true);
-                    }
-                    None
-                }
-            },
-        };
-
-        let (value, groups) = found.unwrap_or((&table.default, Vec::new()));
-        let value = value.with_variables(request).fill_groups(&groups);
-        Some(value.into_bytes())
+        Some(self.find(name)?.table.look_up(request))
     }
 }
 
@@ -500,94 +453,4 @@ fn inputs(directive: &Directive) -> impl Iterator<Item = &str> {
     };
     let values = entries.iter().flat_map(|entry| &entry.arguments);
     sources.chain(values).flat_map(|text| variable_names(text))
-}
-
-fn longest_prefix_match<'a>(
-    networks: &'a HashMap<IpNet, RequestText>,
-    lengths: &BTreeSet<u8>,
-    address: &str,
-) -> Option<&'a RequestText> {
-    // As in nginx, an invalid address counts as 255.255.255.255.
-    let address = address
-        .parse()
-        .unwrap_or(IpAddr::from([255; 4]))
-        .to_canonical();
-    work::spend(LOOKUP_COST * lengths.len());
-    lengths
-        .iter()
-        .rev()
-        .find_map(|length| networks.get(&IpNet::new(address, *length).ok()?.trunc()))
-}
-
-impl Map {
-    fn insert_text(&mut self, key: &str, value: RequestText) {
-        let key = key.strip_prefix('\\').unwrap_or(key).to_ascii_lowercase();
-        // Among host names, `.example.com` stands for `example.com` and `*.example.com`.
-        if self.has_hostnames
-            && let Some(domain) = key.strip_prefix('.')
-        {
-            self.texts.insert(domain.into(), value.clone());
-            self.texts.insert(format!("*{key}"), value);
-        } else {
-            self.texts.insert(key, value);
-        }
-    }
-
-    /// A plain key precedes the wildcards, and those precede the regular expressions, whose groups are returned too.
-    fn find(&self, source: &str, is_path: bool) -> Option<(&RequestText, Vec<String>)> {
-        if let Some(value) = self.by_text(&source.to_ascii_lowercase()) {
-            return Some((value, Vec::new()));
-        }
-
-        // nginx does not try regular expressions on an empty value.
-        if source.is_empty() {
-            return None;
-        }
-
-        for (pattern, value) in &self.patterns {
-            if work::is_exhausted() {
-                break;
-            }
-            let matches = if is_path {
-                matches_path(pattern, source)
-            } else {
-                pattern.is_match(source.as_bytes())
-            };
-            if matches {
-                return Some((value, pattern.groups(source).unwrap_or_default()));
-            }
-        }
-        None
-    }
-
-    fn by_text(&self, source: &str) -> Option<&RequestText> {
-        if !self.has_hostnames {
-            return self.get(source);
-        }
-
-        let name = source.strip_suffix('.').unwrap_or(source);
-        if let Some(value) = self.get(name) {
-            return Some(value);
-        }
-
-        // The longest `*.example.com` comes first, then the longest `www.example.*`.
-        let splits = name.match_indices('.').map(|(at, _)| name.split_at(at));
-        let leading = splits.clone().map(|(_, end)| format!("*{end}"));
-        let trailing = splits.rev().map(|(start, _)| format!("{start}.*"));
-        let mut wildcards = leading.chain(trailing);
-        while !work::is_exhausted() {
-            if let Some(value) = self.get(&wildcards.next()?) {
-                return Some(value);
-            }
-        }
-        None
-    }
-
-    #[inline]
-    fn get(&self, key: &str) -> Option<&RequestText> {
-        if !work::spend(LOOKUP_COST + key.len()) {
-            return None;
-        }
-        self.texts.get(key)
-    }
 }

@@ -1,0 +1,157 @@
+//! Looks up the value of a `map`, `geo` or `geoip2` variable for a request.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+use portcullis_base::regex::BoundedRegex;
+use portcullis_base::work;
+
+use crate::geoip::{NoData, RecordField};
+use crate::locations::matches_path;
+use crate::request_text::{RequestText, RequestValues};
+
+/// Work units.
+const LOOKUP_COST: usize = 100;
+
+/// Maps the value of `source` to the value of a variable.
+#[derive(Debug)]
+pub(super) struct Table {
+    pub source: RequestText,
+    pub default: RequestText,
+    pub entries: Entries,
+}
+
+#[derive(Debug)]
+pub(super) enum Entries {
+    Map(Map),
+    /// The networks, and the lengths of their prefixes.
+    Geo(HashMap<IpNet, RequestText>, BTreeSet<u8>),
+    Database(RecordField),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Map {
+    /// In lower case. With `has_hostnames`, also `*.example.com` and `www.example.*`.
+    pub texts: HashMap<String, RequestText>,
+    pub has_hostnames: bool,
+    pub patterns: Vec<(BoundedRegex, RequestText)>,
+}
+
+impl Table {
+    #[inline]
+    pub fn look_up(&self, request: &RequestValues<'_>) -> Vec<u8> {
+        let source = self.source.fill(request);
+
+        let found = match &self.entries {
+            Entries::Map(map) => map.find(&source, self.source.is_path()),
+            Entries::Geo(networks, lengths) => {
+                longest_prefix_match(networks, lengths, &source).map(|value| (value, Vec::new()))
+            }
+            Entries::Database(field) => match field.find(&source) {
+                Ok(Some(value)) => return value.into_bytes(),
+                Ok(None) => None,
+                Err(NoData) => {
+                    if let Some(lacks_data) = request.lacks_data {
+                        lacks_data.set(true);
+                    }
+                    None
+                }
+            },
+        };
+
+        let (value, groups) = found.unwrap_or((&self.default, Vec::new()));
+        let value = value.with_variables(request).fill_groups(&groups);
+        value.into_bytes()
+    }
+}
+
+fn longest_prefix_match<'a>(
+    networks: &'a HashMap<IpNet, RequestText>,
+    lengths: &BTreeSet<u8>,
+    address: &str,
+) -> Option<&'a RequestText> {
+    // As in nginx, an invalid address counts as 255.255.255.255.
+    let address = address
+        .parse()
+        .unwrap_or(IpAddr::from([255; 4]))
+        .to_canonical();
+    work::spend(LOOKUP_COST * lengths.len());
+    lengths
+        .iter()
+        .rev()
+        .find_map(|length| networks.get(&IpNet::new(address, *length).ok()?.trunc()))
+}
+
+impl Map {
+    pub fn insert_text(&mut self, key: &str, value: RequestText) {
+        let key = key.strip_prefix('\\').unwrap_or(key).to_ascii_lowercase();
+        // Among host names, `.example.com` stands for `example.com` and `*.example.com`.
+        if self.has_hostnames
+            && let Some(domain) = key.strip_prefix('.')
+        {
+            self.texts.insert(domain.into(), value.clone());
+            self.texts.insert(format!("*{key}"), value);
+        } else {
+            self.texts.insert(key, value);
+        }
+    }
+
+    /// A plain key precedes the wildcards, and those precede the regular expressions, whose groups are returned too.
+    fn find(&self, source: &str, is_path: bool) -> Option<(&RequestText, Vec<String>)> {
+        if let Some(value) = self.by_text(&source.to_ascii_lowercase()) {
+            return Some((value, Vec::new()));
+        }
+
+        // nginx does not try regular expressions on an empty value.
+        if source.is_empty() {
+            return None;
+        }
+
+        for (pattern, value) in &self.patterns {
+            if work::is_exhausted() {
+                break;
+            }
+            let matches = if is_path {
+                matches_path(pattern, source)
+            } else {
+                pattern.is_match(source.as_bytes())
+            };
+            if matches {
+                return Some((value, pattern.groups(source).unwrap_or_default()));
+            }
+        }
+        None
+    }
+
+    fn by_text(&self, source: &str) -> Option<&RequestText> {
+        if !self.has_hostnames {
+            return self.get(source);
+        }
+
+        let name = source.strip_suffix('.').unwrap_or(source);
+        if let Some(value) = self.get(name) {
+            return Some(value);
+        }
+
+        // The longest `*.example.com` comes first, then the longest `www.example.*`.
+        let splits = name.match_indices('.').map(|(at, _)| name.split_at(at));
+        let leading = splits.clone().map(|(_, end)| format!("*{end}"));
+        let trailing = splits.rev().map(|(start, _)| format!("{start}.*"));
+        let mut wildcards = leading.chain(trailing);
+        while !work::is_exhausted() {
+            if let Some(value) = self.get(&wildcards.next()?) {
+                return Some(value);
+            }
+        }
+        None
+    }
+
+    #[inline]
+    fn get(&self, key: &str) -> Option<&RequestText> {
+        if !work::spend(LOOKUP_COST + key.len()) {
+            return None;
+        }
+        self.texts.get(key)
+    }
+}
