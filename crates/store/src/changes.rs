@@ -11,8 +11,10 @@ use portcullis_snapshot::backends::clusters::ClusterKey;
 use super::objects::{Kind, ObjectName};
 use super::routes::gateway::ObjectKey;
 
+/// A host and a path that a guard protected.
 pub type GuardedPath = (HostPattern, Box<str>);
 
+/// Everything that the events since the last compile have affected.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     /// A change affects all hosts.

@@ -147,9 +147,9 @@ impl GatewayObjects {
         for cluster in clusters {
             let count = self.clusters.entry(cluster.clone()).or_default();
             match entry {
-                IndexUpdate::In => *count += 1,
-                IndexUpdate::Out if *count > 1 => *count -= 1,
-                IndexUpdate::Out => _ = self.clusters.remove(&cluster),
+                IndexUpdate::Add => *count += 1,
+                IndexUpdate::Remove if *count > 1 => *count -= 1,
+                IndexUpdate::Remove => _ = self.clusters.remove(&cluster),
             }
             changes.clusters.insert(cluster);
         }
@@ -157,7 +157,7 @@ impl GatewayObjects {
 
     fn index(&mut self, (kind, name): &ObjectKey, object: &impl Dependent, entry: IndexUpdate) {
         for dependency in object.dependencies() {
-            self.dependents.file((dependency, *kind), name, entry);
+            self.dependents.apply((dependency, *kind), name, entry);
         }
     }
 

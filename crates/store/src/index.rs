@@ -20,10 +20,11 @@ impl<K> Default for Index<K> {
 }
 
 impl<K: Ord> Index<K> {
-    pub fn file(&mut self, key: K, name: &ObjectName, entry: IndexUpdate) {
-        match entry {
-            IndexUpdate::In => self.insert(key, name.clone()),
-            IndexUpdate::Out => self.remove(&key, name),
+    /// Adds `name` under `key`, or removes it.
+    pub fn apply(&mut self, key: K, name: &ObjectName, update: IndexUpdate) {
+        match update {
+            IndexUpdate::Add => self.insert(key, name.clone()),
+            IndexUpdate::Remove => self.remove(&key, name),
         }
     }
 
@@ -35,7 +36,11 @@ impl<K: Ord> Index<K> {
     }
 
     fn remove(&mut self, key: &K, name: &ObjectName) {
-        if self.0.get_mut(key).is_some_and(|names| names.remove(name)) {
+        let Some(names) = self.0.get_mut(key) else {
+            return;
+        };
+        let is_empty = names.remove(name);
+        if is_empty {
             self.0.remove(key);
         }
     }

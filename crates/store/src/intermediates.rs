@@ -6,30 +6,43 @@
 use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
-use portcullis_certs::keys::{CaCertificate, KeyPair};
+use portcullis_certs::keys::CaCertificate;
 
 use crate::Store;
 use crate::objects::Secret;
 
-/// For one namespace. The one that was supplied first is dropped.
+/// Certificates that are kept for one namespace. Beyond that, the oldest is evicted.
 const MAX_KNOWN: usize = 32;
 /// Absent issuers that are tracked for one namespace. With more, each new certificate may be one of them.
 const MAX_WANTED: usize = 256;
 /// Certificates that are passed to the next generation.
 const MAX_USED: usize = 4096;
+/// Pools without Secrets, such as those of deleted namespaces, that are tolerated.
+const MAX_SPARE_POOLS: usize = 1024;
 
 #[derive(Default)]
 pub(crate) struct Intermediates {
     by_namespace: HashMap<Arc<str>, Pool>,
     /// Namespaces with a new certificate that one of their chains may lack.
     grown: HashSet<Arc<str>>,
+    /// The certificates that have completed a stored chain, with their namespace.
     used: Vec<(Arc<str>, CaCertificate)>,
 }
 
 #[derive(Default)]
 struct Pool {
+    /// CA certificates, the oldest first.
     known: Vec<CaCertificate>,
+    /// Hashed names of the issuers that chains lack.
     wanted: Vec<u64>,
+}
+
+impl Pool {
+    /// Whether a stored chain may lack `certificate`.
+    fn may_want(&self, certificate: &CaCertificate) -> bool {
+        let has_lost_track = self.wanted.len() >= MAX_WANTED;
+        !certificate.is_root && (has_lost_track || self.wanted.contains(&certificate.name))
+    }
 }
 
 impl Intermediates {
@@ -38,43 +51,40 @@ impl Intermediates {
         if pool.known.contains(&certificate) {
             return;
         }
-        if !certificate.is_root
-            && (pool.wanted.len() >= MAX_WANTED || pool.wanted.contains(&certificate.name))
-        {
+
+        if pool.may_want(&certificate) {
             self.grown.insert(namespace.clone());
         }
+
         if pool.known.len() >= MAX_KNOWN {
             pool.known.remove(0);
         }
         pool.known.push(certificate);
     }
 
-    /// Takes the certificates of a chain, and notes those that it lacks.
+    /// Adds the CA certificates of a chain to the pool, and records the issuers that it lacks.
     pub fn learn(&mut self, secret: &Secret) {
         let Some(pair) = secret.key_pair() else {
             return;
         };
         let namespace = &secret.metadata.name.namespace;
+
         for der in pair.certified.cert.iter().skip(1) {
-            if !self.known(namespace).iter().any(|it| it.der == *der) {
-                CaCertificate::new(der.clone())
-                    .into_iter()
-                    .for_each(|it| self.add(namespace, it));
+            let is_known = self.known(namespace).iter().any(|ca| ca.der == *der);
+            if !is_known && let Some(certificate) = CaCertificate::new(der.clone()) {
+                self.add(namespace, certificate);
             }
         }
+
         for name in pair.lineage.absent_issuers() {
-            let wanted = &mut self
-                .by_namespace
-                .entry(namespace.clone())
-                .or_default()
-                .wanted;
-            if wanted.len() < MAX_WANTED && !wanted.contains(&name) {
-                wanted.push(name);
+            let pool = self.by_namespace.entry(namespace.clone()).or_default();
+            if pool.wanted.len() < MAX_WANTED && !pool.wanted.contains(&name) {
+                pool.wanted.push(name);
             }
         }
     }
 
-    /// `None` if nothing can be added.
+    /// Returns a copy of `secret` with a longer chain, or `None` if nothing can be added.
     pub fn completed(&self, secret: &Secret) -> Option<Secret> {
         let pair = secret
             .key_pair()?
@@ -85,16 +95,14 @@ impl Intermediates {
         })
     }
 
-    /// Like [`completed`](Self::completed), for a Secret that is stored.
-    pub fn complete(&mut self, secret: &Secret) -> Option<Secret> {
+    /// Like [`completed`](Self::completed), for a Secret that will be stored. Records the added
+    /// certificates for the next generation.
+    pub fn complete_and_record(&mut self, secret: &Secret) -> Option<Secret> {
         let completed = self.completed(secret)?;
         let namespace = &secret.metadata.name.namespace;
-        let has = |pair: Option<&Arc<KeyPair>>, it: &CaCertificate| {
-            pair.is_some_and(|pair| pair.certified.cert.contains(&it.der))
-        };
+
         let known = self.by_namespace.get(namespace)?.known.iter();
-        for added in known.filter(|it| has(completed.key_pair(), it) && !has(secret.key_pair(), it))
-        {
+        for added in known.filter(|ca| has_in_chain(&completed, ca) && !has_in_chain(secret, ca)) {
             let entry = (namespace.clone(), added.clone());
             if self.used.len() < MAX_USED && !self.used.contains(&entry) {
                 self.used.push(entry);
@@ -110,6 +118,12 @@ impl Intermediates {
     }
 }
 
+fn has_in_chain(secret: &Secret, ca: &CaCertificate) -> bool {
+    secret
+        .key_pair()
+        .is_some_and(|pair| pair.certified.cert.contains(&ca.der))
+}
+
 impl Store {
     /// The certificates that have completed a chain, by namespace. The list only grows.
     pub fn used_intermediates(&self) -> &[(Arc<str>, CaCertificate)] {
@@ -118,27 +132,30 @@ impl Store {
 
     /// Completes the Secrets that were stored before their intermediates.
     pub(crate) fn complete_chains(&mut self) {
-        /// Pools without Secrets, such as those of deleted namespaces, that are tolerated.
-        const MAX_SPARE: usize = 1024;
         let grown = std::mem::take(&mut self.intermediates.grown);
         if !grown.is_empty() {
             let affected = self
                 .secrets
                 .values()
-                .filter(|it| grown.contains(&it.metadata.name.namespace));
+                .filter(|secret| grown.contains(&secret.metadata.name.namespace));
             let completed: Vec<_> = affected
-                .filter_map(|it| self.intermediates.complete(it))
+                .filter_map(|secret| self.intermediates.complete_and_record(secret))
                 .collect();
             for secret in completed {
                 self.intermediates.learn(&secret);
                 self.set_secret(&secret.metadata.name.clone(), Some(secret.into()));
             }
         }
-        if self.intermediates.by_namespace.len() > self.secrets.len() + MAX_SPARE {
+
+        self.drop_unused_pools();
+    }
+
+    fn drop_unused_pools(&mut self) {
+        if self.intermediates.by_namespace.len() > self.secrets.len() + MAX_SPARE_POOLS {
             let in_use: HashSet<_> = self
                 .secrets
                 .values()
-                .map(|it| &it.metadata.name.namespace)
+                .map(|secret| &secret.metadata.name.namespace)
                 .collect();
             self.intermediates
                 .by_namespace

@@ -2,6 +2,11 @@
 //!
 //! Sources send [`Event`]s. For each, the store records the affected hosts and backends in [`Changes`], so that the
 //! cost of a compile depends on the size of the change, not on the number of objects.
+//!
+//! Start reading at [`Store::apply`], which leads to `updates.rs` and, for a certificate, to
+//! `secrets.rs`. Before that, [`manifest`] and [`objects`] decode documents. On the way into the
+//! store, [`ingress`] and [`annotations`] translate an Ingress into [`routes`], and [`budget`]
+//! decides which version of an object is served.
 
 pub mod annotations;
 pub mod batch;
@@ -21,6 +26,7 @@ pub mod objects;
 mod policies;
 mod references;
 pub mod routes;
+mod secrets;
 pub mod shared_variables;
 mod table;
 #[cfg(test)]
@@ -97,7 +103,8 @@ impl From<StapleEvent> for Event {
     }
 }
 
-/// What a folder cannot read at present. Its last good objects stay in the store, but a new generation will lack them.
+/// The parts of a folder that cannot be read at present. Their last good objects stay in the store,
+/// but a new generation will lack them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unreadable {
     pub secrets: BTreeSet<ObjectName>,
@@ -107,37 +114,38 @@ pub struct Unreadable {
 
 #[derive(Default)]
 struct Streams {
-    tcp: Listed,
-    udp: Listed,
+    tcp: StreamList,
+    udp: StreamList,
     by_cluster: Index<ClusterKey>,
 }
 
 /// The services of one protocol, and the ConfigMap that has them.
 #[derive(Default)]
-struct Listed {
+struct StreamList {
     config_map: Option<ObjectName>,
     services: Option<Arc<StreamServices>>,
 }
 
-/// Ingresses are stored as [`RouteSet`]s.
+/// The current objects of all sources. Ingresses are stored as [`RouteSet`]s.
 #[derive(Default)]
 pub struct Store {
     annotation_options: AnnotationOptions,
-    /// From the settings.
+    /// Backends that the settings name.
     backends_of_settings: Vec<ClusterKey>,
     zone_of_node: Option<Arc<str>>,
     cluster_issuer: Option<Result<Arc<ClusterIssuer>, String>>,
     /// ConfigMaps with header fields for all routes, from the settings.
     header_maps: [Option<ObjectName>; 2],
+
     streams: Streams,
     gateways: GatewayObjects,
     authorization_policies: PolicyTable<AuthorizationPolicy>,
     config_maps: Table<ConfigMap>,
     endpoint_slices: Table<EndpointSlice>,
     routes: Table<RouteSet>,
-    /// Number of those with `service-upstream`.
+    /// Number of route sets with `service-upstream`.
     routes_by_service: usize,
-    /// Number of those with a login by OpenID Connect.
+    /// Number of route sets with a login by OpenID Connect.
     logins: usize,
     ingress_classes: Table<IngressClass>,
     plain: PlainObjects,
@@ -145,6 +153,7 @@ pub struct Store {
     pods: Table<Pod>,
     ready_policies: PolicyTable<ReadyPolicy>,
     request_authentications: PolicyTable<RequestAuthentication>,
+
     secrets: Table<Secret>,
     intermediates: intermediates::Intermediates,
     downloads: list_downloads::Downloads,
@@ -154,7 +163,6 @@ pub struct Store {
     revocations: HashMap<[u8; 32], Arc<RevocationStatus>>,
 
     routes_by_host: Index<HostPattern>,
-    /// By the host that is redirected.
     routes_by_redirected_host: Index<HostPattern>,
     routes_by_alias: Index<HostPattern>,
     /// Route sets with aliases, by their own hosts.
@@ -170,6 +178,7 @@ pub struct Store {
     /// Only Secrets whose certificate names an OCSP responder.
     secrets_by_leaf: Index<[u8; 32]>,
 
+    /// Warnings about access annotations on objects that do not support them.
     misplaced: BTreeMap<(Kind, ObjectName), Vec<Diagnostic>>,
     shared_variables: SharedVariables,
     ledger: Ledger,
@@ -177,7 +186,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Reads the annotations of ingress-nginx.
+    /// Creates an empty store that reads the annotations of ingress-nginx.
     pub fn new() -> Self {
         Self::default()
     }
@@ -201,7 +210,8 @@ impl Store {
 
     pub fn set_zone_of_node(&mut self, zone: Arc<str>) {
         self.zone_of_node = Some(zone);
-        (self.changes.zone, self.changes.all_hosts) = (true, true);
+        self.changes.zone = true;
+        self.changes.all_hosts = true;
     }
 
     /// Changes of these ConfigMaps affect all routes.
@@ -227,6 +237,7 @@ impl Store {
         self.logins + self.gateways.logins > 0
     }
 
+    /// Applies one event, and records its effects for [`take_changes`](Self::take_changes).
     pub fn apply(&mut self, event: Event) {
         match event {
             Event::Apply(object) => self.put(object),
@@ -236,9 +247,10 @@ impl Store {
                 self.changes.routes_of_files.extend(file.routes().cloned());
                 self.ledger.set_file(file);
             }
-            Event::Intermediates(namespace, all) => {
-                all.into_iter()
-                    .for_each(|certificate| self.intermediates.add(&namespace, certificate));
+            Event::Intermediates(namespace, certificates) => {
+                for certificate in certificates {
+                    self.intermediates.add(&namespace, certificate);
+                }
             }
             Event::Download(key, download) => self.set_download(key, download),
             Event::Staple(status) => self.put_staple(status),
@@ -272,14 +284,18 @@ impl Store {
         inspect: impl FnOnce(&Self, &Changes) -> R,
     ) -> R {
         let name = routes.name().clone();
+
         self.settle();
         let pending = std::mem::take(&mut self.changes);
         let before = self.routes.get(&name).cloned();
-        // Even if the store has an equal one: `inspect` needs the changes.
+
+        // The candidate is applied even if the store has an equal one: `inspect` needs the changes.
         let refusal = self.try_candidate(routes);
         let changes = std::mem::take(&mut self.changes);
         let result = inspect(self, &changes);
+
         self.set_routes(&name, before);
+
         self.ledger.set_refusal(&(Kind::Ingress, name), refusal);
         self.changes = pending;
         result
@@ -294,17 +310,13 @@ impl Store {
         let name = secret.metadata.name.clone();
         let pending = std::mem::take(&mut self.changes);
         let before = self.secrets.get(&name).cloned();
-        self.set_secret(
-            &name,
-            Some(
-                self.intermediates
-                    .completed(&secret)
-                    .unwrap_or(secret)
-                    .into(),
-            ),
-        );
+
+        let secret = self.intermediates.completed(&secret).unwrap_or(secret);
+        self.set_secret(&name, Some(secret.into()));
+
         let changes = std::mem::take(&mut self.changes);
         let result = inspect(self, &changes);
+
         self.set_secret(&name, before);
         self.changes = pending;
         result
@@ -322,15 +334,16 @@ impl Store {
             .cloned()
             .collect();
         self.unreadable = new;
-        changed.iter().for_each(|secret| self.touch_secret(secret));
+        for secret in &changed {
+            self.touch_secret(secret);
+        }
     }
 
     /// Whether OCSP or a CRL reports the leaf with this fingerprint as revoked.
     pub fn is_revoked(&self, leaf: &[u8; 32]) -> bool {
-        Verdict::of(
-            self.staple(leaf).map(Arc::as_ref),
-            self.revocation(leaf).map(Arc::as_ref),
-        ) == Verdict::Revoked
+        let ocsp = self.staple(leaf).map(Arc::as_ref);
+        let revocation = self.revocation(leaf).map(Arc::as_ref);
+        Verdict::of(ocsp, revocation) == Verdict::Revoked
     }
 
     /// Returns and resets the recorded changes. Objects that need more of the [`budget`] of their namespace, or that
@@ -365,7 +378,7 @@ impl Store {
             .filter_map(|name| self.pods.get(name))
     }
 
-    /// Sorted by name. Several pods if they use the address of their node.
+    /// Pods with this address, sorted by name. There are several if they use their node's address.
     pub fn pods_at(&self, address: &IpAddr) -> impl Iterator<Item = &Arc<Pod>> {
         self.pods_by_address
             .get(address)
@@ -436,7 +449,7 @@ impl Store {
             AllowedNamespaces::Same => own == namespace,
             AllowedNamespaces::Selected(selector) => self
                 .namespace(namespace)
-                .is_some_and(|it| selector.selects(&it.labels())),
+                .is_some_and(|object| selector.selects(&object.labels())),
             AllowedNamespaces::None => false,
         }
     }
@@ -540,12 +553,10 @@ impl Store {
 
     /// All hosts of route sets and PEM files.
     pub fn hosts(&self) -> BTreeSet<HostPattern> {
-        let of_routes = self
-            .routes_by_host
+        self.routes_by_host
             .keys()
-            .chain(self.routes_by_redirected_host.keys());
-        let of_routes = of_routes.chain(self.routes_by_alias.keys());
-        of_routes
+            .chain(self.routes_by_redirected_host.keys())
+            .chain(self.routes_by_alias.keys())
             .chain(self.pem_pairs_by_name.keys())
             .cloned()
             .collect()

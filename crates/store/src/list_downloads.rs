@@ -21,25 +21,29 @@ pub type ListKey = (ObjectKey, Arc<str>);
 
 pub(crate) type Downloads = BTreeMap<ListKey, Download>;
 
+/// The state of the downloads from one URL.
 #[derive(Clone, Debug, Default)]
 pub struct Download {
-    /// The newest one so far.
+    /// The newest list so far.
     pub list: Option<Arc<RevocationList>>,
     /// Why the last attempt failed.
     pub error: Option<Arc<str>>,
 }
 
 impl Store {
-    /// Empty if the object has no such annotation.
+    /// The CRL URLs in the annotation of an object. Empty if it has no such annotation.
     pub fn list_urls(&self, (kind, name): &ObjectKey) -> Result<Vec<Arc<str>>, AuthoritiesError> {
         let metadata = match kind {
-            Kind::Secret => self.secret(name).map(|it| &it.metadata),
-            Kind::ConfigMap => self.config_map(name).map(|it| &it.metadata),
-            _ => self.cluster_trust_bundle(name).map(|it| &it.metadata),
+            Kind::Secret => self.secret(name).map(|secret| &secret.metadata),
+            Kind::ConfigMap => self.config_map(name).map(|map| &map.metadata),
+            _ => self
+                .cluster_trust_bundle(name)
+                .map(|bundle| &bundle.metadata),
         };
-        metadata
-            .map_or(Ok(Vec::new()), urls)
-            .map_err(AuthoritiesError::Annotation)
+        let Some(metadata) = metadata else {
+            return Ok(Vec::new());
+        };
+        urls(metadata).map_err(AuthoritiesError::Annotation)
     }
 
     pub fn download(&self, key: &ListKey) -> Option<&Download> {
@@ -50,7 +54,8 @@ impl Store {
         self.downloads.iter()
     }
 
-    /// `own` are the authorities in `objects`. If one of those names URLs, each issuer needs a list.
+    /// Adds the downloaded lists to `own`, the authorities in `objects`. If one of the objects
+    /// names URLs, each issuer needs a list.
     pub fn with_downloads(
         &self,
         own: &Arc<ClientAuthorities>,
@@ -66,17 +71,20 @@ impl Store {
                 awaits_list |= urls
                     .into_iter()
                     .any(|url| self.list_at(&object, url).is_none());
-                lists.extend(self.downloads_of(&object).filter_map(|it| it.list.clone()));
+                lists.extend(
+                    self.downloads_of(&object)
+                        .filter_map(|download| download.list.clone()),
+                );
             }
         }
-        Ok(if has_urls {
-            own.with_lists(lists, awaits_list).into()
-        } else {
-            own.clone()
-        })
+
+        if !has_urls {
+            return Ok(own.clone());
+        }
+        Ok(own.with_lists(lists, awaits_list).into())
     }
 
-    /// Also those of earlier URLs.
+    /// All downloads for an object, including those from URLs that it named earlier.
     fn downloads_of<'a>(&'a self, object: &'a ObjectKey) -> impl Iterator<Item = &'a Download> {
         let from = self.downloads.range((object.clone(), Arc::from(""))..);
         from.take_while(move |(key, _)| key.0 == *object)
@@ -90,16 +98,18 @@ impl Store {
     /// Whether a list that is no longer renewed may still hold the latest revocations: its object has a mistake, or the new
     /// URLs have not caught up with it.
     pub fn still_needs(&self, (object, url): &ListKey, list: &RevocationList) -> bool {
+        let Ok(urls) = self.list_urls(object) else {
+            return true;
+        };
+
         let is_behind = |other: &Arc<str>| {
             self.list_at(object, other.clone())
-                .is_none_or(|it| list.replaces(it))
+                .is_none_or(|downloaded| list.replaces(downloaded))
         };
-        self.list_urls(object).map_or(true, |urls| {
-            urls.contains(url) || urls.iter().any(is_behind)
-        })
+        urls.contains(url) || urls.iter().any(is_behind)
     }
 
-    /// For clients and backends. `None` without a `ca.crt`.
+    /// The CAs of a Secret that verify clients and backends. `None` without a `ca.crt`.
     pub fn authorities_of(
         &self,
         secret: &Secret,
@@ -115,7 +125,8 @@ impl Store {
     }
 
     pub(crate) fn set_download(&mut self, key: ListKey, download: Option<Download>) {
-        self.touch_references(key.0.0, &key.0.1);
+        let ((kind, name), _url) = &key;
+        self.touch_references(*kind, name);
         match download {
             Some(download) => self.downloads.insert(key, download),
             None => self.downloads.remove(&key),
@@ -123,7 +134,9 @@ impl Store {
     }
 }
 
+/// Parses the annotation with CRL URLs.
 fn urls(metadata: &Metadata) -> Result<Vec<Arc<str>>, String> {
+    // Ignoring a misspelled annotation would silently turn revocation checks off.
     if let Some(key) = metadata
         .annotations
         .keys()
@@ -137,6 +150,7 @@ fn urls(metadata: &Metadata) -> Result<Vec<Arc<str>>, String> {
     let Some(text) = metadata.annotations.get(ANNOTATION) else {
         return Ok(Vec::new());
     };
+
     let urls: Vec<_> = text
         .split([',', ' ', '\t', '\r', '\n'])
         .filter(|url| !url.is_empty())
@@ -147,6 +161,7 @@ fn urls(metadata: &Metadata) -> Result<Vec<Arc<str>>, String> {
             "{ANNOTATION} must be a text with 1 to {MAX_URLS} URLs, separated by commas"
         ));
     }
+
     let check = |(at, url): (usize, &str)| match HttpUrl::parse(url) {
         Ok(_) => Ok(url.into()),
         Err(error) => Err(format!(

@@ -7,13 +7,14 @@ use super::objects::{
     AuthorizationPolicy, ObjectName, PeerAuthentication, ReadyPolicy, RequestAuthentication,
 };
 
+/// A mesh policy of any kind.
 pub trait Policy: PartialEq {
     fn name(&self) -> &ObjectName;
     /// Whether this version is invalid.
     fn refused(&self) -> bool;
 }
 
-/// Sorted by name.
+/// The policies of one kind, sorted by name.
 #[derive(Debug)]
 pub struct PolicyTable<T> {
     active: BTreeMap<ObjectName, T>,
@@ -48,7 +49,9 @@ impl<T: Policy> PolicyTable<T> {
     pub(super) fn put(&mut self, new: T) -> bool {
         let name = new.name().clone();
         match self.active.get(&name) {
+            // The last good version stays active.
             Some(old) if new.refused() && !old.refused() => self.outdated.insert(name),
+            // Nothing changed, or an invalid edit was reverted.
             Some(old) if *old == new => self.outdated.remove(&name),
             _ => {
                 self.outdated.remove(&name);
@@ -70,7 +73,9 @@ impl<T: Policy> PolicyTable<T> {
 
     pub(super) fn remove(&mut self, name: &ObjectName) -> bool {
         self.outdated.remove(name);
-        self.unreadable.remove(name) | self.active.remove(name).is_some()
+        let was_unreadable = self.unreadable.remove(name);
+        let was_active = self.active.remove(name).is_some();
+        was_unreadable || was_active
     }
 }
 

@@ -10,23 +10,24 @@ use crate::routes::RouteSet;
 
 /// Backends of the rules. `by_service` is always `false` here; `compile` decides about it.
 pub(super) fn clusters_of(set: &RouteSet) -> BTreeSet<ClusterKey> {
-    // All rules have the options of the set. The locations of its snippets forward requests without any rule.
-    let has_requests = set.rules().next().is_some() || !set.effects.passed.is_empty();
-    let others = set
-        .effects
-        .other_services()
-        .filter(|_| has_requests)
-        .map(|(_, backend)| backend);
-    let backends = set
+    let mut clusters: BTreeSet<_> = set
         .backends()
-        .chain(others)
-        .map(|backend| backend.cluster(false));
+        .map(|backend| backend.cluster(false))
+        .collect();
+
+    // All rules have the options of the set. The locations of its snippets forward requests
+    // without any rule.
+    let has_requests = set.rules().next().is_some() || !set.effects.passed.is_empty();
+    if has_requests {
+        let others = set.effects.other_services();
+        clusters.extend(others.map(|(_, backend)| backend.cluster(false)));
+    }
+
     let fallbacks = set
         .rules()
         .filter_map(|rule| rule.effects.backend.fallback.as_ref());
-    backends
-        .chain(fallbacks.map(ClusterKey::default_of))
-        .collect()
+    clusters.extend(fallbacks.map(ClusterKey::default_of));
+    clusters
 }
 
 /// The Service of the endpoints.

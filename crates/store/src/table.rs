@@ -5,20 +5,21 @@ use std::sync::Arc;
 use ahash::HashMap;
 use portcullis_base::names::object::ObjectName;
 
+/// The current version of each object.
 pub struct Table<T>(HashMap<ObjectName, Arc<T>>);
 
 /// Whether an object is added to or removed from a table and its indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IndexUpdate {
-    In,
-    Out,
+    Add,
+    Remove,
 }
 
 impl IndexUpdate {
     pub fn count(self, total: &mut usize) {
         match self {
-            Self::In => *total += 1,
-            Self::Out => *total -= 1,
+            Self::Add => *total += 1,
+            Self::Remove => *total -= 1,
         }
     }
 }
@@ -53,8 +54,8 @@ impl<T> Table<T> {
             Some(new) => self.0.insert(name.clone(), new.clone()),
             None => self.0.remove(name),
         };
-        let old = old.map(|old| (old, IndexUpdate::Out));
-        old.into_iter().chain(new.map(|new| (new, IndexUpdate::In)))
+        let old = old.map(|old| (old, IndexUpdate::Remove));
+        old.into_iter().chain(new.map(|new| (new, IndexUpdate::Add)))
     }
 }
 
@@ -65,7 +66,9 @@ impl<T: PartialEq> Table<T> {
 
     /// Like [`replace`](Self::replace), for objects without indexes. Returns whether anything changed.
     pub(super) fn set(&mut self, name: &ObjectName, new: Option<T>) -> bool {
-        self.get(name).map(Arc::as_ref) != new.as_ref()
-            && self.replace(name, new.map(Arc::new)).next().is_some()
+        if self.get(name).map(Arc::as_ref) == new.as_ref() {
+            return false;
+        }
+        self.replace(name, new.map(Arc::new)).next().is_some()
     }
 }

@@ -1,21 +1,22 @@
 //! Updates of the store. The setter of each kind adds, replaces or removes an object, maintains the indexes and
 //! records the changes.
+//!
+//! `put_*` takes an object as a source sent it. `set_*` stores or removes it; its loop runs once
+//! for the old version and once for the new one. `touch_*` marks the users of an object as changed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::names::HostPattern;
-use portcullis_certs::ocsp::OcspStatus;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 
 use super::budget::Version;
 use super::index::Index;
 use super::objects::{
-    ConfigMap, EndpointSlice, IngressClass, Kind, Object, ObjectName, Pod, PortProtocol, Secret,
-    Service,
+    ConfigMap, EndpointSlice, IngressClass, Kind, Object, ObjectName, Pod, PortProtocol, Service,
 };
-use super::references::{clusters_of, pem_hosts, service_of, staplable_leaf};
+use super::references::{clusters_of, service_of};
 use super::table::{IndexUpdate, Table};
 use super::{REVOCATION_LISTS, ROOT_CERTIFICATES, Store, gateways};
 use crate::annotations::misplaced;
@@ -24,18 +25,23 @@ use crate::routes::streams::{self, StreamService, StreamServices};
 use crate::routes::{Class, Reference, RouteSet};
 
 impl Store {
+    /// Adds or replaces an object.
     pub(super) fn put(&mut self, object: Object) {
         let kind = object.kind();
         let name = object.metadata().name.clone();
+
+        // The source accepted this version, so an earlier refusal or closure no longer applies.
         if kind == Kind::Ingress || kind.is_route() {
             self.ledger.closing.remove(&(kind, name.clone()));
         } else {
             self.set_refusal(&(kind, name.clone()), None);
         }
+
         // Often only the status changed, which the store does not keep.
         if self.has(&object) {
             return;
         }
+
         self.set_misplaced((kind, name.clone()), misplaced_on(&object));
         match object {
             Object::AuthorizationPolicy(new) => {
@@ -90,6 +96,7 @@ impl Store {
     pub(super) fn remove(&mut self, kind: Kind, name: &ObjectName) {
         self.forget(&(kind, name.clone()));
         self.set_misplaced((kind, name.clone()), Vec::new());
+
         match kind {
             Kind::Authorization => self.changes.policies |= self.ready_policies.remove(name),
             Kind::AuthorizationPolicy => {
@@ -131,51 +138,55 @@ impl Store {
     }
 
     fn set_pod(&mut self, name: &ObjectName, new: Option<Arc<Pod>>) {
-        for (pod, entry) in self.pods.replace(name, new) {
+        for (pod, update) in self.pods.replace(name, new) {
             for address in &pod.addresses {
-                self.pods_by_address.file(*address, name, entry);
+                self.pods_by_address.apply(*address, name, update);
                 self.changes.pods.insert(*address);
             }
+
             if !pod.listed.is_empty() {
                 self.changes.policies = true;
-                match entry {
-                    IndexUpdate::In => self.listing_pods.insert(name.clone()),
-                    IndexUpdate::Out => self.listing_pods.remove(name),
+                match update {
+                    IndexUpdate::Add => self.listing_pods.insert(name.clone()),
+                    IndexUpdate::Remove => self.listing_pods.remove(name),
                 };
             }
         }
     }
 
     fn set_config_map(&mut self, name: &ObjectName, new: Option<Arc<ConfigMap>>) {
-        for (map, entry) in self.config_maps.replace(name, new) {
+        for (map, update) in self.config_maps.replace(name, new) {
             if self.streams.tcp.config_map.as_ref() == Some(name) {
-                self.streams.tcp.services = self.translate_services(&map, PortProtocol::Tcp, entry);
+                self.streams.tcp.services =
+                    self.translate_services(&map, PortProtocol::Tcp, update);
             }
             if self.streams.udp.config_map.as_ref() == Some(name) {
-                self.streams.udp.services = self.translate_services(&map, PortProtocol::Udp, entry);
+                self.streams.udp.services =
+                    self.translate_services(&map, PortProtocol::Udp, update);
             }
+
             self.changes.trust |= is_about_trust(&map);
             self.changes.all_hosts |= self.header_maps.iter().flatten().any(|used| used == name);
             self.touch_references(Kind::ConfigMap, name);
         }
     }
 
-    /// Indexes the services of a ConfigMap. `None` removes them.
+    /// Updates the index of a ConfigMap's services. Returns them unless they are being removed.
     fn translate_services(
         &mut self,
         config_map: &ConfigMap,
         protocol: PortProtocol,
-        entry: IndexUpdate,
+        update: IndexUpdate,
     ) -> Option<Arc<StreamServices>> {
         let services = streams::translate(&config_map.metadata.name, &config_map.data, protocol);
         for cluster in services.services.iter().map(StreamService::cluster) {
             self.changes.clusters.insert(cluster.clone());
             self.streams
                 .by_cluster
-                .file(cluster, &services.config_map, entry);
+                .apply(cluster, &services.config_map, update);
         }
         self.changes.streams = true;
-        (entry == IndexUpdate::In).then(|| services.into())
+        (update == IndexUpdate::Add).then(|| services.into())
     }
 
     fn set_plain(&mut self, kind: Kind, name: &ObjectName, new: Option<Object>) {
@@ -198,28 +209,27 @@ impl Store {
         {
             return;
         }
+
         let is_affected = |set: &&Arc<RouteSet>| match &set.class {
             Class::Named(class) => **class == *name.name,
             Class::Annotated(_) => false,
             Class::None => versions.iter().any(|class| class.default),
         };
-        for set in self
-            .routes
-            .values()
-            .filter(is_affected)
-            .cloned()
-            .collect::<Vec<_>>()
-        {
+        let affected: Vec<_> = self.routes.values().filter(is_affected).cloned().collect();
+
+        // Storing a route set again marks all its hosts and backends as changed.
+        for set in affected {
             self.set_routes(set.name(), Some(set.clone()));
         }
     }
 
     fn set_service(&mut self, name: &ObjectName, new: Option<Arc<Service>>) {
-        for (service, entry) in self.services.replace(name, new) {
+        for (service, update) in self.services.replace(name, new) {
             for address in &service.addresses {
-                self.services_by_address.file(*address, name, entry);
+                self.services_by_address.apply(*address, name, update);
                 self.changes.services.insert(*address);
             }
+
             self.touch_service(name);
             self.gateways
                 .touch((Kind::Service, name.clone()), &mut self.changes);
@@ -231,159 +241,123 @@ impl Store {
     }
 
     fn set_endpoint_slice(&mut self, name: &ObjectName, new: Option<Arc<EndpointSlice>>) {
-        let after = new.as_deref().and_then(service_of);
-        let old = self
+        let new_service = new.as_deref().and_then(service_of);
+        let old_service = self
             .endpoint_slices
             .replace(name, new)
-            .find(|(_, entry)| *entry == IndexUpdate::Out);
-        let before = old.and_then(|(old, _)| service_of(&old));
-        let has_moved = before != after;
-        for (service, entry) in [
-            (before.filter(|_| has_moved), IndexUpdate::Out),
-            (after, IndexUpdate::In),
-        ] {
-            let Some(service) = service else { continue };
-            self.touch_service(&service);
-            self.gateways
-                .touch((Kind::EndpointSlice, service.clone()), &mut self.changes);
+            .find(|(_, update)| *update == IndexUpdate::Remove)
+            .and_then(|(old, _)| service_of(&old));
+        let has_moved = old_service != new_service;
+
+        if has_moved && let Some(service) = old_service {
+            self.touch_endpoints(&service);
+            self.slices_by_service.apply(service, name, IndexUpdate::Remove);
+        }
+        if let Some(service) = new_service {
+            self.touch_endpoints(&service);
             if has_moved {
-                self.slices_by_service.file(service, name, entry);
+                self.slices_by_service.apply(service, name, IndexUpdate::Add);
             }
         }
     }
 
-    fn put_secret(&mut self, name: &ObjectName, new: Secret) {
-        // The pool may have dropped the previous chain.
-        self.secrets
-            .get(name)
-            .into_iter()
-            .for_each(|old| self.intermediates.learn(old));
-        let new = self.intermediates.complete(&new).unwrap_or(new);
-        self.intermediates.learn(&new);
-        self.set_secret(name, Some(new.into()));
-    }
-
-    pub(super) fn set_secret(&mut self, name: &ObjectName, new: Option<Arc<Secret>>) {
-        for (secret, entry) in self.secrets.replace(name, new) {
-            for host in pem_hosts(&secret) {
-                self.changes.certificates.insert(host.clone());
-                self.pem_pairs_by_name.file(host, name, entry);
-            }
-            if let Some(leaf) = staplable_leaf(&secret) {
-                self.secrets_by_leaf.file(leaf, name, entry);
-            }
-            self.touch_secret(name);
-        }
-    }
-
+    /// Replaces or removes the routes of an Ingress.
     pub(super) fn set_routes(&mut self, name: &ObjectName, new: Option<Arc<RouteSet>>) {
-        for (set, entry) in self.routes.replace(name, new) {
+        for (set, update) in self.routes.replace(name, new) {
             if set
                 .rules()
                 .any(|rule| rule.effects.backend.by_service == Some(true))
             {
-                entry.count(&mut self.routes_by_service);
+                update.count(&mut self.routes_by_service);
             }
             if set.effects.oidc.is_some() {
-                entry.count(&mut self.logins);
+                update.count(&mut self.logins);
             }
             self.shared_variables.touch(&set);
-            let effects = &set.host_effects;
-            self.changes
-                .hosts
-                .extend(aliases_of(&self.aliasing_by_host, &self.routes, &set));
-            for host in set.hosts.iter().map(|rules| &rules.host) {
-                if !effects.aliases.is_empty() {
-                    self.aliasing_by_host.file(host.clone(), name, entry);
-                }
-                self.changes.hosts.insert(host.clone());
-                self.routes_by_host.file(host.clone(), name, entry);
-            }
-            for host in &effects.aliases {
-                self.changes.hosts.insert(host.clone());
-                self.routes_by_alias.file(host.clone(), name, entry);
-            }
-            for host in &effects.redirected {
-                self.changes.hosts.insert(host.clone());
-                self.routes_by_redirected_host
-                    .file(host.clone(), name, entry);
-            }
+
+            self.index_hosts(name, &set, update);
             for reference in &set.references {
                 self.routes_by_reference
-                    .file(reference.clone(), name, entry);
+                    .apply(reference.clone(), name, update);
             }
             for cluster in clusters_of(&set) {
                 self.changes.clusters.insert(cluster.clone());
-                self.routes_by_cluster.file(cluster, name, entry);
+                self.routes_by_cluster.apply(cluster, name, update);
             }
+
             self.changes.ingresses.insert(name.clone());
         }
     }
 
-    /// Hosts may wait for a new state of their certificate's OCSP status. If only the staple changed, no host is
-    /// affected.
-    pub(super) fn put_staple(&mut self, status: Arc<OcspStatus>) {
-        let leaf = status.fingerprint;
-        let before = self.staples.insert(leaf, status.clone());
-        if before.as_ref() == Some(&status) {
-            return;
+    /// Indexes the hosts, aliases and redirected hosts of a route set, and marks them as changed.
+    fn index_hosts(&mut self, name: &ObjectName, set: &RouteSet, update: IndexUpdate) {
+        // An alias serves all routes of its host, even if another Ingress declares the alias.
+        self.changes
+            .hosts
+            .extend(aliases_of(&self.aliasing_by_host, &self.routes, set));
+
+        let effects = &set.host_effects;
+        for host in set.hosts.iter().map(|rules| &rules.host) {
+            if !effects.aliases.is_empty() {
+                self.aliasing_by_host.apply(host.clone(), name, update);
+            }
+            self.changes.hosts.insert(host.clone());
+            self.routes_by_host.apply(host.clone(), name, update);
         }
-        self.changes.staples.insert(leaf);
-        if before.is_none_or(|before| before.state != status.state) {
-            let secrets: Vec<_> = self.secrets_by_leaf.get(&leaf).cloned().collect();
-            secrets.iter().for_each(|secret| self.touch_secret(secret));
+        for host in &effects.aliases {
+            self.changes.hosts.insert(host.clone());
+            self.routes_by_alias.apply(host.clone(), name, update);
+        }
+        for host in &effects.redirected {
+            self.changes.hosts.insert(host.clone());
+            self.routes_by_redirected_host
+                .apply(host.clone(), name, update);
         }
     }
 
+    fn touch_endpoints(&mut self, service: &ObjectName) {
+        self.touch_service(service);
+        self.gateways
+            .touch((Kind::EndpointSlice, service.clone()), &mut self.changes);
+    }
+
+    /// Marks the backends of a Service as changed, for each of its ports that is in use.
     fn touch_service(&mut self, service: &ObjectName) {
         self.changes.mesh_services.insert(service.clone());
-        self.changes
-            .clusters
-            .extend(self.gateways.clusters_of(service).cloned());
+
+        let changed = &mut self.changes.clusters;
+        let is_of_service = |key: &&ClusterKey| key.service == *service;
+        changed.extend(self.gateways.clusters_of(service).cloned());
         for index in [&self.routes_by_cluster, &self.streams.by_cluster] {
-            let clusters = index.range(ClusterKey::first_of(service));
-            self.changes
-                .clusters
-                .extend(clusters.take_while(|key| key.service == *service).cloned());
+            // Keys sort by Service first, so those of one Service are adjacent.
+            let keys = index.range(ClusterKey::first_of(service));
+            changed.extend(keys.take_while(is_of_service).cloned());
         }
-        self.changes.clusters.extend(
+        changed.extend(
             self.backends_of_settings
                 .iter()
-                .filter(|key| key.service == *service)
+                .filter(is_of_service)
                 .cloned(),
         );
-    }
-
-    pub(super) fn touch_secret(&mut self, secret: &ObjectName) {
-        self.touch_references(Kind::Secret, secret);
-        self.changes.policies |= self
-            .request_authentications
-            .active()
-            .any(|it| it.ca_secret().as_ref() == Some(secret));
-        let pem_hosts = self.secrets.get(secret).map(|secret| pem_hosts(secret));
-        self.changes
-            .certificates
-            .extend(pem_hosts.into_iter().flatten());
-        self.changes.secrets.insert(secret.clone());
     }
 
     /// Records the changes for all route sets that refer to an object.
     pub(super) fn touch_references(&mut self, kind: Kind, name: &ObjectName) {
         self.gateways.touch((kind, name.clone()), &mut self.changes);
+
         for used_for in [Use::Certificates, Use::Routes] {
             let reference = Reference {
                 kind,
                 name: name.clone(),
                 used_for,
             };
-            for set in self
-                .routes_by_reference
-                .get(&reference)
-                .filter_map(|name| self.routes.get(name))
-            {
+            let referrers = self.routes_by_reference.get(&reference);
+
+            for set in referrers.filter_map(|name| self.routes.get(name)) {
                 let hosts = set.hosts.iter().map(|rules| rules.host.clone());
                 let hosts = hosts.chain(aliases_of(&self.aliasing_by_host, &self.routes, set));
                 match used_for {
+                    // A rotation replaces the certificates of a host, and keeps its routes.
                     Use::Certificates => {
                         self.changes.certificates.extend(hosts);
                         self.changes
@@ -409,6 +383,7 @@ fn misplaced_on(object: &Object) -> Vec<Diagnostic> {
     ) {
         return Vec::new();
     }
+
     let metadata = object.metadata();
     let about = ObjectRef::new(object.kind(), &metadata.name);
     let mut found = misplaced::wrong_object(&about, &metadata.annotations, &metadata.labels);

@@ -1,3 +1,5 @@
+//! Decoding of Secrets: key pairs, CAs, session ticket keys and credentials.
+
 mod oidc;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,7 +72,7 @@ pub struct UserLists {
     pub key_set: Option<Result<Arc<KeySet>, KeySetError>>,
 }
 
-/// In PEM.
+/// Trust anchors and their revocation lists, in PEM.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authorities {
     /// `root-cert.pem`, or `ca.crt` if there is no `tls.crt`.
@@ -165,24 +167,16 @@ impl Secret {
 
     /// A certificate that is served for its own DNS names.
     pub fn from_pair(metadata: Metadata, pair: Result<Arc<KeyPair>, KeyPairError>) -> Self {
-        let pair = Some(pair);
-        let kind = shared_name("kubernetes.io/tls");
-        let origin = SecretOrigin::PemPair;
-        let fields = PairFields::default();
-        let ticket_keys = None;
-        let authorities = None;
-        let client_ca = None;
-        let users = None;
         Self {
             metadata,
-            kind,
-            origin,
-            pair,
-            fields,
-            ticket_keys,
-            authorities,
-            client_ca,
-            users,
+            kind: shared_name("kubernetes.io/tls"),
+            origin: SecretOrigin::PemPair,
+            pair: Some(pair),
+            fields: PairFields::default(),
+            ticket_keys: None,
+            authorities: None,
+            client_ca: None,
+            users: None,
             account: None,
         }
     }
@@ -192,49 +186,43 @@ impl Secret {
         self.origin == SecretOrigin::PemPair
     }
 
-    /// `None` if it has no usable one.
+    /// The certificate and its key, if the Secret has a usable pair.
     pub fn key_pair(&self) -> Option<&Arc<KeyPair>> {
         self.pair.as_ref()?.as_ref().ok()
     }
 
     /// Problems of the certificate and key.
     pub fn diagnostics(&self) -> Vec<Diagnostic> {
-        let diagnostic = |severity, field, reason, message| {
+        let diagnostic = |severity, part, reason, message| {
             let object = ObjectRef::new(Kind::Secret, &self.metadata.name);
-            Diagnostic::new(severity, object, field, reason, message)
+            Diagnostic::new(severity, object, self.fields.of(part), reason, message)
         };
+
         match &self.pair {
             None => Vec::new(),
-            Some(Err(error)) => {
-                let field = self.fields.of(error.part());
-                vec![diagnostic(
-                    Severity::Error,
-                    field,
-                    error.reason(),
-                    error.to_string(),
-                )]
-            }
-            Some(Ok(pair)) => {
-                // One file may have both; in a Secret, a key in `tls.crt` is a mistake. Files of the mesh have no
-                // namespace.
-                let is_file =
-                    self.origin == SecretOrigin::PemPair || self.metadata.name.namespace.is_empty();
-                let is_expected = |warning: &&KeyPairWarning| {
-                    is_file && matches!(warning, KeyPairWarning::KeyAmongCertificates { .. })
-                };
-                let warnings = pair.warnings.iter().filter(|warning| !is_expected(warning));
-                warnings
-                    .map(|it| {
-                        diagnostic(
-                            Severity::Warning,
-                            self.fields.of(it.part()),
-                            it.reason(),
-                            it.to_string(),
-                        )
-                    })
-                    .collect()
-            }
+            Some(Err(error)) => vec![diagnostic(
+                Severity::Error,
+                error.part(),
+                error.reason(),
+                error.to_string(),
+            )],
+            Some(Ok(pair)) => pair
+                .warnings
+                .iter()
+                .filter(|warning| !self.expects(warning))
+                .map(|warning| {
+                    let message = warning.to_string();
+                    diagnostic(Severity::Warning, warning.part(), warning.reason(), message)
+                })
+                .collect(),
         }
+    }
+
+    /// A file may hold both certificate and key. In a Secret, a key in `tls.crt` is a mistake.
+    fn expects(&self, warning: &KeyPairWarning) -> bool {
+        // Files of the mesh have no namespace.
+        let is_file = self.is_file() || self.metadata.name.namespace.is_empty();
+        is_file && matches!(warning, KeyPairWarning::KeyAmongCertificates { .. })
     }
 }
 
@@ -246,33 +234,24 @@ impl Decode for Secret {
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
         let kind = decode_type(object, diagnostics);
-        let mut value = |key| decode_value(object, key, diagnostics);
-        let tls = (value(TLS_CERTIFICATE.key), value(TLS_KEY.key));
-        let workload = (value(WORKLOAD_CERTIFICATE.key), value(WORKLOAD_KEY.key));
-        // A CA has a chain without a key, or both fields are empty.
-        let whole = workload.0.is_some() && workload.1.as_ref().is_some_and(|key| !key.is_empty());
-        let (pair, fields) = match tls {
-            (None, None) if whole || kind == KEY_AND_CERTIFICATE => (
-                decode_pair(workload),
-                fields(&WORKLOAD_CERTIFICATE, &WORKLOAD_KEY, object),
-            ),
-            tls => (decode_pair(tls), fields(&TLS_CERTIFICATE, &TLS_KEY, object)),
+        let pem = PemPair::find(object, &kind, diagnostics);
+        let fields = pem.fields;
+        let pair = pem.parse();
+
+        let ca = decode_value(object, "ca.crt", diagnostics);
+        let crl = decode_value(object, "ca.crl", diagnostics);
+        let pair = match (pair, &ca) {
+            (Some(Ok(pair)), Some(ca)) => Some(Ok(with_issuers(pair, ca))),
+            (pair, _) => pair,
         };
-        let (ca, list) = (value("ca.crt"), value("ca.crl"));
-        let pair = pair.map(|pair| pair.map(|pair| with_issuers(pair, ca.as_deref())));
         let client_ca = ca
             .as_deref()
-            .map(|ca| ClientCa::new(ca, list.as_deref().map(Vec::as_slice)));
+            .map(|ca| ClientCa::new(ca, crl.as_deref().map(Vec::as_slice)));
+
         // With a certificate in `tls.crt`, `ca.crt` is only its issuer.
-        let roots = value("root-cert.pem").or_else(|| ca.filter(|_| pair.is_none()));
-        let authorities = roots.map(|roots| {
-            let lists = value("ca-crl.pem").or(list).unwrap_or_default();
-            let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into();
-            Arc::new(Authorities {
-                roots: text(&roots),
-                revocations: text(&lists),
-            })
-        });
+        let roots = if pair.is_none() { ca } else { None };
+        let authorities = decode_authorities(object, roots, crl, diagnostics);
+
         let ticket_keys =
             (kind == TICKET_KEYS_TYPE).then(|| decode_ticket_keys(object, diagnostics));
         let users = if pair.is_none() && ticket_keys.is_none() {
@@ -280,12 +259,12 @@ impl Decode for Secret {
         } else {
             None
         };
-        let origin = SecretOrigin::Object;
         let account = decode_account(object, diagnostics);
+
         let secret = Self {
             metadata,
             kind: shared_name(&kind),
-            origin,
+            origin: SecretOrigin::Object,
             pair,
             fields,
             ticket_keys,
@@ -311,11 +290,91 @@ impl fmt::Debug for Secret {
     }
 }
 
-fn fields(certificate: &Entry, key: &Entry, object: &Field<'_>) -> PairFields {
-    PairFields {
-        certificate: certificate.field(object),
-        key: key.field(object),
+/// A chain and its key, before they are parsed.
+struct PemPair {
+    certificates: Option<Bytes>,
+    key: Option<Bytes>,
+    fields: PairFields,
+}
+
+impl PemPair {
+    /// Reads `tls.crt` and `tls.key`, or else the pair of a workload.
+    fn find(object: &Field<'_>, kind: &str, diagnostics: &mut Diagnostics) -> Self {
+        let tls = Self::read(object, &TLS_CERTIFICATE, &TLS_KEY, diagnostics);
+        let workload = Self::read(object, &WORKLOAD_CERTIFICATE, &WORKLOAD_KEY, diagnostics);
+
+        // The Secret of a CA has the same fields, but a chain without a key, or two empty values.
+        let is_workload = workload.has_both_halves() || kind == KEY_AND_CERTIFICATE;
+        if tls.is_absent() && is_workload {
+            workload
+        } else {
+            tls
+        }
     }
+
+    fn read(
+        object: &Field<'_>,
+        certificate: &Entry,
+        key: &Entry,
+        diagnostics: &mut Diagnostics,
+    ) -> Self {
+        Self {
+            certificates: decode_value(object, certificate.key, diagnostics),
+            key: decode_value(object, key.key, diagnostics),
+            fields: PairFields {
+                certificate: certificate.field(object),
+                key: key.field(object),
+            },
+        }
+    }
+
+    fn is_absent(&self) -> bool {
+        self.certificates.is_none() && self.key.is_none()
+    }
+
+    fn has_both_halves(&self) -> bool {
+        self.certificates.is_some() && self.key.as_ref().is_some_and(|key| !key.is_empty())
+    }
+
+    /// Returns `None` if both halves are missing. One missing half is an error.
+    fn parse(self) -> Option<Result<Arc<KeyPair>, KeyPairError>> {
+        if self.is_absent() {
+            return None;
+        }
+
+        let certificates = self.certificates.unwrap_or_default();
+        let key = self.key.unwrap_or_default();
+        Some(KeyPair::parse(&certificates, &key).map(Arc::new))
+    }
+}
+
+/// Completes the chain from `ca.crt`.
+fn with_issuers(pair: Arc<KeyPair>, ca: &[u8]) -> Arc<KeyPair> {
+    if pair.lineage.is_complete {
+        return pair;
+    }
+    match pair.completed(&CaCertificate::all_of(ca)) {
+        Some(completed) => Arc::new(completed),
+        None => pair,
+    }
+}
+
+/// Reads roots and revocation lists under Istio's keys, and falls back to `ca` and `crl`.
+fn decode_authorities(
+    object: &Field<'_>,
+    ca: Option<Bytes>,
+    crl: Option<Bytes>,
+    diagnostics: &mut Diagnostics,
+) -> Option<Arc<Authorities>> {
+    let roots = decode_value(object, "root-cert.pem", diagnostics).or(ca)?;
+    let lists = decode_value(object, "ca-crl.pem", diagnostics)
+        .or(crl)
+        .unwrap_or_default();
+
+    Some(Arc::new(Authorities {
+        roots: String::from_utf8_lossy(&roots).into(),
+        revocations: String::from_utf8_lossy(&lists).into(),
+    }))
 }
 
 /// Parses all values as ticket keys, in descending order of their names: names that start with a date sort the newest
@@ -327,12 +386,14 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
             format!("too many keys: only the {MAX_TICKET_KEYS} whose names sort last are used");
         diagnostics.warning(object, Reason::TooManyTicketKeys, message);
     }
+
     let mut keys = Vec::new();
     for name in names.iter().rev().take(MAX_TICKET_KEYS) {
         let value = decode_value(object, name, diagnostics).unwrap_or_default();
         match TicketKey::parse(&value) {
             Ok(key) => keys.push(Arc::new(key)),
             Err(error) => {
+                // Report the value that took precedence.
                 let maps = ["stringData", "data"]
                     .into_iter()
                     .filter_map(|map| object.get(map));
@@ -352,6 +413,7 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
 fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists {
     let file =
         decode_value(object, "auth", diagnostics).map(|file| Arc::new(Users::of_file(&file)));
+
     let values = decode_values(object, diagnostics);
     let mut users = Users::default();
     for (name, hash) in &values {
@@ -362,6 +424,7 @@ fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists 
             .iter()
             .map(|(name, key)| (name.as_str(), key.as_slice())),
     );
+
     let oidc_client = oidc::decode(|key| decode_value(object, key, diagnostics));
     let key_set = KEY_SET_KEYS
         .iter()
@@ -379,10 +442,9 @@ fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists 
 fn decode_account(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Arc<Account>> {
     let mut line = |key| {
         let mut value = decode_value(object, key, diagnostics)?;
-        while value
-            .pop_if(|byte| matches!(*byte, b'\r' | b'\n'))
-            .is_some()
-        {}
+        while matches!(value.last(), Some(b'\r' | b'\n')) {
+            value.pop();
+        }
         (!value.is_empty()).then_some(value)
     };
     Some(Arc::new(Account {
@@ -410,26 +472,6 @@ fn decode_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeSet<St
 }
 
 type Bytes = Zeroizing<Vec<u8>>;
-
-/// `None` if both halves are missing.
-fn decode_pair(
-    (certificates, key): (Option<Bytes>, Option<Bytes>),
-) -> Option<Result<Arc<KeyPair>, KeyPairError>> {
-    let half = certificates.is_some() || key.is_some();
-    half.then(|| {
-        KeyPair::parse(&certificates.unwrap_or_default(), &key.unwrap_or_default()).map(Arc::new)
-    })
-}
-
-/// Completes the chain from `ca.crt`.
-fn with_issuers(pair: Arc<KeyPair>, ca: Option<&Vec<u8>>) -> Arc<KeyPair> {
-    let known = ca
-        .filter(|_| !pair.lineage.is_complete)
-        .map(|ca| CaCertificate::all_of(ca));
-    known
-        .and_then(|known| pair.completed(&known))
-        .map_or(pair, Arc::new)
-}
 
 /// An invalid value counts as empty, so that the certificate is reported as invalid, not as missing.
 fn decode_value(object: &Field<'_>, key: &str, diagnostics: &mut Diagnostics) -> Option<Bytes> {
@@ -459,7 +501,7 @@ pub(super) fn decode_values(
 
 type Decoder = fn(&Field<'_>, &mut Diagnostics) -> Bytes;
 
-/// In order of precedence.
+/// The two maps of a Secret, in order of precedence.
 const MAPS: [(&str, Decoder); 2] = [("stringData", decode_text), ("data", decode_data)];
 
 fn decode_text(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Bytes {
@@ -489,6 +531,7 @@ fn decode_base64(text: &str) -> Option<Bytes> {
         joined.extend(input.iter().filter(|byte| !byte.is_ascii_whitespace()));
         input = &joined;
     }
+
     let mut bytes = Zeroizing::new(vec![0; base64::decoded_len_estimate(input.len())]);
     let length = STANDARD.decode_slice(input, &mut bytes).ok()?;
     bytes.truncate(length);

@@ -9,7 +9,7 @@ const COOKIE_SECRET: &str = "cookie-secret";
 const PREVIOUS_COOKIE_SECRET: &str = "previous-cookie-secret";
 const MIN_COOKIE_SECRET: usize = 32;
 
-/// Continues "Secret NAME".
+/// Why a Secret has no usable credentials. The message follows the words "Secret NAME".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialsError {
     #[error("has no text in the key {0}: it needs client-id, client-secret and cookie-secret")]
@@ -33,23 +33,31 @@ fn credentials(
     mut value: impl FnMut(&'static str) -> Option<Zeroizing<Vec<u8>>>,
 ) -> Result<Credentials, CredentialsError> {
     let mut text = |key| {
-        let text = value(key)
-            .and_then(|it| Some(Zeroizing::new(str::from_utf8(&it).ok()?.trim().to_owned())));
+        let text = value(key).and_then(|bytes| {
+            Some(Zeroizing::new(
+                str::from_utf8(&bytes).ok()?.trim().to_owned(),
+            ))
+        });
         text.filter(|text| !text.is_empty())
             .ok_or(CredentialsError::Missing(key))
     };
     let client_id = text("client-id")?.as_str().into();
     let client_secret = text("client-secret")?;
+
     let mut cookie_secrets = Vec::new();
     for key in [COOKIE_SECRET, PREVIOUS_COOKIE_SECRET] {
-        match value(key).unwrap_or_default() {
-            secret if secret.trim_ascii().len() >= MIN_COOKIE_SECRET => {
-                cookie_secrets.push(Zeroizing::new(secret.trim_ascii().to_vec()));
-            }
-            secret if secret.is_empty() && key == PREVIOUS_COOKIE_SECRET => {}
-            _ => return Err(CredentialsError::Weak(key)),
+        let value = value(key).unwrap_or_default();
+        if value.is_empty() && key == PREVIOUS_COOKIE_SECRET {
+            continue;
         }
+
+        let secret = value.trim_ascii();
+        if secret.len() < MIN_COOKIE_SECRET {
+            return Err(CredentialsError::Weak(key));
+        }
+        cookie_secrets.push(Zeroizing::new(secret.to_vec()));
     }
+
     Ok(Credentials {
         client_id,
         client_secret,
