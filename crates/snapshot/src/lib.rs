@@ -5,6 +5,10 @@
 //! types except names.
 //!
 //! Its configuration never changes. The health and load of endpoints, counters and ACME challenges do, without locks.
+//!
+//! Start reading at [`Snapshot`] and at [`shared`], which publishes it. `tls/handshake.rs` selects
+//! the certificate for a ClientHello, and [`routing::hosts`] the route for a request. [`access`]
+//! has the rules that guard a route, [`backends`] its endpoints, and [`mesh`] their policies.
 
 pub mod access;
 pub mod backends;
@@ -42,16 +46,19 @@ use self::tls::address_certificates::AddressCertificates;
 use self::tls::challenges::Challenges;
 use self::tls::expiries;
 
+/// One revision of everything that workers need to serve connections.
 #[derive(Clone)]
 pub struct Snapshot {
     /// Incremented for each published snapshot.
     pub revision: u64,
     pub settings: Arc<Settings>,
+
     pub certificates: CertificateMap,
     pub address_certificates: AddressCertificates,
     pub expiries: expiries::Expiries,
     /// `None` without ACME.
     pub challenges: Option<Arc<Challenges>>,
+
     pub hosts: HostMap,
     /// Listeners and routes of the Gateway API.
     pub gateways: Arc<Gateways>,
@@ -63,8 +70,9 @@ pub struct Snapshot {
     pub streams: Arc<Streams>,
     /// The addresses at which clients reach the gateway through a Service or a load balancer.
     pub published: Arc<[IpAddr]>,
-    /// Only Ingresses with tracing annotations.
+    /// Tracing options, only for the Ingresses that have such annotations.
     pub traces: SharedMap<ObjectName, TraceOptions>,
+
     /// TLS policy of the HTTPS port for hosts without client certificate authentication.
     pub tls: Arc<TlsPolicy>,
     /// TLS policy of the mesh port; `None` without root certificates.
@@ -121,18 +129,13 @@ impl Snapshot {
     /// This snapshot's version of the backend with `key`. Equal keys are not enough: a route, a waypoint and a URL can each
     /// have a backend of their own for one Service port, and only the versions of one backend share the allocation.
     pub fn newest_cluster(&self, key: &Arc<ClusterKey>) -> Option<&Arc<Cluster>> {
-        let ports = self
-            .mesh_services
-            .by_name
-            .get(&key.service)
-            .into_iter()
-            .flat_map(|service| &service.ports);
-        let mut candidates = self
-            .clusters
-            .get(key)
-            .into_iter()
-            .chain(ports.map(|port| &port.cluster));
-        candidates.find(|cluster| Arc::ptr_eq(&cluster.key, key))
+        let is_same_backend = |cluster: &&Arc<Cluster>| Arc::ptr_eq(&cluster.key, key);
+        if let Some(cluster) = self.clusters.get(key).filter(is_same_backend) {
+            return Some(cluster);
+        }
+
+        let ports = &self.mesh_services.by_name.get(&key.service)?.ports;
+        ports.iter().map(|port| &port.cluster).find(is_same_backend)
     }
 
     /// The TLS policy for a host on one of the ports, used by the handshake and again for each request. `None` if the

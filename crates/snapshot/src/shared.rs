@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::Snapshot;
 
-/// Clones share the pointer.
+/// Publishes snapshots. Clones share the pointer.
 #[derive(Clone)]
 pub struct Shared {
     pointer: Arc<ArcSwap<Snapshot>>,

@@ -28,6 +28,15 @@ pub enum SiteKey {
     Own(SocketAddr),
 }
 
+impl SiteKey {
+    /// Whether Ingresses serve the names that no listener claims.
+    #[inline]
+    pub(crate) fn has_ingresses(self) -> bool {
+        !matches!(self, Self::Own(_))
+    }
+}
+
+/// The TCP ports of all Gateways.
 #[derive(Clone, Default)]
 pub struct Gateways(pub BTreeMap<SiteKey, Arc<Site>>);
 
@@ -44,6 +53,7 @@ pub struct Site {
 #[derive(Clone, Default)]
 pub struct UdpListeners(pub BTreeMap<SocketAddr, UdpListener>);
 
+/// A listener for UDP, with the route that gets its datagrams.
 #[derive(Clone)]
 pub struct UdpListener {
     /// As [`Listener::id`].
@@ -88,12 +98,13 @@ pub struct Listener {
 /// The `ExternalAuth` filters that run before a request is routed.
 #[derive(Debug, PartialEq)]
 pub struct ListenerFilters {
-    /// Of the Gateway or ListenerSet.
+    /// The namespace of the Gateway or ListenerSet.
     pub namespace: Arc<str>,
     /// In order. `None` if one cannot be resolved: all requests are refused.
     pub services: Option<Box<[AuthService<RoutePolicy>]>>,
 }
 
+/// What a listener does with a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerMode {
     Http,
@@ -136,7 +147,8 @@ impl Site {
         }
     }
 
-    /// The backend of all connections, for a TCPRoute.
+    /// The backend of all connections. `None` without a TCP listener, and `Some(None)` if that
+    /// has no route.
     pub fn tcp_backend(&self) -> Option<Option<PassedHost>> {
         let listener = self
             .listener(None)
@@ -162,16 +174,20 @@ impl Site {
 }
 
 impl Listener {
+    /// Whether `sni` gets a file, an issued certificate or the default one.
+    ///
     /// A wildcard listener also serves names with further labels, which its certificate does not cover.
     pub fn inherits_certificates(&self, sni: Option<&str>) -> bool {
         let covers = |own: &Arc<Certificate>| {
-            sni.is_none_or(|sni| own.pair.names.iter().any(|it| it.matches(sni)))
+            sni.is_none_or(|sni| own.pair.names.iter().any(|name| name.matches(sni)))
         };
         self.uses_default_certificate && !self.candidates(sni).next().is_some_and(covers)
     }
 
     /// The hosts whose routes may serve a name, the most specific first.
     pub fn serving(&self, name: Option<&str>) -> impl Iterator<Item = &Arc<Host>> {
+        // The most specific host decides. If it is exclusive, no request falls through to a
+        // younger host of another namespace.
         let mut owner = None::<&Tenure>;
         self.hosts.covering(name).filter(move |&host| {
             let Some(tenure) = &host.tenure else {
@@ -188,19 +204,24 @@ impl Listener {
         let mut hosts = self.serving(sni);
         let mut chosen = hosts.next()?;
         let mut narrower = chosen;
+
         for wider in hosts {
-            if narrower.tenure.as_ref().is_some_and(|it| it.has_all_paths) {
-                break;
-            }
-            let is_older = wider
+            if narrower
                 .tenure
                 .as_ref()
-                .zip(chosen.tenure.as_ref())
-                .is_some_and(|(a, b)| a.outranks(b));
-            // The request for a client certificate alone rejects no client.
-            if is_older
-                && (chosen.tls.is_some() || wider.tls.is_some() || wider.client_auth.is_some())
+                .is_some_and(|tenure| tenure.has_all_paths)
             {
+                break;
+            }
+
+            let is_older = match (&wider.tenure, &chosen.tenure) {
+                (Some(wider), Some(chosen)) => wider.outranks(chosen),
+                _ => false,
+            };
+            // `chosen.client_auth` does not count: a request for a certificate rejects no client.
+            let changes_handshake =
+                chosen.tls.is_some() || wider.tls.is_some() || wider.client_auth.is_some();
+            if is_older && changes_handshake {
                 chosen = wider;
             }
             narrower = wider;
@@ -216,35 +237,54 @@ impl Listener {
         path: &str,
         request: &Request<B>,
     ) -> Option<ListenerMatch<'_>> {
-        let mut first = None::<ListenerMatch<'_>>;
+        // If nothing else matches, the result is the first GRPCRoute that yielded, or else the
+        // most specific host without a route.
+        let mut fallback = None::<ListenerMatch<'_>>;
         let mut has_variants = false;
+
         for host in self.serving(host) {
             let mut yielded = None;
             has_variants |= !host.guard_index.with_variants.is_empty();
             let found = host.routes.find_map(path, |route| {
                 Route::for_request(route, request, &mut yielded)
             });
-            if first.is_none_or(|first| first.route.is_none() && yielded.is_some()) {
-                first = Some(ListenerMatch {
+
+            if fallback.is_none_or(|fallback| fallback.route.is_none() && yielded.is_some()) {
+                fallback = Some(ListenerMatch {
                     host,
                     route: yielded,
                     has_variants,
                 });
             }
+
             if let Some(route) = found {
                 // A GRPCRoute yields only to HTTPRoutes.
-                let earlier =
-                    first.filter(|first| first.route.is_some() && route.kind == Kind::GrpcRoute);
-                return earlier.or(Some(ListenerMatch {
+                if route.kind == Kind::GrpcRoute
+                    && fallback.is_some_and(|earlier| earlier.route.is_some())
+                {
+                    return fallback;
+                }
+                return Some(ListenerMatch {
                     host,
                     route: Some(route),
                     has_variants,
-                }));
+                });
             }
         }
-        first
+        fallback
     }
 
+    /// The most specific hostname of an HTTP or gRPC route that covers `name`.
+    #[inline]
+    pub(super) fn http_pattern(&self, name: Option<&str>) -> Option<&HostPattern> {
+        Some(&self.hosts.covering(name).next()?.pattern)
+    }
+
+    /// The most specific hostname of a TLS or TCP route that covers `name`.
+    #[inline]
+    pub(super) fn relayed_pattern(&self, name: Option<&str>) -> Option<&HostPattern> {
+        Some(&self.backends.covering(name).next()?.route.host)
+    }
     /// The backend of a TLS connection without HTTP.
     pub fn backend(&self, sni: Option<&str>) -> Option<PassedHost> {
         let passthrough = self.backends.covering(sni).next()?.clone();
@@ -281,20 +321,22 @@ impl Listener {
         let all = || {
             self.certificates
                 .iter()
-                .flat_map(|it| it.iter())
+                .flat_map(|bindings| bindings.iter())
                 .map(|binding| &binding.certificate)
         };
         let covers = move |certificate: &Certificate| {
             sni.is_some_and(|sni| certificate.pair.names.iter().any(|name| name.matches(sni)))
         };
+
         let covering = all().position(|certificate| covers(certificate));
         let mut rest = all().skip(covering.unwrap_or(0));
         let first = rest.next();
+
         let is_alternative = move |other: &&Arc<Certificate>| match covering {
             Some(_) => covers(other),
             None => first
                 .and_then(|first| first.pair.names.first())
-                .is_none_or(|it| other.pair.names.contains(it)),
+                .is_none_or(|name| other.pair.names.contains(name)),
         };
         first.into_iter().chain(rest.filter(is_alternative))
     }
@@ -321,35 +363,29 @@ impl Snapshot {
         });
         let inherited = inherited
             .into_iter()
-            .flat_map(|it| it.iter())
+            .flat_map(|bindings| bindings.iter())
             .map(|binding| &binding.certificate);
-        listener
-            .certificates_for(Some(sni))
-            .filter(move |_| !inherits)
-            .chain(inherited)
+
+        let own = (!inherits).then(|| listener.certificates_for(Some(sni)));
+        own.into_iter().flatten().chain(inherited)
     }
 
     /// The listener that serves `host` on a site. On the ports that Gateways share with Ingresses, there is none if an
     /// Ingress has a more specific host.
     pub fn listener(&self, site: SiteKey, host: Option<&str>) -> Option<&Arc<Listener>> {
         let listener = self.gateways.site(site)?.listener(host)?;
-        if matches!(site, SiteKey::Own(_)) {
+        if !site.has_ingresses() {
             return Some(listener);
         }
+
         let own = match listener.mode {
-            ListenerMode::Http => listener
-                .hosts
-                .covering(host)
-                .next()
-                .map(|host| &host.pattern),
-            _ => listener
-                .backends
-                .covering(host)
-                .next()
-                .map(|backend| &backend.route.host),
+            ListenerMode::Http => listener.http_pattern(host),
+            _ => listener.relayed_pattern(host),
         };
+
         let ingress = host.and_then(|host| self.hosts.find_named(host));
         let wins = match (own, ingress) {
+            // A listener without a route for the name leaves it to Ingress rules without a host.
             (_, None) => own.is_some() || self.hosts.any.is_none(),
             (Some(own), Some(ingress)) => specificity(own) >= specificity(&ingress.pattern),
             (None, Some(_)) => false,

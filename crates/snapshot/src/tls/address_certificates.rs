@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use portcullis_certs::map::HostCertificates;
 
+/// Certificates by the IP address that they cover.
 #[derive(Clone, Default)]
 pub struct AddressCertificates(Arc<BTreeMap<IpAddr, Arc<HostCertificates>>>);
 
@@ -14,7 +15,7 @@ impl AddressCertificates {
     /// Only files and issued certificates count: an Ingress must not choose what clients of other hosts get.
     pub fn set(&mut self, address: IpAddr, certificates: Option<&Arc<HostCertificates>>) {
         let all = Arc::make_mut(&mut self.0);
-        match certificates.filter(|it| it.iter().all(|binding| binding.ingress.is_none())) {
+        match certificates.filter(|found| found.iter().all(|binding| binding.ingress.is_none())) {
             Some(certificates) => all.insert(address, certificates.clone()),
             None => all.remove(&address),
         };
@@ -25,18 +26,22 @@ impl AddressCertificates {
         self.0.len() > 1
     }
 
-    /// Behind NAT, `local` is not the address that the client knows, but it usually has the same family.
+    /// The certificates for a connection to `local`, or for the most likely address.
     pub fn find(&self, local: Option<IpAddr>) -> Option<&Arc<HostCertificates>> {
-        let matching = local.map(|local| local.to_canonical()).and_then(|local| {
-            let of_family = || {
-                self.0
-                    .iter()
-                    .find(|(address, _)| address.is_ipv4() == local.is_ipv4())
-            };
-            self.0.get_key_value(&local).or_else(of_family)
-        });
-        matching
-            .or_else(|| self.0.first_key_value())
-            .map(|(_, certificates)| certificates)
+        if let Some(local) = local.map(|local| local.to_canonical()) {
+            if let Some(exact) = self.0.get(&local) {
+                return Some(exact);
+            }
+
+            // Behind NAT, `local` is not the address that the client knows, but it usually has
+            // the same family.
+            for (address, certificates) in &*self.0 {
+                if address.is_ipv4() == local.is_ipv4() {
+                    return Some(certificates);
+                }
+            }
+        }
+
+        self.0.values().next()
     }
 }

@@ -15,6 +15,7 @@ use portcullis_tls::acme::{ChallengeTls, reverse_name};
 
 use super::unknown_names::UnknownNames;
 
+/// The state that the ACME client shares with the workers.
 #[derive(Default)]
 pub struct Challenges {
     tables: ArcSwap<Tables>,
@@ -37,36 +38,37 @@ struct Challenge {
 }
 
 impl Challenges {
-    /// `pending` has key authorizations by host.
+    /// Replaces both tables. `pending` has key authorizations by host.
     pub fn set<'a>(
         &self,
         pending: impl Iterator<Item = (HostName, &'a str)>,
         on_demand: impl Iterator<Item = &'a HostName>,
     ) {
         let old = self.tables.load();
-        let pending = pending.flat_map(|(host, text)| {
-            let known = old
-                .pending
-                .get(&host)
-                .filter(|known| known.key_authorization == text)
-                .cloned();
-            let challenge = known.unwrap_or_else(|| Challenge {
-                key_authorization: text.to_owned().into(),
-                tls: ChallengeTls::new(&host, text).ok(),
-            });
-            let reversed = reverse_name(&host).map(|name| (name, challenge.clone()));
-            reversed.into_iter().chain([(host, challenge)])
-        });
-        let on_demand = on_demand.map(|host| {
-            (
-                host.clone(),
-                old.on_demand.get(host).cloned().unwrap_or_default(),
-            )
-        });
-        self.tables.store(Arc::new(Tables {
-            pending: pending.collect(),
-            on_demand: on_demand.collect(),
-        }));
+        let mut new = Tables::default();
+
+        for (host, text) in pending {
+            let challenge = match old.pending.get(&host) {
+                Some(known) if known.key_authorization == text => known.clone(),
+                _ => Challenge {
+                    key_authorization: text.to_owned().into(),
+                    tls: ChallengeTls::new(&host, text).ok(),
+                },
+            };
+            // To validate an IP address, the CA sends its reverse name as SNI (RFC 8738, section 6).
+            if let Some(name) = reverse_name(&host) {
+                new.pending.insert(name, challenge.clone());
+            }
+            new.pending.insert(host, challenge);
+        }
+
+        // A host keeps its flag, so that no demand is lost.
+        for host in on_demand {
+            let is_demanded = old.on_demand.get(host).cloned().unwrap_or_default();
+            new.on_demand.insert(host.clone(), is_demanded);
+        }
+
+        self.tables.store(Arc::new(new));
     }
 
     pub fn is_demanded(&self, host: &HostName) -> bool {
@@ -99,12 +101,12 @@ impl Challenges {
         if let Some(demanded) = tables.on_demand.get(&*name) {
             demanded.store(true, Ordering::Relaxed);
         }
-        tables
-            .pending
-            .get(&*name)
-            .filter(|_| hello.is_acme_validation())?
-            .tls
-            .clone()
+
+        let challenge = tables.pending.get(&*name)?;
+        if !hello.is_acme_validation() {
+            return None;
+        }
+        challenge.tls.clone()
     }
 
     /// Handshakes record unknown names after the first call.
@@ -125,7 +127,8 @@ impl Challenges {
         let Some(name) = hello.server_name() else {
             return;
         };
-        let is_unknown = match answer.as_ref().map(|it| &it.identity) {
+
+        let is_unknown = match answer.as_ref().map(|parameters| &parameters.identity) {
             Ok(identity) => identity.default && !identity.certificate.pair.matches(&name),
             Err(error) => matches!(error, HandshakeError::UnrecognizedName),
         };

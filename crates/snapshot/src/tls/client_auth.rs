@@ -9,12 +9,14 @@ use portcullis_tls::policy::TlsPolicy;
 
 use crate::routing::redirects::Redirect;
 
+/// How a host treats client certificates.
 pub enum ClientAuth {
     /// The configuration of an Ingress is invalid: all requests are rejected.
     Refused,
     Checked(ClientCheck),
 }
 
+/// The requirements for a client certificate, and what happens with the result.
 pub struct ClientCheck {
     pub verify: VerifyClient,
     /// Most intermediate certificates between a client certificate and its CA.
@@ -65,14 +67,13 @@ impl PartialEq for ClientAuth {
         match (self, other) {
             (Self::Refused, Self::Refused) => true,
             (Self::Checked(a), Self::Checked(b)) => {
-                let policies = (
-                    a.policy.as_ref().map(Arc::as_ptr),
-                    b.policy.as_ref().map(Arc::as_ptr),
-                );
-                (a.verify, a.depth, a.pass_certificate) == (b.verify, b.depth, b.pass_certificate)
-                    && (&a.subject, &a.error_page) == (&b.subject, &b.error_page)
+                a.verify == b.verify
+                    && a.depth == b.depth
+                    && a.pass_certificate == b.pass_certificate
+                    && a.subject == b.subject
+                    && a.error_page == b.error_page
                     && a.authorities.is_same(&b.authorities)
-                    && policies.0 == policies.1
+                    && a.policy.as_ref().map(Arc::as_ptr) == b.policy.as_ref().map(Arc::as_ptr)
             }
             _ => false,
         }

@@ -1,4 +1,4 @@
-//! What stops traffic when it expires, besides the served certificates. Only the admin port reads it.
+//! CAs, CRLs and credentials whose expiry stops traffic. Only the admin port reads them.
 
 use std::sync::Arc;
 
@@ -6,6 +6,7 @@ use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::shared_map::SharedMap;
 use portcullis_certs::lifetime::Dated;
 
+/// Certificates and CRLs with their validity, by the object that holds them.
 pub type Expiries = SharedMap<Source, Arc<[Dated]>>;
 
 /// An object in one of its roles.
@@ -15,6 +16,7 @@ pub struct Source {
     pub object: ObjectRef,
 }
 
+/// What the gateway uses an object for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     ClientCa,
@@ -28,7 +30,8 @@ pub enum Role {
 impl Role {
     /// Name of `item` in the API and in metrics.
     pub fn name(self, item: &Dated) -> &'static str {
-        match (self, item.subject.is_some()) {
+        let is_certificate = item.subject.is_some();
+        match (self, is_certificate) {
             (Self::ClientCa, true) => "client_ca",
             (Self::ClientCa, false) => "client_crl",
             (Self::BackendCa, true) => "backend_ca",

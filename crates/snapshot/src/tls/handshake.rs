@@ -1,4 +1,8 @@
 //! Selection of certificate, staple and TLS policy: a pure function of the snapshot and the ClientHello.
+//!
+//! [`Snapshot::passthrough`] says whether the gateway terminates TLS at all. If so,
+//! [`Snapshot::answer`] selects by the rules of a Gateway's listener or by those of Ingresses.
+//! The lookup by name, with its fallback to wildcards, is in [`portcullis_certs::map`].
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -24,29 +28,22 @@ impl Snapshot {
         hello: &Hello<'_>,
     ) -> Result<Option<PassedHost>, HandshakeError> {
         let sni = hello.server_name();
-        let listener = self.listener(site, sni.as_deref());
-        if listener.is_none() && matches!(site, SiteKey::Own(_)) {
-            return Err(HandshakeError::NoRoute);
+        match self.listener(site, sni.as_deref()) {
+            Some(listener) if listener.mode == ListenerMode::TlsPassthrough => {
+                let backend = listener.backend(sni.as_deref());
+                backend.map(Some).ok_or(HandshakeError::NoRoute)
+            }
+            Some(_) => Ok(None),
+            None if site.has_ingresses() => Ok(self.ingress_passthrough(hello)),
+            None => Err(HandshakeError::NoRoute),
         }
-        if let Some(listener) =
-            listener.filter(|listener| listener.mode == ListenerMode::TlsPassthrough)
-        {
-            return listener
-                .backend(sni.as_deref())
-                .map(Some)
-                .ok_or(HandshakeError::NoRoute);
-        }
-        Ok(if listener.is_some() {
-            None
-        } else {
-            self.ingress_passthrough(hello)
-        })
     }
 
     fn ingress_passthrough(&self, hello: &Hello<'_>) -> Option<PassedHost> {
         if !self.hosts.has_passthrough() {
             return None;
         }
+
         let sni = hello.server_name()?;
         let passthrough = self.hosts.find_named(&sni)?.passthrough.clone()?;
         Some(PassedHost {
@@ -69,118 +66,138 @@ impl Snapshot {
         now: u64,
     ) -> Result<HandshakeParameters, HandshakeError> {
         let sni = hello.server_name();
+        let sni = sni.as_deref();
+
         if port == TlsPort::Https && !self.gateways.0.is_empty() {
-            let listener = self.listener(site, sni.as_deref());
-            if listener.is_some() || matches!(site, SiteKey::Own(_)) {
-                return self.answer_for(listener, hello, local, now);
+            if let Some(listener) = self.listener(site, sni) {
+                return self.answer_for_listener(listener, hello, sni, local, now);
+            }
+            if !site.has_ingresses() {
+                return Err(HandshakeError::UnrecognizedName);
             }
         }
-        let bound = sni.as_deref().and_then(|name| self.certificates.find(name));
-        let known = bound.is_some()
-            || sni
-                .as_deref()
-                .is_some_and(|name| self.hosts.find_named(name).is_some());
-        if self.settings.ssl_reject_handshake && !known {
-            return Err(HandshakeError::UnrecognizedName);
-        }
-        let certificates = bound.unwrap_or_else(|| self.default_for(port, sni.as_deref(), local));
-        let host = self.hosts.for_handshake(sni.as_deref());
-        let policy = self
-            .tls_policy(port, host)
-            .ok_or(HandshakeError::NoTrust)?
-            .clone();
-        let name = sni.as_deref();
-        let keys = hello.keys(&policy);
-        let certificate = self.certificates.select(certificates, name, keys);
-        let certificate = self
-            .certificates
-            .or_valid(certificate, (name, keys), false, now.cast_signed())
-            .clone();
-        let default = bound.is_none();
-        let listener = None;
-        Ok(self.decision(
-            hello,
-            Choice {
-                certificate,
-                default,
-                known,
-                policy,
-                port,
-                listener,
-            },
-            now,
-        ))
+
+        self.answer_for_ingresses(port, hello, sni, local, now)
     }
 
-    /// The handshake with a listener of a Gateway.
-    fn answer_for(
+    /// Answers for the hosts of Ingresses and certificate files, and for unknown names.
+    #[inline]
+    fn answer_for_ingresses(
         &self,
-        listener: Option<&Arc<Listener>>,
+        port: TlsPort,
         hello: &Hello<'_>,
+        sni: Option<&str>,
         local: Option<IpAddr>,
         now: u64,
     ) -> Result<HandshakeParameters, HandshakeError> {
-        let listener = listener.ok_or(HandshakeError::UnrecognizedName)?;
-        if listener.mode == ListenerMode::TlsTerminate
-            && listener.backend(hello.server_name().as_deref()).is_none()
-        {
+        // A host with routes is known even without a certificate, and gets the default one.
+        let bound = sni.and_then(|name| self.certificates.find(name));
+        let known =
+            bound.is_some() || sni.is_some_and(|name| self.hosts.find_named(name).is_some());
+        if self.settings.ssl_reject_handshake && !known {
+            return Err(HandshakeError::UnrecognizedName);
+        }
+        let certificates = bound.unwrap_or_else(|| self.default_certificates(port, sni, local));
+
+        // The policy comes before the certificate, because it limits the usable kinds of keys.
+        let host = self.hosts.for_handshake(sni);
+        let policy = self.tls_policy(port, host).ok_or(HandshakeError::NoTrust)?;
+        let keys = hello.keys(policy);
+
+        // An expired certificate gives way to a valid one that covers the name.
+        let preferred = self.certificates.select(certificates, sni, keys);
+        let certificate =
+            self.certificates
+                .or_valid(preferred, (sni, keys), false, now.cast_signed());
+
+        let choice = Choice {
+            certificate: certificate.clone(),
+            default: bound.is_none(),
+            known,
+            policy: policy.clone(),
+            port,
+            listener: None,
+        };
+        Ok(self.parameters(choice, sni, now))
+    }
+
+    /// Answers for a listener of a Gateway.
+    fn answer_for_listener(
+        &self,
+        listener: &Listener,
+        hello: &Hello<'_>,
+        sni: Option<&str>,
+        local: Option<IpAddr>,
+        now: u64,
+    ) -> Result<HandshakeParameters, HandshakeError> {
+        // Without HTTP there is no 404: a name that has no route fails in the handshake.
+        let is_relayed = listener.mode == ListenerMode::TlsTerminate;
+        if is_relayed && listener.backend(sni).is_none() {
             return Err(HandshakeError::NoRoute);
         }
-        let host = listener.for_handshake(hello.server_name().as_deref());
+
+        // The listener's validation of client certificates overrides the TLS options of a host.
+        let host_policy = self.tls_policy(TlsPort::Https, listener.for_handshake(sni));
         let policy = listener
             .tls
             .as_ref()
-            .or(self.tls_policy(TlsPort::Https, host));
-        let policy = policy.ok_or(HandshakeError::NoTrust)?.clone();
-        let sni = hello.server_name();
-        let keys = hello.keys(&policy);
-        let (certificate, default) = if listener.inherits_certificates(sni.as_deref()) {
-            let common = sni
-                .as_deref()
-                .and_then(|name| self.common_certificates(name));
-            let certificates =
-                common.unwrap_or_else(|| self.default_for(TlsPort::Https, sni.as_deref(), local));
-            (Some(certificates.select(keys)), common.is_none())
+            .or(host_policy)
+            .ok_or(HandshakeError::NoTrust)?;
+        let keys = hello.keys(policy);
+
+        let mut default = false;
+        let mut certificate = if listener.inherits_certificates(sni) {
+            let common = sni.and_then(|name| self.common_certificates(name));
+            default = common.is_none();
+            common
+                .unwrap_or_else(|| self.default_certificates(TlsPort::Https, sni, local))
+                .select(keys)
         } else {
-            (listener.certificate_for(sni.as_deref(), keys), false)
+            listener
+                .certificate_for(sni, keys)
+                .ok_or(HandshakeError::UnrecognizedName)?
         };
-        let mut certificate = certificate.ok_or(HandshakeError::UnrecognizedName)?;
+
+        // A listener that names its Secrets presents only those, even if they have expired.
         if listener.uses_default_certificate {
-            certificate = self.certificates.or_valid(
-                certificate,
-                (sni.as_deref(), keys),
-                true,
-                now.cast_signed(),
-            );
+            certificate =
+                self.certificates
+                    .or_valid(certificate, (sni, keys), true, now.cast_signed());
         }
+
         let choice = Choice {
             certificate: certificate.clone(),
             default,
             known: true,
-            policy,
+            policy: policy.clone(),
             port: TlsPort::Https,
             listener: Some(listener.id.clone()),
         };
-        let is_relayed = listener.mode == ListenerMode::TlsTerminate;
         Ok(HandshakeParameters {
             is_relayed,
-            ..self.decision(hello, choice, now)
+            ..self.parameters(choice, sni, now)
         })
     }
 
-    /// Clients send no server name when they connect to an address.
-    fn default_for(
+    /// The certificates for a handshake whose name has none of its own.
+    fn default_certificates(
         &self,
         port: TlsPort,
         sni: Option<&str>,
         local: Option<IpAddr>,
     ) -> &Arc<HostCertificates> {
-        let of_address = (sni.is_none() && port == TlsPort::Https)
-            .then(|| self.address_certificates.find(local));
-        of_address.flatten().unwrap_or(&self.certificates.default)
+        // Clients send no server name when they connect to an address.
+        if sni.is_none()
+            && port == TlsPort::Https
+            && let Some(certificates) = self.address_certificates.find(local)
+        {
+            return certificates;
+        }
+        &self.certificates.default
     }
 
-    fn decision(&self, hello: &Hello<'_>, choice: Choice, now: u64) -> HandshakeParameters {
+    /// Attaches the current OCSP staple, and records the choice for the connection's requests.
+    fn parameters(&self, choice: Choice, sni: Option<&str>, now: u64) -> HandshakeParameters {
         let Choice {
             certificate,
             default,
@@ -189,10 +206,9 @@ impl Snapshot {
             port,
             listener,
         } = choice;
-        let sni = hello
-            .server_name()
-            .and_then(|name| HostName::new(&name).ok());
+        let sni = sni.and_then(|name| HostName::new(name).ok());
         let with_staple = map::stapled(&self.certificates.staples, &certificate.pair, now);
+
         HandshakeParameters {
             certified: with_staple.unwrap_or(&certificate.pair.certified).clone(),
             stapled: with_staple.is_some(),
@@ -204,9 +220,10 @@ impl Snapshot {
                 known,
                 policy,
                 port,
+                listener,
+                // These are known only when the handshake is complete.
                 version: "",
                 cipher: "",
-                listener,
                 client: None,
                 client_certificate: None,
             },
@@ -217,7 +234,9 @@ impl Snapshot {
 /// The certificate and policy selected for a handshake.
 struct Choice {
     certificate: Arc<Certificate>,
+    /// The server name has no certificate of its own.
     default: bool,
+    /// The server name is configured.
     known: bool,
     policy: Arc<TlsPolicy>,
     port: TlsPort,

@@ -13,6 +13,7 @@ use portcullis_net::subscriber::network_of;
 const SLOTS: usize = 1024;
 const SLOTS_OF_NETWORK: usize = 16;
 
+/// A lossy set of names, written by all workers and drained by one task.
 pub struct UnknownNames {
     slots: Box<[ArcSwapOption<HostName>]>,
     hasher: ahash::RandomState,
