@@ -16,6 +16,7 @@ pub struct CanaryRules {
     pub total: u32,
 }
 
+/// Selects the canary by a request field (`canary-by-header`).
 #[derive(Clone, Debug, PartialEq)]
 pub struct HeaderRule {
     pub name: HeaderName,

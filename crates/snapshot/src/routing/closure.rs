@@ -4,6 +4,7 @@ use std::fmt;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 
+/// The kind of mistake that closes a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cause {
     /// The whole object is refused.
@@ -17,10 +18,11 @@ pub enum Cause {
     Setting(&'static str),
 }
 
+/// Why a route answers 503 in place of serving requests without a guard that was meant for them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Closure {
     pub cause: Cause,
-    /// The one to correct: that of the route, its Gateway, or another one of its host.
+    /// The object to correct: the route's own, its Gateway, or another object of its host.
     pub object: ObjectRef,
 }
 
@@ -32,7 +34,7 @@ impl Cause {
         }
     }
 
-    /// That of the annotation or setting, or else `object` or `path`.
+    /// The name of the annotation or setting, or else `object` or `path`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Object => "object",
@@ -43,19 +45,22 @@ impl Cause {
 
     /// Whether a diagnostic about the object has the details.
     pub fn is_explained_by(self, diagnostic: &Diagnostic) -> bool {
-        diagnostic.severity == Severity::Error
-            && match (self, diagnostic.annotation()) {
-                (Self::Object, _) => true,
-                (Self::Path, None) => diagnostic.field.starts_with("spec."),
-                (Self::Annotation(name), Some(_)) if name.ends_with('*') => {
-                    diagnostic.reason == Reason::InvalidAnnotation
-                }
-                (Self::RequiresHttp(_), Some("ssl-passthrough")) => {
-                    diagnostic.reason == Reason::PassthroughRefused
-                }
-                (Self::Annotation(name) | Self::RequiresHttp(name), Some(other)) => name == other,
-                _ => false,
+        if diagnostic.severity != Severity::Error {
+            return false;
+        }
+
+        match (self, diagnostic.annotation()) {
+            (Self::Object, _) => true,
+            (Self::Path, None) => diagnostic.field.starts_with("spec."),
+            (Self::Annotation(name), Some(_)) if name.ends_with('*') => {
+                diagnostic.reason == Reason::InvalidAnnotation
             }
+            (Self::RequiresHttp(_), Some("ssl-passthrough")) => {
+                diagnostic.reason == Reason::PassthroughRefused
+            }
+            (Self::Annotation(name) | Self::RequiresHttp(name), Some(other)) => name == other,
+            _ => false,
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use portcullis_base::work;
 /// Work units to load a route, a condition or a header line.
 const STEP_COST: usize = 60;
 
+/// What a request must have, besides its path, to match a route. All conditions must hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Conditions {
     pub method: Option<Method>,
@@ -22,6 +23,7 @@ pub struct Conditions {
     pub query: Box<[(Box<str>, ValueMatch)]>,
 }
 
+/// The expected value of a header field or query parameter.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ValueMatch {
     Exact(Box<str>),
@@ -50,13 +52,14 @@ impl<'a, B> From<&'a Request<B>> for Head<'a> {
 }
 
 impl Head<'_> {
-    /// Not for gRPC-Web, which gRPC servers do not understand.
+    /// Whether the content type is that of gRPC. gRPC-Web does not count: gRPC servers do not
+    /// understand it.
     pub fn is_grpc(&self) -> bool {
         const GRPC: &[u8] = b"application/grpc";
         let parts = self
             .headers
             .get(CONTENT_TYPE)
-            .and_then(|it| it.as_bytes().split_at_checked(GRPC.len()));
+            .and_then(|value| value.as_bytes().split_at_checked(GRPC.len()));
         parts.is_some_and(|(start, rest)| {
             start.eq_ignore_ascii_case(GRPC)
                 && rest.first().is_none_or(|byte| b"+; \t".contains(byte))
@@ -85,20 +88,27 @@ impl Conditions {
 
     fn holds_for_query(&self, query: &str) -> bool {
         self.query.iter().all(|(name, wanted)| {
-            let pairs = query
-                .split('&')
-                .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-            let pairs =
-                pairs.take_while(|(name, value)| work::spend(30 + (name.len() + value.len()) / 4));
-            // The first value of a repeated parameter is used.
-            let mut values = pairs
-                .filter(|(known, _)| decoded(known) == **name)
-                .map(|(_, value)| value);
-            values
-                .next()
+            first_parameter(query, name)
                 .is_some_and(|value| wanted.is_met(decoded(value).as_bytes()))
         })
     }
+}
+
+/// The first value of the query parameter whose decoded name is `wanted`.
+#[inline]
+fn first_parameter<'q>(query: &'q str, wanted: &str) -> Option<&'q str> {
+    const PARAMETER_COST: usize = 30;
+
+    for pair in query.split('&') {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        if !work::spend(PARAMETER_COST + (name.len() + value.len()) / 4) {
+            break;
+        }
+        if decoded(name) == *wanted {
+            return Some(value);
+        }
+    }
+    None
 }
 
 /// A repeated field also has the value of its lines joined by commas (RFC 9110, section 5.3).
@@ -113,9 +123,12 @@ fn has_field(headers: &Fields, name: &HeaderName, wanted: &ValueMatch) -> bool {
                 .get_all(name)
                 .map(|value| value.as_bytes())
                 .collect();
-            let may_join = || work::spend(lines.iter().map(|line| line.len() / 4).sum());
-            lines.iter().any(|line| wanted.is_met(line))
-                || may_join() && wanted.is_met(&lines.join(&b","[..]))
+            if lines.iter().any(|line| wanted.is_met(line)) {
+                return true;
+            }
+
+            let join_cost = lines.iter().map(|line| line.len() / 4).sum();
+            work::spend(join_cost) && wanted.is_met(&lines.join(&b","[..]))
         }
     }
 }

@@ -13,7 +13,7 @@ use portcullis_base::work;
 /// RFC 1035, section 2.3.4.
 const MAX_NAME_LENGTH: usize = 253;
 
-/// The defaults are those of ingress-nginx.
+/// The cross-origin requests that a route allows. The defaults are those of ingress-nginx.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cors {
     pub origins: Origins,
@@ -75,28 +75,17 @@ impl OriginPattern {
                 end: "".into(),
             });
         }
+
         let (scheme, rest) = text.split_once("://")?;
-        let letter = |byte: u8| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte);
-        if !scheme.starts_with(|c: char| c.is_ascii_alphabetic()) || !scheme.bytes().all(letter) {
+        if !is_scheme(scheme) {
             return None;
         }
+
         let (is_wildcard, rest) = match rest.strip_prefix('*') {
             Some(rest) => (true, rest),
             None => (false, rest),
         };
-        // Without a port, the last colon is part of an IPv6 address.
-        let (host, port) = match rest.rsplit_once(':') {
-            Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
-            _ => (rest, None),
-        };
-        let port = match port {
-            Some(port) => Some(
-                port.parse::<u16>()
-                    .ok()
-                    .filter(|_| !port.starts_with('+'))?,
-            ),
-            None => None,
-        };
+        let (host, port) = split_port(rest)?;
         let name = if is_wildcard {
             host.strip_prefix('.')?
         } else {
@@ -105,17 +94,14 @@ impl OriginPattern {
         if !is_host(name) || (is_wildcard && name.starts_with('[')) {
             return None;
         }
-        let usual = matches!((scheme, port), ("http", Some(80)) | ("https", Some(443)));
-        let port = port
-            .filter(|_| !usual)
-            .map(|port| format!(":{port}"))
-            .unwrap_or_default();
-        let (start, end) = (
-            format!("{scheme}://").into(),
-            format!("{host}{port}").into(),
-        );
+
+        // Browsers omit the default port from `Origin`.
+        let end = match (scheme, port) {
+            ("http", Some(80)) | ("https", Some(443)) | (_, None) => host.into(),
+            (_, Some(port)) => format!("{host}:{port}").into(),
+        };
         Some(Self {
-            start,
+            start: format!("{scheme}://").into(),
             is_wildcard,
             is_deep: false,
             end,
@@ -130,6 +116,7 @@ impl OriginPattern {
             .filter(|(_, port)| port.is_empty() || port.starts_with(':'));
         let pattern = match any_host {
             Some((scheme, port)) => {
+                // `parse` needs a name after the wildcard, so one is added and removed again.
                 let pattern = Self::parse(&format!("{scheme}://*{PLACEHOLDER}{port}"))?;
                 Self {
                     end: pattern.end.strip_prefix(PLACEHOLDER)?.into(),
@@ -138,6 +125,7 @@ impl OriginPattern {
             }
             None => Self::parse(text)?,
         };
+
         Some(Self {
             is_deep: pattern.is_wildcard,
             ..pattern
@@ -154,19 +142,42 @@ impl OriginPattern {
         let Some((label, end)) = rest.split_at_checked(at) else {
             return false;
         };
-        // Last, because many patterns can share a long origin.
-        let fits = || {
-            if self.is_wildcard {
-                let is_valid =
-                    |b: &u8| b.is_ascii_alphanumeric() || *b == b'-' || self.is_deep && *b == b'.';
-                (1..=MAX_NAME_LENGTH).contains(&label.len()) && label.iter().all(is_valid)
-            } else {
-                label.is_empty()
-            }
-        };
+
+        // The label is checked last, because many patterns can share a long origin.
         start.eq_ignore_ascii_case(self.start.as_bytes())
             && end.eq_ignore_ascii_case(self.end.as_bytes())
-            && fits()
+            && self.covers_label(label)
+    }
+
+    /// Whether `label`, the text between the start and the end of the pattern, is allowed.
+    #[inline]
+    fn covers_label(&self, label: &[u8]) -> bool {
+        if !self.is_wildcard {
+            return label.is_empty();
+        }
+
+        let is_valid = |byte: &u8| {
+            byte.is_ascii_alphanumeric() || *byte == b'-' || (self.is_deep && *byte == b'.')
+        };
+        (1..=MAX_NAME_LENGTH).contains(&label.len()) && label.iter().all(is_valid)
+    }
+}
+
+/// RFC 3986, section 3.1.
+fn is_scheme(text: &str) -> bool {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte);
+    text.starts_with(|first: char| first.is_ascii_alphabetic()) && text.bytes().all(is_valid)
+}
+
+/// Splits an authority into host and port. `None` if the port is invalid.
+fn split_port(authority: &str) -> Option<(&str, Option<u16>)> {
+    match authority.rsplit_once(':') {
+        // The last colon is part of an IPv6 address.
+        Some((_, rest)) if rest.ends_with(']') => Some((authority, None)),
+        // Rust's parser would accept a sign.
+        Some((_, port)) if port.starts_with('+') => None,
+        Some((host, port)) => Some((host, Some(port.parse().ok()?))),
+        None => Some((authority, None)),
     }
 }
 
@@ -211,7 +222,8 @@ impl Cors {
         }
     }
 
-    /// Follows [`mark`](Self::mark). ingress-nginx sends these with every response.
+    /// Adds the allowed methods and fields after [`mark`](Self::mark), as ingress-nginx does for
+    /// every response.
     pub fn describe(&self, headers: &mut Fields) {
         if headers.contains(ACCESS_CONTROL_ALLOW_ORIGIN) {
             headers.insert(ACCESS_CONTROL_ALLOW_METHODS, &self.methods);
@@ -223,43 +235,47 @@ impl Cors {
     /// Fields of a preflight response. Without them, the browser does not send the request.
     pub fn preflight(&self, request: &Fields) -> Fields {
         let mut headers = Fields::new();
-        if self.allow(&mut headers, request.get(ORIGIN)) {
-            let allowed = |value: &HeaderValue, requested| match request.get(requested) {
-                Some(requested) if self.echoes && value == "*" => requested.owned(),
-                _ => value.clone(),
-            };
-            let methods = allowed(&self.methods, ACCESS_CONTROL_REQUEST_METHOD);
-            headers.insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
-            let fields = allowed(&self.headers, ACCESS_CONTROL_REQUEST_HEADERS);
-            if !fields.is_empty() {
-                headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, fields);
-            }
-            if let Some(exposed) = self.exposed.as_ref().filter(|_| self.echoes) {
-                headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
-            }
-            headers.insert(ACCESS_CONTROL_MAX_AGE, HeaderValue::from(self.max_age));
+        if !self.allow(&mut headers, request.get(ORIGIN)) {
+            return headers;
         }
+
+        let allowed = |value: &HeaderValue, requested| match request.get(requested) {
+            Some(requested) if self.echoes && value == "*" => requested.owned(),
+            _ => value.clone(),
+        };
+        let methods = allowed(&self.methods, ACCESS_CONTROL_REQUEST_METHOD);
+        headers.insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
+        let fields = allowed(&self.headers, ACCESS_CONTROL_REQUEST_HEADERS);
+        if !fields.is_empty() {
+            headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, fields);
+        }
+
+        if self.echoes
+            && let Some(exposed) = &self.exposed
+        {
+            headers.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
+        }
+        headers.insert(ACCESS_CONTROL_MAX_AGE, HeaderValue::from(self.max_age));
         headers
     }
 
     /// Returns whether `origin` is allowed. `Vary` keeps caches from serving the response to other origins.
     fn allow(&self, headers: &mut Fields, origin: Option<Value<'_>>) -> bool {
-        let allowed = match self.origins {
-            // Also without `Origin`: caches store one response for all origins.
-            Origins::Any => match origin.filter(|_| self.echoes) {
-                Some(origin) => {
-                    vary_by_origin(headers);
-                    Some(origin.owned())
-                }
-                None => Some(HeaderValue::from_static("*")),
-            },
-            Origins::These(_) => {
+        let allowed = match (&self.origins, origin) {
+            (Origins::Any, Some(origin)) if self.echoes => {
+                vary_by_origin(headers);
+                Some(origin.owned())
+            }
+            // This is sent even without `Origin`: caches store one response for all origins.
+            (Origins::Any, _) => Some(HeaderValue::from_static("*")),
+            (Origins::These(_), _) => {
                 vary_by_origin(headers);
                 origin
                     .filter(|origin| self.origins.allows(*origin))
                     .map(Value::owned)
             }
         };
+
         let Some(allowed) = allowed else { return false };
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
         if self.credentials {

@@ -6,6 +6,7 @@ use http::StatusCode;
 
 use crate::backends::clusters::ClusterKey;
 
+/// The statuses whose responses are replaced, and the source of the replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorPages {
     pub statuses: Box<[StatusCode]>,

@@ -5,6 +5,7 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use portcullis_base::message::Response;
 
+/// A configured status and body.
 #[derive(Debug, PartialEq, Eq)]
 pub struct FixedResponse {
     pub status: StatusCode,
@@ -19,13 +20,15 @@ impl FixedResponse {
         if matches!(status, StatusCode::NO_CONTENT | StatusCode::RESET_CONTENT) {
             body.clear();
         }
-        let usual = if body.starts_with('<') {
-            "text/html; charset=utf-8"
-        } else {
-            "text/plain; charset=utf-8"
+
+        let content_type = match content_type {
+            Some(stated) => Some(stated),
+            None if body.is_empty() => None,
+            None if body.starts_with('<') => {
+                Some(HeaderValue::from_static("text/html; charset=utf-8"))
+            }
+            None => Some(HeaderValue::from_static("text/plain; charset=utf-8")),
         };
-        let content_type =
-            content_type.or((!body.is_empty()).then(|| HeaderValue::from_static(usual)));
         Self {
             status,
             body: body.into(),
@@ -36,14 +39,15 @@ impl FixedResponse {
     pub fn response(&self) -> Response<Bytes> {
         let mut response = Response::new(self.body.clone());
         *response.status_mut() = self.status;
-        response
-            .headers_mut()
-            .extend(self.content_type.clone().map(|value| (CONTENT_TYPE, value)));
-        // For HEAD.
-        let length = (!self.body.is_empty()).then(|| HeaderValue::from(self.body.len()));
-        response
-            .headers_mut()
-            .extend(length.map(|length| (CONTENT_LENGTH, length)));
+
+        let headers = response.headers_mut();
+        if let Some(content_type) = self.content_type.clone() {
+            headers.append(CONTENT_TYPE, content_type);
+        }
+        // A response to HEAD has no body from which the length could be taken.
+        if !self.body.is_empty() {
+            headers.append(CONTENT_LENGTH, HeaderValue::from(self.body.len()));
+        }
         response
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::names::object::ObjectName;
 
-/// `P` is the type of route policies, which contain this.
+/// The guards and defaults that a route inherits. `P` is the route policy, which contains this type.
 #[derive(Debug, PartialEq)]
 pub struct FromGateway<P> {
     pub gateway: ObjectName,
@@ -13,6 +13,7 @@ pub struct FromGateway<P> {
     pub defaults: Box<[StatedDefault]>,
 }
 
+/// An annotation of a Gateway that its routes can override.
 #[derive(Debug, PartialEq)]
 pub struct StatedDefault {
     pub annotation: &'static str,

@@ -5,6 +5,7 @@ use std::iter::successors;
 use portcullis_base::names::{HostName, HostPattern, parent_of};
 use portcullis_base::shared_map::SharedMap;
 
+/// Values for exact names, for wildcards and for any host.
 #[derive(Clone, Debug)]
 pub struct HostTree<T> {
     exact: Names<T>,
@@ -123,9 +124,9 @@ impl<T: Clone> HostTree<T> {
 impl<T: Clone> FromIterator<(HostPattern, T)> for HostTree<T> {
     fn from_iter<I: IntoIterator<Item = (HostPattern, T)>>(entries: I) -> Self {
         let mut tree = Self::default();
-        entries
-            .into_iter()
-            .for_each(|(pattern, value)| tree.insert(pattern, value));
+        for (pattern, value) in entries {
+            tree.insert(pattern, value);
+        }
         tree
     }
 }

@@ -35,6 +35,9 @@ use crate::backends::clusters::ClusterKey;
 use crate::backends::split::Split;
 use crate::tls::client_auth::ClientAuth;
 
+/// Work units to consider one route for a request.
+const ROUTE_COST: usize = 50;
+
 /// All hosts: exact names, one-label wildcards (held by the name after `*.`) and the rules without a host.
 #[derive(Clone, Default)]
 pub struct HostMap {
@@ -76,14 +79,15 @@ impl HostMap {
         &'a self,
         host: Option<&'a Arc<Host>>,
     ) -> Option<(&'a Arc<Host>, &'a Arc<Route>)> {
-        if let own @ Some(_) = host.and_then(|host| Some((host, host.unmatched.as_ref()?))) {
-            return own;
+        if let Some(host) = host
+            && let Some(route) = &host.unmatched
+        {
+            return Some((host, route));
         }
+
         let unmatched = self.unmatched.as_ref()?;
-        unmatched
-            .routes
-            .find("/")
-            .map(|route| (host.unwrap_or(unmatched), route))
+        let route = unmatched.routes.find("/")?;
+        Some((host.unwrap_or(unmatched), route))
     }
 
     /// As [`find`](Self::find), without the rules that have no host.
@@ -103,18 +107,15 @@ impl HostMap {
 
     /// Inserts, replaces or removes the entry for `pattern`.
     pub fn set(&mut self, pattern: &HostPattern, host: Option<Arc<Host>>) {
-        let before = self.get(pattern);
-        let after = host.as_ref();
-        let count = |has: fn(&Host) -> bool, all: usize| {
-            let counts = |host: Option<&Arc<Host>>| usize::from(host.is_some_and(|host| has(host)));
-            all + counts(after) - counts(before)
-        };
-        let with_tls_policy = count(
-            |host| host.client_auth.is_some() || host.tls.is_some(),
-            self.with_tls_policy,
-        );
-        let passed_through = count(|host| host.passthrough.is_some(), self.passed_through);
-        (self.with_tls_policy, self.passed_through) = (with_tls_policy, passed_through);
+        if let Some(old) = self.get(pattern).cloned() {
+            self.with_tls_policy -= usize::from(old.has_tls_policy());
+            self.passed_through -= usize::from(old.passthrough.is_some());
+        }
+        if let Some(new) = &host {
+            self.with_tls_policy += usize::from(new.has_tls_policy());
+            self.passed_through += usize::from(new.passthrough.is_some());
+        }
+
         let (map, name) = match pattern {
             HostPattern::Exact(name) => (&mut self.exact, name),
             HostPattern::Wildcard(parent) => (&mut self.wildcard, parent),
@@ -139,6 +140,7 @@ impl HostMap {
     }
 }
 
+/// The routes and options of one host pattern, merged from all objects that name it.
 pub struct Host {
     pub pattern: HostPattern,
     pub routes: PathMap<Arc<Route>>,
@@ -216,6 +218,11 @@ impl Host {
         }
     }
 
+    fn has_tls_policy(&self) -> bool {
+        self.client_auth.is_some() || self.tls.is_some()
+    }
+
+    /// Whether `route` belongs to another namespace than the owner of the host.
     pub fn is_guest(&self, route: &Route) -> bool {
         self.owner
             .as_ref()
@@ -240,51 +247,54 @@ impl Host {
 
     /// The route for a request whose path was rewritten.
     pub fn route_for<B>(&self, path: &str, request: &Request<B>) -> Option<&Arc<Route>> {
-        let unconditional = self
-            .routes
-            .find(path)
-            .filter(|route| route.conditional.is_none());
-        unconditional.or_else(|| {
-            let mut yielded = None;
-            let found = self.routes.find_map(path, |route| {
-                Route::for_request(route, request, &mut yielded)
-            });
-            found
-                .filter(|route| route.kind != Kind::GrpcRoute)
-                .or(yielded)
-                .or(found)
-        })
+        if let Some(route) = self.routes.find(path)
+            && route.conditional.is_none()
+        {
+            return Some(route);
+        }
+
+        let mut yielded = None;
+        let found = self.routes.find_map(path, |route| {
+            Route::for_request(route, request, &mut yielded)
+        });
+        match found {
+            // A GRPCRoute yields only to HTTPRoutes.
+            Some(route) if route.kind != Kind::GrpcRoute => Some(route),
+            _ => yielded.or(found),
+        }
     }
 
     /// The `location` of the host's snippet that serves a request in place of `route`. `path` is canonical.
     pub fn location_for(&self, path: &str, route: Option<&Arc<Route>>) -> Option<&LocationBlock> {
-        let rival = route.map(|route| {
-            if self.binds(route) {
-                // Only a more specific path counts for a guest.
-                let path = self.routes.stem(&route.path);
-                return CompetingRoute {
-                    path,
-                    loses_ties: true,
-                    ..CompetingRoute::default()
-                };
-            }
-            CompetingRoute {
-                path: &route.path,
-                is_pattern: self.routes.is_pattern(&route.path),
-                loses_ties: false,
-                restricts_access: route.restricts_access(),
-                locations: route
-                    .policy
-                    .snippet
-                    .as_ref()
-                    .map_or(&[], |snippet| &snippet.locations),
-            }
-        });
-        locations::find(
-            &self.snippet.as_ref()?.locations,
-            &decoded_path(path),
-            rival,
-        )
+        let rival = route.map(|route| self.competitor_of_locations(route));
+        let locations = &self.snippet.as_ref()?.locations;
+        locations::find(locations, &decoded_path(path), rival)
+    }
+
+    /// Describes `route` for the comparison with the `location` blocks of the host's snippet.
+    #[inline]
+    fn competitor_of_locations<'a>(&'a self, route: &'a Route) -> CompetingRoute<'a> {
+        if self.binds(route) {
+            // Only a more specific path counts for a guest.
+            let path = self.routes.stem(&route.path);
+            return CompetingRoute {
+                path,
+                loses_ties: true,
+                ..CompetingRoute::default()
+            };
+        }
+
+        CompetingRoute {
+            path: &route.path,
+            is_pattern: self.routes.is_pattern(&route.path),
+            loses_ties: false,
+            restricts_access: route.restricts_access(),
+            locations: route
+                .policy
+                .snippet
+                .as_ref()
+                .map_or(&[], |snippet| &snippet.locations),
+        }
     }
 
     /// Every route that matches a request, in order of precedence.
@@ -293,21 +303,23 @@ impl Host {
             route
                 .conditional
                 .as_ref()
-                .is_none_or(|it| it.conditions.hold(request))
+                .is_none_or(|conditional| conditional.conditions.hold(request))
         };
         let routes = self
             .routes
             .find_all(path)
             .flat_map(Route::with_alternatives);
         let mut all: Vec<_> = routes
-            .take_while(|_| work::spend(50))
+            .take_while(|_| work::spend(ROUTE_COST))
             .filter(holds)
             .collect();
+
+        // The sort is stable: it only moves the GRPCRoutes that yield to the end.
         all.sort_by_key(|route| {
             route
                 .conditional
                 .as_ref()
-                .is_some_and(|it| it.yields(request))
+                .is_some_and(|conditional| conditional.yields(request))
         });
         all
     }
@@ -432,20 +444,17 @@ impl Route {
 
     /// All backends that can get its requests, except the fallback.
     pub fn backends(&self) -> Vec<&ClusterKey> {
-        let own = match &self.action {
+        let mut backends = match &self.action {
             RouteAction::Forward(backend) => vec![&**backend],
             RouteAction::Split(split) => {
                 split.routes().flat_map(|route| route.backends()).collect()
             }
             _ => Vec::new(),
         };
-        own.into_iter()
-            .chain(
-                self.canary
-                    .iter()
-                    .flat_map(|canary| canary.route.backends()),
-            )
-            .collect()
+        if let Some(canary) = &self.canary {
+            backends.extend(canary.route.backends());
+        }
+        backends
     }
 
     /// `route`, and the following ones for the same path.
@@ -469,10 +478,11 @@ impl Route {
                 }
                 yielded.get_or_insert(route);
             }
-            route = conditional
-                .otherwise
-                .as_ref()
-                .filter(|_| !work::is_exhausted())?;
+
+            route = conditional.otherwise.as_ref()?;
+            if work::is_exhausted() {
+                return None;
+            }
         }
         Some(route)
     }
@@ -492,6 +502,7 @@ impl PartialEq for Canary {
     }
 }
 
+/// What a route does with a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RouteAction {
     Forward(Arc<ClusterKey>),
@@ -505,7 +516,7 @@ pub enum RouteAction {
     Redirect(Arc<Redirect>),
     /// Sent in place of the response of a backend, so after all access rules.
     Respond(Arc<FixedResponse>),
-    /// 503.
+    /// 503: the route is closed because of a mistake in the configuration.
     Refuse(Arc<Closure>),
 }
 

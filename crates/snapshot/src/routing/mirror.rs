@@ -32,6 +32,7 @@ pub struct ServiceMirror<P> {
     pub fraction: Fraction,
 }
 
+/// The share of requests that a mirror gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fraction {
     pub numerator: u32,

@@ -1,5 +1,6 @@
 //! Changes of a request's path by redirects and rewrites of the Gateway API.
 
+/// The replacement of a whole path, or of its prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PathChange {
     Full(Box<str>),

@@ -55,14 +55,14 @@ pub enum PathMatch {
 pub struct PathMap<T> {
     /// Longest path first, as displayed.
     routes: Few<Entry<T>>,
-    /// Sorted; with the index of the route.
+    /// Exact paths, sorted, each with the index of its route.
     exact: Box<[(Arc<str>, usize)]>,
     /// Sorted by [`compare`]: a prefix is directly followed by the paths that it covers.
     prefixes: Few<Prefix>,
-    /// In order of precedence.
+    /// Regular expressions in order of precedence.
     patterns: Box<[Expression]>,
     texts: Texts,
-    /// By the index of the route; empty for most hosts.
+    /// The paths that an expression must not match, by the index of its route. Empty for most hosts.
     reserved: Box<[Option<Arc<PathMap<()>>>]>,
 }
 
@@ -139,15 +139,17 @@ impl<T> PathMap<T> {
         let mut exact: Vec<_> = paths_of(PathMatch::Exact).collect();
         exact.sort();
         let prefixes = link(with_bare_forms(paths_of(PathMatch::Prefix).collect()));
-        let mut texts: Vec<_> = paths_of(PathMatch::Pattern).collect();
-        texts.sort_by_cached_key(|(text, _)| Reverse((text.len(), text.clone())));
-        let patterns = texts.into_iter().filter_map(|(text, route)| {
+
+        let mut expressions: Vec<_> = paths_of(PathMatch::Pattern).collect();
+        expressions.sort_by_cached_key(|(text, _)| Reverse((text.len(), text.clone())));
+        let patterns = expressions.into_iter().filter_map(|(text, route)| {
             pattern(&text).map(|pattern| Expression {
                 trigrams: pattern.trigrams(),
                 pattern,
                 route,
             })
         });
+
         Self {
             exact: exact.into(),
             prefixes: prefixes.into(),
@@ -158,6 +160,7 @@ impl<T> PathMap<T> {
         }
     }
 
+    /// Keeps the regular expressions of guests from matching the paths of the host's owner.
     #[must_use]
     pub fn reserving(mut self, reservations: &Reservations) -> Self {
         if !reservations.is_empty() {
@@ -172,19 +175,28 @@ impl<T> PathMap<T> {
 
     /// Whether both maps reserve the same paths for the routes at the same positions.
     pub fn reserves_like(&self, other: &Self) -> bool {
+        if self.reserved.len() != other.reserved.len() {
+            return false;
+        }
+
+        // Many routes share their reservations, so each pair is compared only once.
         let mut compared = HashSet::default();
-        let mut pairs = self.reserved.iter().zip(&other.reserved);
-        self.reserved.len() == other.reserved.len()
-            && pairs.all(|pair| match pair {
+        for pair in self.reserved.iter().zip(&other.reserved) {
+            match pair {
                 (Some(own), Some(other)) => {
-                    !compared.insert((Arc::as_ptr(own), Arc::as_ptr(other)))
-                        || own.entries().eq(other.entries())
+                    let is_new = compared.insert((Arc::as_ptr(own), Arc::as_ptr(other)));
+                    if is_new && !own.entries().eq(other.entries()) {
+                        return false;
+                    }
                 }
-                (own, other) => own.is_none() && other.is_none(),
-            })
+                (None, None) => {}
+                _ => return false,
+            }
+        }
+        true
     }
 
-    /// `path` must be canonical.
+    /// The route with the highest precedence for `path`, which must be canonical.
     pub fn find(&self, path: &str) -> Option<&T> {
         let found = self.find_exact(path);
         found
@@ -246,7 +258,7 @@ impl<T> PathMap<T> {
         let text = |index: usize| self.routes.get(index).map(|entry| &*entry.path);
         self.patterns
             .iter()
-            .filter_map(move |it| Some((text(it.route)?, &it.pattern)))
+            .filter_map(move |expression| Some((text(expression.route)?, &expression.pattern)))
     }
 
     /// Whether the route with this configured path has a regular expression.
@@ -259,18 +271,13 @@ impl<T> PathMap<T> {
 
     /// The literal text with which the matches of this configured path start, without a final slash.
     pub fn stem<'a>(&'a self, path: &'a str) -> &'a str {
-        let has_path = |it: &&Expression| {
-            self.routes
-                .get(it.route)
-                .is_some_and(|entry| *entry.path == *path)
-        };
-        let expression = self
-            .is_pattern(path)
-            .then(|| self.patterns.iter().find(has_path));
-        expression
-            .flatten()
-            .map_or(path, |it| it.pattern.stem())
-            .trim_end_matches('/')
+        let mut stem = path;
+        if self.is_pattern(path)
+            && let Some((_, pattern)) = self.patterns().find(|(text, _)| *text == path)
+        {
+            stem = pattern.stem();
+        }
+        stem.trim_end_matches('/')
     }
 
     pub fn is_empty(&self) -> bool {
@@ -285,22 +292,27 @@ impl<T> PathMap<T> {
         self.route(self.exact.get(found)?.1)
     }
 
+    /// The routes whose regular expression matches, evaluated lazily in order of precedence.
     fn matching_patterns<'a>(&'a self, path: &str) -> impl Iterator<Item = &'a T> {
         let mut trigrams = Trigrams::default();
         if !self.patterns.is_empty() {
             work::spend(SKIP_COST * self.patterns.len() + 2 * path.len());
             trigrams = Trigrams::of([path.as_bytes()]);
         }
+
+        // An expression can match only if the path has all trigrams of its literal text.
         let candidates = self
             .patterns
             .iter()
-            .filter(move |it| trigrams.includes(&it.trigrams));
+            .filter(move |expression| trigrams.includes(&expression.trigrams));
+
         // Reservations first, so that the expressions of a guest cost nothing on the paths of the owner.
         let mut known = Vec::new();
         let candidates = candidates.take_while(|_| !work::is_exhausted());
-        let matching = candidates
-            .filter(move |it| !self.is_reserved(it, path, &mut known) && it.pattern.matches(path));
-        matching.filter_map(|it| self.route(it.route))
+        let matching = candidates.filter(move |expression| {
+            !self.is_reserved(expression, path, &mut known) && expression.pattern.matches(path)
+        });
+        matching.filter_map(|expression| self.route(expression.route))
     }
 
     /// `known` has the earlier results for this path: many expressions share their reservations.
@@ -313,11 +325,13 @@ impl<T> PathMap<T> {
         let Some(Some(reserved)) = self.reserved.get(expression.route) else {
             return false;
         };
+
         let address = Arc::as_ptr(reserved).addr();
         work::spend(SKIP_COST + known.len());
         if let Some((_, is_reserved)) = known.iter().find(|(other, _)| *other == address) {
             return *is_reserved;
         }
+
         work::spend(LOOKUP_COST);
         let is_reserved = reserved.find_start(path).is_some() || reserved.find(path).is_some();
         known.push((address, is_reserved));
@@ -343,11 +357,9 @@ impl<T> PathMap<T> {
         if self.texts.is_empty() {
             return self.route(prefix?.route);
         }
-        let (_, route) = self
-            .texts
-            .covering(path)
-            .next()
-            .max(prefix.map(Prefix::rank))?;
+
+        let text = self.texts.covering(path).next();
+        let (_, route) = text.max(prefix.map(Prefix::rank))?;
         self.route(route)
     }
 
@@ -385,17 +397,19 @@ fn with_bare_forms(mut prefixes: Vec<(Arc<str>, usize)>) -> Vec<(Arc<str>, usize
 /// Sorts prefixes and sets their parents.
 fn link(mut prefixes: Vec<(Arc<str>, usize)>) -> Vec<Prefix> {
     prefixes.sort_by(|(a, _), (b, _)| compare(a, b));
+
     let mut linked: Vec<Prefix> = Vec::with_capacity(prefixes.len());
-    let mut open: Vec<usize> = Vec::new();
+    // This stack holds the previous prefix and those that cover it, the longest on top.
+    let mut ancestors: Vec<usize> = Vec::new();
     for (path, route) in prefixes {
-        while open
+        while ancestors
             .last()
             .is_some_and(|&index| !covers(&linked[index].path, &path))
         {
-            open.pop();
+            ancestors.pop();
         }
-        let parent = open.last().copied();
-        open.push(linked.len());
+        let parent = ancestors.last().copied();
+        ancestors.push(linked.len());
         linked.push(Prefix {
             path,
             parent,

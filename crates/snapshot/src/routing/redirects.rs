@@ -6,6 +6,7 @@ use portcullis_snippets::request_text::{RequestText, RequestValues, split_name};
 use super::path_change::PathChange;
 use super::paths::assembled_path;
 
+/// A response that sends the client to another URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Redirect {
     pub status: StatusCode,
@@ -69,6 +70,22 @@ enum Variable {
     Query,
 }
 
+impl Variable {
+    /// Appends the value to `out`. `None` if that is the host, and the request has none.
+    #[inline]
+    fn write(self, request: &RequestedUrl<'_>, out: &mut String) -> Option<()> {
+        match self {
+            Self::Scheme => out.push_str(if request.https { "https" } else { "http" }),
+            Self::Host => out.push_str(request.host?),
+            Self::Port => out.extend(request.port.map(|port| format!(":{port}"))),
+            Self::Path => out.push_str(request.path),
+            Self::QuestionMark => out.extend(request.query.map(|_| '?')),
+            Self::Query => out.push_str(request.query.unwrap_or_default()),
+        }
+        Some(())
+    }
+}
+
 /// How much of the request URL a redirect can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RedirectScope {
@@ -80,7 +97,7 @@ pub enum RedirectScope {
     Anywhere,
 }
 
-/// By nginx variable.
+/// The parts of the URL that each variable of nginx stands for.
 const VARIABLES: [(&str, &[Variable]); 11] = [
     ("pass_access_scheme", &[Variable::Scheme]),
     ("best_http_host", &[Variable::Host, Variable::Port]),
@@ -112,6 +129,7 @@ pub struct RequestedUrl<'a> {
     pub query: Option<&'a str>,
 }
 
+/// Why a text is not a valid [`Location`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LocationError {
     /// Neither an `http` or `https` URL nor a path.
@@ -132,20 +150,18 @@ impl Location {
     pub fn parse_with_own(text: &str, own: &[Box<str>]) -> Result<Self, LocationError> {
         let allowed = |byte: u8| byte.is_ascii_graphic() && !b"\"<>\\^`{|}".contains(&byte);
         let mut parts = text.split('$');
-        if !parts
-            .next()
-            .into_iter()
-            .chain(parts.map(|part| split_name(part).1))
-            .flat_map(str::bytes)
-            .all(allowed)
-        {
+        let start = parts.next().into_iter();
+        let literals = start.chain(parts.map(|part| split_name(part).1));
+        if !literals.flat_map(str::bytes).all(allowed) {
             return Err(LocationError::Malformed);
         }
+
         let is_path = text.starts_with('/');
         // `//host` would redirect to another host, also if a variable adds the second slash.
         if is_path && text[1..].starts_with(['/', '$']) {
             return Err(LocationError::Malformed);
         }
+
         let location = Self(pieces_of(text, own)?.into());
         if is_path || location.is_url() {
             Ok(location)
@@ -249,27 +265,16 @@ impl Location {
                     let value = values
                         .map(|values| text.fill_for_url(values, is_query))
                         .unwrap_or_default();
+                    // The value must not form a dot segment, alone or with the text before it.
                     if !is_query {
                         let segment = filled.rsplit('/').next().unwrap_or_default();
                         assembled_path(&format!("/{segment}{value}")).ok()?;
                     }
                     filled.push_str(&value);
                 }
-                Piece::Variable(Variable::Scheme) => {
-                    filled.push_str(if request.https { "https" } else { "http" })
-                }
-                Piece::Variable(Variable::Host) => filled.push_str(request.host?),
-                Piece::Variable(Variable::Port) => {
-                    filled.extend(request.port.map(|port| format!(":{port}")))
-                }
-                Piece::Variable(Variable::Path) => filled.push_str(request.path),
-                Piece::Variable(Variable::QuestionMark) => {
-                    filled.extend(request.query.map(|_| '?'))
-                }
-                Piece::Variable(Variable::Query) => {
-                    filled.push_str(request.query.unwrap_or_default())
-                }
+                Piece::Variable(variable) => variable.write(request, &mut filled)?,
             }
+
             if filled.len() > MAX_LENGTH {
                 return None;
             }
@@ -280,11 +285,8 @@ impl Location {
     /// Adds the query of the request if the location has neither a query nor variables, as `proxy_pass` does.
     #[must_use]
     pub fn with_query(self) -> Self {
-        if !self
-            .0
-            .iter()
-            .all(|piece| matches!(piece, Piece::Text(text) if !text.contains('?')))
-        {
+        let is_plain = |piece: &Piece| matches!(piece, Piece::Text(text) if !text.contains('?'));
+        if !self.0.iter().all(is_plain) {
             return self;
         }
         let query = [Variable::QuestionMark, Variable::Query].map(Piece::Variable);
@@ -311,9 +313,11 @@ impl Location {
         matches!(self.0.first(), Some(Piece::Text(start)) if start.starts_with("https"))
     }
 
+    /// How far from the requested URL the location can lead.
     pub fn scope(&self) -> RedirectScope {
         match &*self.0 {
             [Piece::Text(text), ..] if text.starts_with('/') => RedirectScope::Host,
+            // This is the form of `keeping_scheme`, which can change the port.
             [_, _, _, Piece::Port(_), ..] => RedirectScope::Anywhere,
             [
                 Piece::Variable(Variable::Scheme),
@@ -336,6 +340,7 @@ impl Location {
             canonical: "/",
             query: Some("a"),
         };
+
         let uri = self
             .fill(&request)
             .and_then(|filled| filled.parse::<Uri>().ok());
@@ -351,30 +356,33 @@ fn ends_authority(rest: &[Piece]) -> bool {
     !matches!(rest.first(), Some(Piece::Text(text)) if !text.starts_with(['/', '?', '#']))
 }
 
+/// Whether the text after `piece` is past the scheme and the authority.
+fn ends_origin(piece: &Piece) -> bool {
+    match piece {
+        Piece::Text(text) => {
+            let after_scheme = text.split_once("://").map_or(&**text, |(_, rest)| rest);
+            after_scheme.contains(['/', '?'])
+        }
+        piece => *piece == Piece::Variable(Variable::Path),
+    }
+}
+
+/// Splits `text` into literals and variables. `own` are the variables that snippets assign.
 fn pieces_of(text: &str, own: &[Box<str>]) -> Result<Vec<Piece>, LocationError> {
     let mut parts = text.split('$');
-    let mut pieces: Vec<_> = parts
-        .next()
-        .into_iter()
-        .map(|text| Piece::Text(text.into()))
-        .collect();
-    let ends_origin = |piece: &Piece| match piece {
-        Piece::Text(text) => text
-            .split_once("://")
-            .map_or(&**text, |(_, rest)| rest)
-            .contains(['/', '?']),
-        piece => *piece == Piece::Variable(Variable::Path),
-    };
+    let mut pieces = vec![Piece::Text(parts.next().unwrap_or_default().into())];
+
     for (name, rest) in parts.map(split_name) {
-        match VARIABLES
+        let of_url = VARIABLES
             .iter()
-            .find(|(known, _)| known.eq_ignore_ascii_case(name))
-        {
-            Some((_, variables)) => pieces.extend(variables.iter().copied().map(Piece::Variable)),
-            None => {
-                let other = RequestText::parse_with_own(&format!("${{{name}}}"), own).ok();
-                let other = other.filter(|_| pieces.iter().any(ends_origin));
-                pieces.push(Piece::Other(other.ok_or(LocationError::UnknownVariable)?));
+            .find(|(known, _)| known.eq_ignore_ascii_case(name));
+        if let Some((_, variables)) = of_url {
+            pieces.extend(variables.iter().copied().map(Piece::Variable));
+        } else {
+            // Any other variable must follow the authority, so that it cannot choose the server.
+            match RequestText::parse_with_own(&format!("${{{name}}}"), own) {
+                Ok(other) if pieces.iter().any(ends_origin) => pieces.push(Piece::Other(other)),
+                _ => return Err(LocationError::UnknownVariable),
             }
         }
         pieces.push(Piece::Text(rest.into()));

@@ -21,6 +21,7 @@ use super::paths::{PathError, assembled_path, canonical_path};
 /// In bytes: the longest URI that `http::Uri` supports.
 const MAX_URI_LENGTH: usize = u16::MAX as usize - 1;
 
+/// The changes that a route makes to a request before it is forwarded.
 #[derive(Clone, Debug, Default)]
 pub struct Rewrite {
     /// Provides the capture groups for the templates.
@@ -68,11 +69,10 @@ impl Rewrite {
 
     /// The new path without the parts from the request. `None` if the rule keeps paths.
     pub fn written(&self) -> Option<String> {
-        let of_target = || self.target.as_ref().map(|target| target.written());
-        self.path
-            .as_ref()
-            .map(|change| change.apply(""))
-            .or_else(of_target)
+        match &self.path {
+            Some(change) => Some(change.apply("")),
+            None => Some(self.target.as_ref()?.written()),
+        }
     }
 
     pub fn captures<'p>(&self, path: &'p str) -> Captures<'p> {
@@ -90,9 +90,11 @@ impl PartialEq for Rewrite {
             (one, other) => one.is_none() && other.is_none(),
         };
         same_pattern
-            && (&self.target, &self.redirect, &self.path)
-                == (&other.target, &other.redirect, &other.path)
-            && (&self.host, &self.prefix) == (&other.host, &other.prefix)
+            && self.target == other.target
+            && self.redirect == other.redirect
+            && self.path == other.path
+            && self.host == other.host
+            && self.prefix == other.prefix
     }
 }
 
@@ -112,6 +114,47 @@ enum Piece {
     Variable(RequestText),
 }
 
+impl Piece {
+    /// Parses the name after a `$`: the number of a group, or a variable.
+    fn of_reference(name: &str, own: &[Box<str>]) -> Result<Self, TemplateError> {
+        if let Ok(group @ 1..=MAX_GROUPS) = name.parse() {
+            return Ok(Self::Group(group));
+        }
+        RequestText::parse_with_own(&format!("${{{name}}}"), own)
+            .map(Self::Variable)
+            .map_err(|_| TemplateError::UnknownVariable)
+    }
+
+    fn group(&self) -> Option<usize> {
+        match self {
+            Self::Group(group) => Some(*group),
+            Self::Text(_) | Self::Variable(_) => None,
+        }
+    }
+
+    #[inline]
+    fn is_empty_text(&self) -> bool {
+        matches!(self, Self::Text(text) if text.is_empty())
+    }
+
+    /// Whether its literal text is valid in a request target without further escapes.
+    fn fits_request_target(&self) -> bool {
+        let is_valid = |byte: u8| byte.is_ascii_graphic() && !b"\"#<>\\^`{|}".contains(&byte);
+        match self {
+            Self::Text(text) => text.bytes().all(is_valid),
+            Self::Group(_) | Self::Variable(_) => true,
+        }
+    }
+}
+
+/// The place of a template in a URL, which determines how values are escaped.
+#[derive(Clone, Copy, PartialEq)]
+enum UrlPart {
+    Path,
+    Query,
+}
+
+/// Why a text is not a valid [`Template`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TemplateError {
     Malformed,
@@ -129,48 +172,34 @@ impl Template {
         if !text.starts_with(['/', '$']) || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(TemplateError::Malformed);
         }
+
         let mut parts = text.split('$');
-        let mut pieces: Vec<_> = parts
-            .next()
-            .into_iter()
-            .map(|text| Piece::Text(text.into()))
-            .collect();
+        let mut pieces = vec![Piece::Text(parts.next().unwrap_or_default().into())];
         for (name, rest) in parts.map(split_name) {
-            let variable = || {
-                RequestText::parse_with_own(&format!("${{{name}}}"), own)
-                    .ok()
-                    .map(Piece::Variable)
-            };
-            let group = name
-                .parse()
-                .ok()
-                .filter(|group| (1..=MAX_GROUPS).contains(group))
-                .map(Piece::Group);
-            pieces.push(
-                group
-                    .or_else(variable)
-                    .ok_or(TemplateError::UnknownVariable)?,
-            );
+            pieces.push(Piece::of_reference(name, own)?);
             pieces.push(Piece::Text(rest.into()));
         }
-        pieces.retain(|piece| !matches!(piece, Piece::Text(text) if text.is_empty()));
-        let group = |piece: &Piece| {
-            if let Piece::Group(group) = piece {
-                *group
-            } else {
-                0
-            }
-        };
+        pieces.retain(|piece| !piece.is_empty_text());
+
         Ok(Self {
-            groups: pieces.iter().map(group).max().unwrap_or(0),
+            groups: pieces.iter().filter_map(Piece::group).max().unwrap_or(0),
             pieces: pieces.into(),
         })
+    }
+
+    /// Parses a query. The parser requires a leading slash, so one is added and removed again.
+    fn parse_query(query: &str, own: &[Box<str>]) -> Result<Self, TemplateError> {
+        let mut template = Self::parse_with_own(&format!("/{query}"), own)?;
+        if let Some(Piece::Text(text)) = template.pieces.first_mut() {
+            *text = text.strip_prefix('/').unwrap_or(text).into();
+        }
+        Ok(template)
     }
 
     /// Replaces the variables.
     pub fn for_request<'a>(&self, values: impl FnOnce() -> RequestValues<'a>) -> Cow<'_, Self> {
         if self.has_variables() {
-            Cow::Owned(self.resolved(&values(), false))
+            Cow::Owned(self.resolved(&values(), UrlPart::Path))
         } else {
             Cow::Borrowed(self)
         }
@@ -182,7 +211,8 @@ impl Template {
             .any(|piece| matches!(piece, Piece::Variable(_)))
     }
 
-    fn resolved(&self, values: &RequestValues<'_>, is_query: bool) -> Self {
+    fn resolved(&self, values: &RequestValues<'_>, part: UrlPart) -> Self {
+        let is_query = part == UrlPart::Query;
         let resolve = |piece: &Piece| match piece {
             Piece::Variable(variable) => {
                 Piece::Text(variable.fill_for_url(values, is_query).into())
@@ -248,6 +278,7 @@ pub struct PathTarget {
     query: Option<Template>,
 }
 
+/// Why the rewrite of one request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RewriteError {
     #[error(transparent)]
@@ -289,26 +320,17 @@ impl PathTarget {
     /// Like `parse`, but also accepts the variables that snippets assign.
     pub fn parse_with_own(text: &str, own: &[Box<str>]) -> Result<Self, TemplateError> {
         let (path, query) = match text.split_once('?') {
-            // The slash satisfies `Template::parse`, which requires a path.
-            Some((path, query)) => (
-                path,
-                Some(Template::parse_with_own(&format!("/{query}"), own)?.without_slash()),
-            ),
+            Some((path, query)) => (path, Some(Template::parse_query(query, own)?)),
             None => (text, None),
         };
-        let is_query = |byte: u8| byte.is_ascii_graphic() && !b"\"#<>\\^`{|}".contains(&byte);
         let path = Template::parse_with_own(path, own)?;
-        let is_fit =
-            |piece: &Piece| !matches!(piece, Piece::Text(text) if !text.bytes().all(is_query));
-        if !path.is_path()
-            || !path
-                .pieces
-                .iter()
-                .chain(query.iter().flat_map(|query| &query.pieces))
-                .all(is_fit)
-        {
+
+        let query_pieces = query.iter().flat_map(|query| &query.pieces);
+        let mut pieces = path.pieces.iter().chain(query_pieces);
+        if !path.is_path() || !pieces.all(Piece::fits_request_target) {
             return Err(TemplateError::Malformed);
         }
+
         Ok(Self {
             text: text.into(),
             path,
@@ -321,14 +343,15 @@ impl PathTarget {
         if !self.path.has_variables() && !self.query.as_ref().is_some_and(Template::has_variables) {
             return Cow::Borrowed(self);
         }
+
         let values = values();
         let query = self
             .query
             .as_ref()
-            .map(|query| query.resolved(&values, true));
+            .map(|query| query.resolved(&values, UrlPart::Query));
         Cow::Owned(Self {
             text: Box::default(),
-            path: self.path.resolved(&values, false),
+            path: self.path.resolved(&values, UrlPart::Path),
             query,
         })
     }
@@ -358,6 +381,7 @@ impl PathTarget {
         self.fill_as(Spelling::Canonical, captures, query)
     }
 
+    /// Like [`fill`](Self::fill), with the path in the given spelling.
     pub fn fill_as(
         &self,
         spelling: Spelling,
@@ -368,47 +392,36 @@ impl PathTarget {
         if !path.starts_with('/') {
             path.insert(0, '/');
         }
-        let canonical = match spelling.apply(&path)? {
-            Cow::Borrowed(_) => None,
-            Cow::Owned(canonical) => Some(canonical),
+        let mut target = match spelling.apply(&path)? {
+            Cow::Borrowed(_) => path,
+            Cow::Owned(respelled) => respelled,
         };
-        let mut target = canonical.unwrap_or(path);
+
         let mut separator = '?';
         if let Some(ours) = &self.query {
-            if ours
-                .pieces
-                .iter()
-                .all(|piece| matches!(piece, Piece::Text(text) if text.is_empty()))
-            {
+            // A target that ends with `?` removes the query of the request.
+            if ours.pieces.iter().all(Piece::is_empty_text) {
                 return Ok(target);
             }
+            let filled = ours.fill_with(captures, write_parameter);
             target.push(separator);
-            target.push_str(
-                &ours
-                    .fill_with(captures, write_parameter)
-                    .ok_or(RewriteError::TooLong)?,
-            );
+            target.push_str(&filled.ok_or(RewriteError::TooLong)?);
             separator = '&';
         }
-        if let Some(query) = query.filter(|it| spelling == Spelling::Canonical || !it.is_empty()) {
+
+        // In the spelling of nginx, an empty query is dropped with its `?`.
+        if let Some(query) = query
+            && (spelling == Spelling::Canonical || !query.is_empty())
+        {
             target.push(separator);
             target.push_str(query);
         }
+
         if target.len() > MAX_URI_LENGTH {
             Err(RewriteError::TooLong)
         } else {
             Ok(target)
         }
-    }
-}
-
-impl Template {
-    /// Removes the leading slash that [`parse`](Self::parse) requires.
-    fn without_slash(mut self) -> Self {
-        if let Some(Piece::Text(text)) = self.pieces.first_mut() {
-            *text = text.strip_prefix('/').unwrap_or(text).into();
-        }
-        self
     }
 }
 

@@ -209,6 +209,7 @@ pub struct BackendTls {
     pub name: Option<Box<str>>,
 }
 
+/// The protocol in which a route talks to its backends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BackendProtocol {
     Http1,

@@ -14,10 +14,11 @@ impl Snapshot {
     /// The hosts whose routes may serve a canonical name, the most specific first.
     pub fn hosts_for(&self, site: SiteKey, name: Option<&str>) -> impl Iterator<Item = &Arc<Host>> {
         let listener = self.listener(site, name);
-        let is_for_ingresses = listener.is_none() && !matches!(site, SiteKey::Own(_));
-        let of_ingresses = is_for_ingresses
-            .then(|| self.hosts.find(name.unwrap_or_default()))
-            .flatten();
+        let of_ingresses = if listener.is_none() && site.has_ingresses() {
+            self.hosts.find(name.unwrap_or_default())
+        } else {
+            None
+        };
         listener
             .into_iter()
             .flat_map(move |listener| listener.serving(name))
@@ -26,6 +27,7 @@ impl Snapshot {
 
     /// Whether `tolerant-http` applies to the paths for `name`: no reading of one can change what the gateway does.
     pub fn takes_any_path(&self, site: SiteKey, name: Option<&str>) -> bool {
+        // The path must not select anything: there is one host, with one route for `/`.
         let mut hosts = self.hosts_for(site, name);
         let (Some(host), None) = (hosts.next(), hosts.next()) else {
             return false;
@@ -36,8 +38,11 @@ impl Snapshot {
         else {
             return false;
         };
-        let keeps_path =
-            |it: &Rewrite| it.target.is_none() && it.redirect.is_none() && it.path.is_none();
+
+        // Nor may a guard, a filter, a snippet or a rewrite read it.
+        let keeps_path = |rewrite: &Rewrite| {
+            rewrite.target.is_none() && rewrite.redirect.is_none() && rewrite.path.is_none()
+        };
         route.policy.is_tolerant
             && !host.guard_index.has_guards
             && self
@@ -48,29 +53,17 @@ impl Snapshot {
             && route
                 .conditional
                 .as_ref()
-                .is_none_or(|it| it.otherwise.is_none())
+                .is_none_or(|conditional| conditional.otherwise.is_none())
             && route.rewrite.as_deref().is_none_or(keeps_path)
     }
 
-    /// `name` must be canonical.
+    /// The configured pattern that covers `name`, which must be canonical.
     pub fn host_pattern(&self, site: SiteKey, name: Option<&str>) -> Option<&HostPattern> {
         match self.listener(site, name) {
-            Some(listener) => {
-                let relayed = || {
-                    listener
-                        .backends
-                        .covering(name)
-                        .next()
-                        .map(|backend| &backend.route.host)
-                };
-                listener
-                    .hosts
-                    .covering(name)
-                    .next()
-                    .map(|host| &host.pattern)
-                    .or_else(relayed)
-            }
-            None if matches!(site, SiteKey::Own(_)) => None,
+            Some(listener) => listener
+                .http_pattern(name)
+                .or_else(|| listener.relayed_pattern(name)),
+            None if !site.has_ingresses() => None,
             None => self
                 .hosts
                 .find(name.unwrap_or_default())

@@ -28,13 +28,14 @@ use crate::Snapshot;
 /// Subrequests of subrequests, such as that of a login service behind another one.
 pub const MAX_DEPTH: usize = 4;
 
-/// With the URL as it is configured.
+/// Why a subrequest is sent, with its URL as it is configured.
 #[derive(Clone, Copy)]
 pub enum Purpose<'a> {
     Login(&'a Location),
     Mirror(&'a Location),
 }
 
+/// A subrequest whose receiver must be determined.
 pub struct Question<'a> {
     /// The route that needs the subrequest.
     pub from: &'a Route,
@@ -49,6 +50,7 @@ pub struct Question<'a> {
     pub head: Head<'a>,
 }
 
+/// The route of this gateway that a subrequest leads to.
 pub struct Resolution {
     pub reach: Reach,
     /// The route that the subrequest leads to, even if it cannot receive it.
@@ -69,6 +71,7 @@ pub enum Reach {
     Dns,
 }
 
+/// The place at which a subrequest enters the stages of a request.
 #[derive(Clone)]
 pub struct Target {
     pub site: SiteKey,
@@ -80,6 +83,7 @@ pub struct Target {
     pub passthrough: Option<Arc<Passthrough>>,
 }
 
+/// Why no route can receive a subrequest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     #[error("its route needs the same subrequest")]
@@ -92,7 +96,7 @@ pub enum Fault {
 }
 
 /// The routes of one site for the host of a URL.
-struct Offer<'a> {
+struct SiteRoutes<'a> {
     site: SiteKey,
     listener: Option<&'a Arc<Listener>>,
     /// The most specific host pattern.
@@ -108,6 +112,21 @@ struct Candidate<'a> {
     route: &'a Arc<Route>,
 }
 
+/// Sort key of the sites that have the host of a URL. Each field is a drawback, the worst first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SiteRank {
+    /// The URL names a host, and the site has only rules without one.
+    has_only_catch_all: bool,
+    /// It is not a port of a Gateway that the URL names.
+    has_other_port: bool,
+    /// It is not at the address where the visitor arrived.
+    has_other_address: bool,
+    redirects_plain_http: bool,
+    /// Such a site serves if a load balancer terminates TLS, or if the other only redirects.
+    has_other_scheme: bool,
+    is_not_site_of_visitor: bool,
+}
+
 /// One resolution of a question.
 struct Search<'a> {
     snapshot: &'a Snapshot,
@@ -118,15 +137,22 @@ struct Search<'a> {
 }
 
 impl Snapshot {
-    /// `None` if the URL is no matter of this gateway.
+    /// Finds the route that receives a subrequest. `None` if the URL leads outside this gateway.
     pub fn resolve(&self, question: &Question<'_>) -> Option<Resolution> {
         let url = question.url;
         let host = canonical_host(url.host()?).ok()?;
         let path = canonical_path(url.path()).ok()?;
-        let port = url.port_u16().filter(|_| question.is_named);
+
+        // A port counts only if the author wrote it. With variables, it comes from the client.
+        let port = if question.is_named {
+            url.port_u16()
+        } else {
+            None
+        };
         if port.is_some_and(|port| !self.is_public_port(port) && !self.is_local_port(port)) {
             return None;
         }
+
         let url = RequestedUrl {
             https: url.scheme_str() == Some("https"),
             host: Some(&host),
@@ -141,20 +167,20 @@ impl Snapshot {
             url,
             port,
         };
+
+        // Of equally good sites the first wins, so the usual one for the scheme leads.
         let usual = if url.https {
             SiteKey::Https
         } else {
             SiteKey::Http
         };
-        let sites = [usual].into_iter().chain(
-            self.gateways
-                .0
-                .keys()
-                .copied()
-                .filter(|site| *site != usual),
-        );
-        let offers = sites.filter_map(|site| search.offer(site));
-        search.choose(&offers.min_by_key(|offer| search.rank(offer))?)
+        let others = self.gateways.0.keys().filter(|site| **site != usual);
+        let best = [usual]
+            .into_iter()
+            .chain(others.copied())
+            .filter_map(|site| search.routes_at(site))
+            .min_by_key(|routes| search.rank(routes))?;
+        search.choose(&best)
     }
 }
 
@@ -163,7 +189,9 @@ impl<'a> Search<'a> {
         let namespace = &route.owner.namespace;
         let listed = &self.snapshot.settings.subrequest_namespaces;
         *namespace == self.question.from.owner.namespace
-            || listed.iter().any(|it| **it == **namespace)
+            || listed
+                .iter()
+                .any(|listed_name| **listed_name == **namespace)
     }
 
     fn is_needed_by(&self, route: &Route) -> bool {
@@ -184,27 +212,35 @@ impl<'a> Search<'a> {
             && (!is_named || matches!(from.host, HostPattern::Exact(_)))
     }
 
-    fn offer(&self, site: SiteKey) -> Option<Offer<'a>> {
+    /// The routes of `site` that match the URL. `None` if the site does not serve its host.
+    fn routes_at(&self, site: SiteKey) -> Option<SiteRoutes<'a>> {
         let name = self.url.host?;
         let snapshot = self.snapshot;
         let listener = snapshot.listener(site, Some(name));
-        let (hosts, passthrough): (Vec<_>, _) = match listener.map(|it| (it, it.mode)) {
-            Some((listener, ListenerMode::Http)) => (listener.serving(Some(name)).collect(), None),
-            Some((listener, ListenerMode::TlsPassthrough)) if self.url.https => {
+
+        let (hosts, passthrough): (Vec<_>, _) = match listener {
+            Some(listener) if listener.mode == ListenerMode::Http => {
+                (listener.serving(Some(name)).collect(), None)
+            }
+            Some(listener) if listener.mode == ListenerMode::TlsPassthrough && self.url.https => {
                 (Vec::new(), listener.backends.covering(Some(name)).next())
             }
-            None if !matches!(site, SiteKey::Own(_)) => {
+            None if site.has_ingresses() => {
                 let host = snapshot.hosts.find(name)?;
-                (
-                    vec![host],
-                    host.passthrough.as_ref().filter(|_| self.url.https),
-                )
+                let passthrough = if self.url.https {
+                    host.passthrough.as_ref()
+                } else {
+                    None
+                };
+                (vec![host], passthrough)
             }
             _ => return None,
         };
+
+        // A backend that terminates TLS gets all paths.
         if let Some(Passthrough { route, .. }) = passthrough.map(Arc::as_ref) {
             let routes = vec![Candidate { host: None, route }];
-            return Some(Offer {
+            return Some(SiteRoutes {
                 site,
                 listener,
                 pattern: &route.host,
@@ -212,34 +248,46 @@ impl<'a> Search<'a> {
                 passthrough,
             });
         }
+
         let pattern = &hosts.first().copied()?.pattern;
         let mut routes: Vec<_> = hosts
             .into_iter()
             .flat_map(|host| self.candidates(host))
             .collect();
+
         // For visitors, the host of an Ingress hides wider ones. Another namespace must not take subrequests that way.
         let is_foreign = routes
             .first()
             .is_some_and(|first| !self.is_trusted(first.route));
         if listener.is_none() && is_foreign && !self.is_own_host(site) {
-            let wildcard = parent_of(name).and_then(|parent| snapshot.hosts.wildcard.get(parent));
-            let wider = wildcard
-                .into_iter()
-                .chain(&snapshot.hosts.any)
-                .filter(|host| host.pattern != *pattern);
-            routes.extend(
-                wider
-                    .flat_map(|host| self.candidates(host))
-                    .filter(|it| self.is_trusted(it.route)),
-            );
+            self.add_trusted_of_wider_hosts(name, pattern, &mut routes);
         }
-        Some(Offer {
+
+        Some(SiteRoutes {
             site,
             listener,
             pattern,
             routes,
             passthrough,
         })
+    }
+
+    /// Adds the trusted routes of the Ingress hosts that `pattern` hides for `name`.
+    fn add_trusted_of_wider_hosts(
+        &self,
+        name: &str,
+        pattern: &HostPattern,
+        routes: &mut Vec<Candidate<'a>>,
+    ) {
+        let hosts = &self.snapshot.hosts;
+        let wildcard = parent_of(name).and_then(|parent| hosts.wildcard.get(parent));
+
+        for host in wildcard.into_iter().chain(&hosts.any) {
+            if host.pattern != *pattern {
+                let candidates = self.candidates(host);
+                routes.extend(candidates.filter(|candidate| self.is_trusted(candidate.route)));
+            }
+        }
     }
 
     fn candidates(&self, host: &'a Arc<Host>) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
@@ -250,75 +298,70 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Sort key for the sites that have the host. One with the other scheme serves if a load balancer terminates TLS, or
-    /// if the first only redirects to HTTPS.
-    fn rank(&self, offer: &Offer<'_>) -> [bool; 6] {
+    fn rank(&self, found: &SiteRoutes<'_>) -> SiteRank {
         let Self {
             snapshot,
             question,
             url,
             port,
         } = self;
+
         let is_tls = snapshot
             .gateways
-            .site(offer.site)
-            .map_or(offer.site == SiteKey::Https, |site| site.is_tls);
+            .site(found.site)
+            .map_or(found.site == SiteKey::Https, |site| site.is_tls);
         let mapped = snapshot
             .settings
             .gateway_ports
             .iter()
-            .find(|it| Some(it.listener) == *port);
-        let local_port = mapped.map(|it| it.local).or(*port);
-        let redirects = offer
+            .find(|mapping| Some(mapping.listener) == *port);
+        let local_port = mapped.map(|mapping| mapping.local).or(*port);
+        let redirects = found
             .routes
             .first()
-            .is_some_and(|it| matches!(it.route.action, RouteAction::Redirect(_)));
-        [
-            question.is_named && *offer.pattern == HostPattern::Any,
-            !matches!(offer.site, SiteKey::Own(local) if Some(local.port()) == local_port),
-            !is_same_address(offer.site, question.site),
-            redirects && !is_tls,
-            is_tls != url.https,
-            offer.site != question.site,
-        ]
+            .is_some_and(|first| matches!(first.route.action, RouteAction::Redirect(_)));
+        let has_port =
+            matches!(found.site, SiteKey::Own(local) if Some(local.port()) == local_port);
+
+        SiteRank {
+            has_only_catch_all: question.is_named && *found.pattern == HostPattern::Any,
+            has_other_port: !has_port,
+            has_other_address: !is_same_address(found.site, question.site),
+            redirects_plain_http: redirects && !is_tls,
+            has_other_scheme: is_tls != url.https,
+            is_not_site_of_visitor: found.site != question.site,
+        }
     }
 
-    /// Among the namespaces with a matching route, only trusted ones and that of the oldest route can receive it.
-    fn choose(&self, offer: &Offer<'_>) -> Option<Resolution> {
-        let able = offer
-            .routes
-            .iter()
-            .map(|it| it.route)
-            .filter(|route| !self.is_needed_by(route));
-        let oldest = able
-            .min_by(|a, b| a.age_order().cmp(&b.age_order()))
-            .map(|route| &route.owner.namespace);
+    /// Chooses the receiver among the routes of the best site.
+    fn choose(&self, found: &SiteRoutes<'_>) -> Option<Resolution> {
+        // Only trusted namespaces and that of the oldest route can receive the subrequest.
+        let oldest = self.oldest_namespace(&found.routes);
         let may_receive = |route: &Route| {
-            self.is_trusted(route) || oldest.is_none_or(|it| *it == route.owner.namespace)
+            self.is_trusted(route) || oldest.is_none_or(|oldest| *oldest == route.owner.namespace)
         };
-        let ignored = offer
-            .routes
-            .first()
-            .map(|first| first.route)
-            .filter(|first| !may_receive(first));
-        let is_own = self.is_own_host(offer.site);
-        let Some(Candidate { host, route }) = offer
+        let of_visitors = found.routes.first().map(|first| first.route);
+        let ignored = of_visitors.filter(|route| !may_receive(route));
+        let receiver = found
             .routes
             .iter()
-            .copied()
-            .find(|it| may_receive(it.route))
-        else {
-            let target = Err(Fault::NoRoute);
+            .find(|candidate| may_receive(candidate.route));
+
+        let is_own = self.is_own_host(found.site);
+        let Some(&Candidate { host, route }) = receiver else {
+            // Any other host is left to DNS.
             return is_own.then_some(Resolution {
                 reach: Reach::OwnHost,
                 route: None,
-                target,
+                target: Err(Fault::NoRoute),
                 ignored: None,
             });
         };
+
         // A `location` of the host's snippet responds before the route needs anything.
         let is_loop = self.is_needed_by(route)
             && host.is_none_or(|host| host.location_for(self.url.canonical, Some(route)).is_none());
+
         // Rules without a host say nothing about where a name leads, and neither does a wildcard that needs it.
         let is_vague = match route.host {
             HostPattern::Any => true,
@@ -331,28 +374,41 @@ impl<'a> Search<'a> {
             (true, false) => Reach::OwnHost,
             (false, _) => Reach::Dns,
         };
+
         let target = if is_loop {
             Err(Fault::Loop)
         } else if ignored.is_some_and(|ignored| self.may_be_an_application(route, ignored, is_own))
         {
             Err(Fault::Displaced)
         } else {
-            let listener = offer.listener.cloned();
-            let passthrough = offer.passthrough.cloned();
+            let listener = found.listener.cloned();
+            let passthrough = found.passthrough.cloned();
             Ok(Target {
-                site: offer.site,
+                site: found.site,
                 listener,
                 host: host.cloned(),
                 route: route.clone(),
                 passthrough,
             })
         };
+
         Some(Resolution {
             reach,
             route: Some(route.clone()),
             target,
             ignored: ignored.cloned(),
         })
+    }
+
+    /// The namespace of the oldest route that would not need the same subrequest itself.
+    #[inline]
+    fn oldest_namespace<'r>(&self, candidates: &[Candidate<'r>]) -> Option<&'r Arc<str>> {
+        candidates
+            .iter()
+            .map(|candidate| candidate.route)
+            .filter(|route| !self.is_needed_by(route))
+            .min_by(|a, b| a.age_order().cmp(&b.age_order()))
+            .map(|route| &route.owner.namespace)
     }
 
     /// Whether `route`, which is chosen in place of `ignored`, matches the URL only because it matches everything. An
@@ -380,9 +436,10 @@ impl Purpose<'_> {
                 policy
                     .mirror
                     .as_ref()
-                    .and_then(|it| Some(&it.target.as_ref()?.url)),
+                    .and_then(|mirrors| Some(&mirrors.target.as_ref()?.url)),
             ),
         };
+
         let leads_back = |other: &Location| {
             other
                 .fill(url)
@@ -395,9 +452,7 @@ impl Purpose<'_> {
 
 /// Whether two URLs have the same host and path.
 pub fn is_same_resource(url: &Uri, other: &RequestedUrl<'_>) -> bool {
-    url.host()
-        .and_then(|host| canonical_host(host).ok())
-        .as_deref()
-        == other.host
+    let host = url.host().and_then(|host| canonical_host(host).ok());
+    host.as_deref() == other.host
         && canonical_path(url.path()).is_ok_and(|path| path == other.canonical)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portcullis_settings::traces::SpanName;
 
-/// `None` means that the setting applies.
+/// The tracing annotations of one Ingress. `None` means that the setting applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TraceOptions {
     pub is_enabled: Option<bool>,

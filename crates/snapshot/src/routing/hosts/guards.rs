@@ -17,7 +17,7 @@ use crate::routing::closure::Cause;
 use crate::routing::paths::PathMap;
 use crate::tls::client_auth::ClientAuth;
 
-/// A request that has passed a guard has also passed an equal one.
+/// One restriction of access. A request that has passed a guard has also passed an equal one.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Guard<'a> {
     ClientCertificate(&'a ClientAuth),
@@ -85,33 +85,33 @@ impl Guard<'_> {
 }
 
 impl RoutePolicy {
+    /// The guards among the options of a route.
     pub fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
         let rules = self.authentication.rules();
         let sources = self.sources.as_deref();
-        let (choice, sources, rules) = match self.satisfy {
+        let filters = self.auth_filters.as_deref().unwrap_or_default();
+
+        // With `satisfy: any`, neither the addresses nor a rule is a guard by itself: a request
+        // can pass by another one.
+        let (any_of, sources, rules) = match self.satisfy {
             Satisfy::Any if !rules.is_empty() => {
                 (Some(Guard::AnyOf(rules, sources)), None, &[][..])
             }
             Satisfy::Any | Satisfy::All => (None, sources, rules),
         };
-        choice
+
+        any_of
             .into_iter()
             .chain(sources.map(Guard::Addresses))
             .chain(rules.iter().map(Guard::Authentication))
-            .chain(
-                self.auth_filters
-                    .as_deref()
-                    .unwrap_or_default()
-                    .iter()
-                    .map(Guard::Filter),
-            )
+            .chain(filters.iter().map(Guard::Filter))
             .chain(self.limits.as_deref().map(Guard::Rate))
             .chain(script(self.snippet.as_deref()))
     }
 }
 
 impl Route {
-    /// Without those of its host.
+    /// The guards of the action and the policy, without those of the host.
     pub fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
         let of_action = match &self.action {
             RouteAction::Forward(_) | RouteAction::Split(_) => None,
@@ -140,8 +140,9 @@ impl Route {
     /// Whether it requires credentials of its own that are not among `others`, the guards of the paths that it
     /// leads to. It is then another entrance to the whole Service, and its rewrites may lead anywhere.
     pub fn is_entrance_beside<'a>(&self, others: impl Iterator<Item = Guard<'a>> + Clone) -> bool {
-        let is_own =
-            |guard: Guard<'_>| guard.requires_identity() && others.clone().all(|it| it != guard);
+        let is_own = |guard: Guard<'_>| {
+            guard.requires_identity() && others.clone().all(|other| other != guard)
+        };
         (self.policy.states_identity || self.policy.auth_filters.is_some())
             && self.policy.guards().any(is_own)
     }
@@ -161,7 +162,7 @@ impl Route {
 }
 
 impl Host {
-    /// Those that apply to all its routes.
+    /// The guards that apply to all routes of the host.
     pub fn guards(&self) -> impl Iterator<Item = Guard<'_>> + Clone {
         of_host(self.client_auth.as_deref(), self.snippet.as_deref())
     }
@@ -198,23 +199,22 @@ impl GuardIndex {
         client_auth: Option<&ClientAuth>,
         snippet: Option<&Snippet>,
     ) -> Self {
-        let mut index = Self {
-            has_guards: of_host(client_auth, snippet).next().is_some(),
-            ..Self::default()
-        };
-        let mut paths = Vec::new();
-        for route in routes
-            .iter()
-            .flat_map(Route::with_alternatives)
-            .filter(|it| it.restricts_access())
-        {
-            index.has_guards = true;
-            paths.extend(route.guards_variants().then(|| route.path.clone()));
+        let mut has_guards = of_host(client_auth, snippet).next().is_some();
+        let mut with_variants = Vec::new();
+
+        let all = routes.iter().flat_map(Route::with_alternatives);
+        for route in all.filter(|route| route.restricts_access()) {
+            has_guards = true;
+            if route.guards_variants() {
+                with_variants.push(route.path.clone());
+            }
         }
-        paths.dedup();
+
+        // The alternatives for one path are adjacent.
+        with_variants.dedup();
         Self {
-            with_variants: paths.into(),
-            ..index
+            has_guards,
+            with_variants: with_variants.into(),
         }
     }
 }

@@ -47,6 +47,7 @@ pub fn canonical_path(raw: &str) -> Result<Cow<'_, str>, PathError> {
     if is_plainly_canonical(raw) {
         return Ok(Cow::Borrowed(raw));
     }
+
     let canonical = resolve(&normalise_escapes(raw)?)?;
     Ok(if canonical == raw {
         Cow::Borrowed(raw)
@@ -68,6 +69,7 @@ pub fn forwarded_path<'a>(raw: &'a str, canonical: &'a str) -> &'a str {
     if raw.split('/').any(is_dot_segment) {
         return canonical;
     }
+
     let slashes = raw.bytes().take_while(|byte| *byte == b'/').count();
     raw.get(slashes.saturating_sub(1)..).unwrap_or(canonical)
 }
@@ -76,12 +78,10 @@ pub fn forwarded_path<'a>(raw: &'a str, canonical: &'a str) -> &'a str {
 pub fn configured_path(raw: &str) -> Result<String, PathError> {
     let canonical = canonical_path(raw)?;
     let is_valid = raw.bytes().all(|byte| byte == b'%' || is_path_byte(byte));
-    Ok(if is_valid {
-        forwarded_path(raw, &canonical)
-    } else {
-        &canonical
+    if !is_valid {
+        return Ok(canonical.as_ref().to_owned());
     }
-    .to_owned())
+    Ok(forwarded_path(raw, &canonical).to_owned())
 }
 
 /// Whether a segment is `.` or `..`, escaped or not.
@@ -103,14 +103,15 @@ pub fn assembled_path(raw: &str) -> Result<Cow<'_, str>, PathError> {
     if raw.starts_with('/') && is_plainly_canonical(raw) {
         return Ok(Cow::Borrowed(raw));
     }
-    if normalise_escapes(raw)?
+
+    let normalised = normalise_escapes(raw)?;
+    if normalised
         .split('/')
         .any(|segment| matches!(segment, "." | ".."))
     {
-        Err(PathError::Dots)
-    } else {
-        canonical_path(raw)
+        return Err(PathError::Dots);
     }
+    canonical_path(raw)
 }
 
 /// Fast check without false positives, for the common case without escapes and dot segments.
@@ -134,6 +135,7 @@ fn is_plainly_canonical(raw: &str) -> bool {
 pub fn normalise_escapes(raw: &str) -> Result<String, PathError> {
     let mut out = String::with_capacity(raw.len());
     let mut bytes = raw.bytes();
+
     while let Some(byte) = bytes.next() {
         match byte {
             b'%' => {
@@ -173,6 +175,7 @@ fn resolve(path: &str) -> Result<String, PathError> {
             }
         }
     }
+
     if ends_in_slash {
         out.push('/');
     }

@@ -9,6 +9,7 @@ pub fn covering_path(raw: &str) -> Box<str> {
     let is_foreign = |char: char| r"\#?([{|*^".contains(char) || char.is_control();
     let valid = raw.split(is_foreign).next().unwrap_or_default();
     let valid = valid.get(..malformed_escape(valid)).unwrap_or_default();
+
     let text = format!("/{}", valid.trim_start_matches('/'));
     let path = canonical_path(&text).or_else(|_| canonical_path(before_dots(&text)));
     path.map_or_else(|_| "/".into(), Into::into)
@@ -20,6 +21,7 @@ pub fn covering_prefix(pattern: &str) -> Box<str> {
     if has_alternatives(pattern) {
         return "/".into();
     }
+
     let (mut literal, rest) = pattern.split_at(pattern.find(is_operator).unwrap_or(pattern.len()));
     if rest.starts_with(['?', '*', '{']) {
         // The last character is optional.

@@ -30,6 +30,10 @@ const OF_GATEWAY_API: Options = Options {
     extent: Extent::Whole,
 };
 
+/// Work units to compare a [`Form::Dotted`] pattern, besides one for each byte.
+const DOTTED_COST: usize = 100;
+
+/// A path that is a regular expression. Simple ones are matched without an automaton.
 pub struct PathPattern {
     form: Form,
     stem: OnceLock<Box<str>>,
@@ -44,6 +48,7 @@ enum Form {
     Regex(BoundedRegex),
 }
 
+/// Why a path is not a usable regular expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     #[error(transparent)]
@@ -58,26 +63,22 @@ impl PathPattern {
         if !text.starts_with('/') {
             return Err(PathError::NotAbsolute.into());
         }
-        Ok(Self::of(if Self::needs_automaton(text) {
-            Form::Regex(BoundedRegex::with_look_ahead(
-                &escape_foreign(text),
-                OF_INGRESS,
-                BOUNDS,
-            )?)
+
+        let form = if Self::needs_automaton(text) {
+            let escaped = escape_foreign(text);
+            Form::Regex(BoundedRegex::with_look_ahead(&escaped, OF_INGRESS, BOUNDS)?)
         } else if text.contains('.') {
             Form::Dotted(text.replace(' ', "%20").into())
         } else {
             Form::Literal(canonical_path(text)?.into())
-        }))
+        };
+        Ok(Self::of(form))
     }
 
     /// Parses an expression of the Gateway API, which is case-sensitive and must match the whole path.
     pub fn whole(text: &str) -> Result<Self, PatternError> {
-        Ok(Self::of(Form::Regex(BoundedRegex::with(
-            &escape_foreign(text),
-            OF_GATEWAY_API,
-            BOUNDS,
-        )?)))
+        let regex = BoundedRegex::with(&escape_foreign(text), OF_GATEWAY_API, BOUNDS)?;
+        Ok(Self::of(Form::Regex(regex)))
     }
 
     /// Matches at least the paths that the pattern `text` was meant to match, even if it is invalid.
@@ -146,7 +147,7 @@ impl PathPattern {
         })
     }
 
-    /// Those that every matching path has.
+    /// The trigrams that every matching path contains.
     pub(super) fn trigrams(&self) -> Trigrams {
         match &self.form {
             Form::Literal(text) | Form::Covering(text) => Trigrams::of([text.as_bytes()]),
@@ -162,7 +163,7 @@ impl PathPattern {
             Form::Literal(text) | Form::Covering(text) => regex::starts_with(path, text),
             Form::Dotted(text) => {
                 let fits = |(own, other): (u8, &u8)| own == b'.' || own.eq_ignore_ascii_case(other);
-                work::spend(100 + text.len())
+                work::spend(DOTTED_COST + text.len())
                     && path.len() >= text.len()
                     && text.bytes().zip(path).all(fits)
             }
@@ -217,6 +218,7 @@ impl<'p> Captures<'p> {
     }
 }
 
+/// Whether a canonical path can contain `char` only as an escape.
 fn is_foreign(char: char) -> bool {
     !char.is_ascii_graphic() || matches!(char, '"' | '<' | '>' | '`')
 }
@@ -224,19 +226,20 @@ fn is_foreign(char: char) -> bool {
 /// Escapes characters that canonical paths never contain, such as a space or `ü`. Patterns with a class or a named
 /// group are left unchanged: the parser rejects those characters, or they never match.
 fn escape_foreign(text: &str) -> Cow<'_, str> {
-    if ["[", "(?<", "(?P<"]
+    let has_class_or_name = ["[", "(?<", "(?P<"]
         .iter()
-        .any(|syntax| text.contains(syntax))
-        || !text.contains(is_foreign)
-    {
+        .any(|syntax| text.contains(syntax));
+    if has_class_or_name || !text.contains(is_foreign) {
         return text.into();
     }
+
     let mut out = String::with_capacity(text.len());
     for char in text.chars() {
         if !is_foreign(char) {
             out.push(char);
             continue;
         }
+
         // A group, so that a following operator applies to the whole character.
         out.push_str("(?:");
         out.extend(

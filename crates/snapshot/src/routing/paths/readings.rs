@@ -1,6 +1,9 @@
 //! The other paths that a backend may read in a canonical one.
+//!
+//! The gateway forwards a path as it was sent. A backend that decodes `%2F` or drops `;x` may then
+//! serve `/admin` for a request that matched `/`. Each such path is a *reading*, and a request must
+//! pass the guards of all its readings (`docs/adr/0067-guards-and-readings.md`).
 
-use std::iter;
 use std::sync::Arc;
 
 use memchr::memchr2;
@@ -10,6 +13,10 @@ use super::canonical::{PathError, assembled_path};
 
 /// Work units for one step on one byte.
 const BYTE_COST: usize = 8;
+/// Work units to compare a path with a configured one, besides one for each byte.
+const COMPARISON_COST: usize = 20;
+/// The reserved characters that are valid in a segment (RFC 3986, section 3.3).
+const RESERVED_IN_SEGMENT: &[u8] = b"!$&'()*+,:;=@";
 
 /// Something that real servers do to a path before they route it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,17 +44,16 @@ impl Step {
 
     /// `None` if nothing changes.
     fn apply(self, path: &str) -> Option<String> {
-        let as_slash = |escape| path.contains(escape).then(|| path.replace(escape, "/"));
         match self {
-            Self::DecodeSlashes => as_slash("%2F"),
-            Self::DecodeBackslashes => as_slash("%5C"),
+            Self::DecodeSlashes if path.contains("%2F") => Some(path.replace("%2F", "/")),
+            Self::DecodeBackslashes if path.contains("%5C") => Some(path.replace("%5C", "/")),
             Self::DecodeReserved => unescape_reserved(path),
-            Self::DropParameters => path
-                .contains(';')
-                .then(|| Vec::from_iter(path.split('/').map(before_semicolon)).join("/")),
-            Self::EndAtSemicolon => path
-                .contains(';')
-                .then(|| before_semicolon(path).to_owned()),
+            Self::DropParameters if path.contains(';') => {
+                let segments: Vec<_> = path.split('/').map(before_semicolon).collect();
+                Some(segments.join("/"))
+            }
+            Self::EndAtSemicolon if path.contains(';') => Some(before_semicolon(path).to_owned()),
+            _ => None,
         }
     }
 }
@@ -56,7 +62,7 @@ fn before_semicolon(text: &str) -> &str {
     text.split_once(';').map_or(text, |(start, _)| start)
 }
 
-/// `false` if [`readings`] has none.
+/// A fast check: if it returns `false`, [`readings`] finds none.
 #[inline]
 pub fn may_have_readings(path: &str) -> bool {
     memchr2(b'%', b';', path.as_bytes()).is_some()
@@ -69,26 +75,30 @@ pub fn may_have_readings(path: &str) -> bool {
 /// A reading has a dot segment. Servers resolve it before or after they merge slashes, so the result is unknown.
 pub fn readings(path: &str, steps: &[Step]) -> Result<Vec<String>, PathError> {
     let mut all = Vec::<String>::new();
-    let mut expanded = 0;
     if !may_have_readings(path) {
         return Ok(all);
     }
+
+    // The search is breadth-first, and `all` is also its queue.
+    let mut current = path;
+    let mut expanded = 0;
     loop {
-        let Some(current) = iter::once(path)
-            .chain(all.iter().map(String::as_str))
-            .nth(expanded)
-        else {
-            return Ok(all);
-        };
-        let results = steps.iter().filter_map(|step| step.apply(current));
-        for result in
-            Vec::from_iter(results.take_while(|result| work::spend(BYTE_COST * result.len())))
-        {
+        let results: Vec<_> = steps
+            .iter()
+            .filter_map(|step| step.apply(current))
+            .take_while(|result| work::spend(BYTE_COST * result.len()))
+            .collect();
+        for result in results {
             let reading = assembled_path(&result)?;
             if !all.iter().any(|known| *known == reading) {
                 all.push(reading.into_owned());
             }
         }
+
+        let Some(next) = all.get(expanded) else {
+            return Ok(all);
+        };
+        current = next;
         expanded += 1;
     }
 }
@@ -96,9 +106,10 @@ pub fn readings(path: &str, steps: &[Step]) -> Result<Vec<String>, PathError> {
 /// The paths that a backend which ignores case and a final slash takes for `path`, as far as they can select one of
 /// the routes with the `configured` paths. Regular expressions count as lower case.
 pub fn variants(path: &str, configured: &[Arc<str>]) -> Vec<String> {
+    // Where the path starts with a configured one in another case, take that spelling.
     let respelled = configured
         .iter()
-        .take_while(|own| work::spend(20 + own.len()))
+        .take_while(|own| work::spend(COMPARISON_COST + own.len()))
         .filter_map(|own| {
             let own = own.trim_end_matches('/');
             let (start, rest) = path.split_at_checked(own.len())?;
@@ -108,35 +119,43 @@ pub fn variants(path: &str, configured: &[Arc<str>]) -> Vec<String> {
         .chain([path.to_ascii_lowercase(), path.to_owned()])
         .collect();
     all.dedup();
-    let toggled = |path: &String| {
-        path.strip_suffix('/')
-            .map_or_else(|| format!("{path}/"), str::to_owned)
-    };
-    all.extend(Vec::from_iter(all.iter().map(toggled)));
+
+    let toggled: Vec<_> = all.iter().map(|path| toggle_final_slash(path)).collect();
+    all.extend(toggled);
     all.retain(|variant| !variant.is_empty() && variant != path);
     all
+}
+
+fn toggle_final_slash(path: &str) -> String {
+    match path.strip_suffix('/') {
+        Some(bare) => bare.to_owned(),
+        None => format!("{path}/"),
+    }
 }
 
 /// Decodes the characters that a segment can contain with or without an escape, such as `@`. Most backends take both
 /// for the same. `None` if `path`, whose escapes are normalized, has none of them.
 pub fn unescape_reserved(path: &str) -> Option<String> {
     let mut parts = path.split('%');
-    let mut decoded = parts
-        .next()
-        .filter(|start| start.len() < path.len())?
-        .to_owned();
+    let before_first_escape = parts.next()?;
+    if before_first_escape.len() == path.len() {
+        return None;
+    }
+
+    let mut decoded = before_first_escape.to_owned();
     for part in parts {
         let escaped = part
             .split_at_checked(2)
             .and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        match escaped.filter(|(byte, _)| b"!$&'()*+,:;=@".contains(byte)) {
-            Some((byte, rest)) => {
+        match escaped {
+            Some((byte, rest)) if RESERVED_IN_SEGMENT.contains(&byte) => {
                 decoded.push(byte.into());
                 decoded.push_str(rest);
             }
-            None => decoded.extend(["%", part]),
+            _ => decoded.extend(["%", part]),
         }
     }
+
     (decoded.len() < path.len()).then_some(decoded)
 }
 

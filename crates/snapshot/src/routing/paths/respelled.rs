@@ -23,15 +23,23 @@ const ESCAPED: &AsciiSet = &CONTROLS
 /// escapes only what it must. Slashes that the rewrite brings together stay.
 pub fn respelled_path(written: &str) -> Result<String, PathError> {
     assembled_path(written)?;
+
     let mut decoded: Vec<u8> = Vec::with_capacity(written.len());
     let mut follows_escaped_slash = false;
     for segment in written.split('/').skip(1) {
-        decoded.extend((!follows_escaped_slash).then_some(b'/'));
+        if !follows_escaped_slash {
+            decoded.push(b'/');
+        }
         for byte in percent_decode_str(segment) {
-            decoded.extend((byte != b'/' || decoded.last() != Some(&b'/')).then_some(byte));
+            let repeats_slash = byte == b'/' && decoded.last() == Some(&b'/');
+            if !repeats_slash {
+                decoded.push(byte);
+            }
         }
         follows_escaped_slash = !segment.is_empty() && decoded.last() == Some(&b'/');
     }
+
+    // Decoding can reveal dot segments, so the result is checked again.
     let path = percent_encode(&decoded, ESCAPED).to_string();
     assembled_path(&path)?;
     Ok(path)

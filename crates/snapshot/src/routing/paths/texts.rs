@@ -19,17 +19,19 @@ impl Texts {
     pub fn new(paths: impl Iterator<Item = (Arc<str>, usize)>) -> Self {
         let mut paths: Vec<_> = paths.collect();
         paths.sort();
+
         let mut texts: Vec<Text> = Vec::with_capacity(paths.len());
-        let mut open: Vec<usize> = Vec::new();
+        // This stack holds the previous path and those that it starts with, the longest on top.
+        let mut ancestors: Vec<usize> = Vec::new();
         for (path, route) in paths {
-            while open
+            while ancestors
                 .last()
                 .is_some_and(|&index| !path.starts_with(&*texts[index].path))
             {
-                open.pop();
+                ancestors.pop();
             }
-            let parent = open.last().copied();
-            open.push(texts.len());
+            let parent = ancestors.last().copied();
+            ancestors.push(texts.len());
             texts.push(Text {
                 path,
                 parent,

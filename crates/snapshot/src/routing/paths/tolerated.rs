@@ -8,31 +8,39 @@ use super::canonical::{canonical_path, normalise_escapes};
 /// segments may be unusual in it.
 pub fn tolerated_path(raw: &str) -> Option<String> {
     let escaped = raw.replace('\\', "%5C");
-    let normalised = normalise_escapes(&escaped)
-        .ok()
-        .filter(|_| stays_below_root(raw))?;
+    let normalised = normalise_escapes(&escaped).ok()?;
+    if !stays_below_root(raw) {
+        return None;
+    }
     Some(canonical_path(&escaped).map_or(normalised, Into::into))
 }
 
-/// Counts each `..` that decoding twice can show, but only one name between two slashes.
+/// Follows the depth of `raw` pessimistically: each `..` that decoding twice can reveal goes up,
+/// but at most one name between two real slashes goes down.
 fn stays_below_root(raw: &str) -> bool {
     let ends_name = |byte: &u8| matches!(byte, b';' | b'?' | b'#' | 0);
     let mut depth = 0_usize;
+
     for segment in raw.split('/') {
         let once: Vec<u8> = percent_decode(segment.as_bytes()).collect();
         let twice: Vec<u8> = percent_decode(&once).collect();
+
         let mut may_descend = true;
         for part in twice.split(|byte| matches!(byte, b'/' | b'\\')) {
             let name = part.split(ends_name).next().unwrap_or(part);
             // Windows ignores dots and spaces at the end of a name.
             if name.iter().any(|byte| !matches!(byte, b'.' | b' ')) {
-                depth += usize::from(std::mem::take(&mut may_descend));
+                if may_descend {
+                    depth += 1;
+                }
+                may_descend = false;
             } else if name.windows(2).any(|pair| pair == b"..") {
                 let Some(above) = depth.checked_sub(1) else {
                     return false;
                 };
                 depth = above;
             }
+
             // A parameter can extend to the next real slash.
             may_descend &= name.len() == part.len();
         }

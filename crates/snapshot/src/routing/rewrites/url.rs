@@ -7,6 +7,7 @@ use crate::routing::paths::patterns::{Captures, MAX_GROUPS};
 
 const SCHEMES: [&str; 3] = ["https://", "http://", "$scheme://"];
 
+/// A template for an absolute URL, with capture groups and variables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UrlTarget {
     /// Scheme and authority. Separate from the rest, so that a group cannot extend the host name.
@@ -26,28 +27,37 @@ impl UrlTarget {
         if rest == after_scheme || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Some(Err(TemplateError::Malformed));
         }
+
         let origin = RequestText::parse(text.strip_suffix(rest)?).ok();
         let keeps_query = !rest.ends_with('?') && !rest.contains("$request_uri");
         let rest = RequestText::parse_in_snippet(rest.trim_end_matches('?'), own).ok();
-        let target = origin.zip(rest).map(|(origin, rest)| Self {
+        let (Some(origin), Some(rest)) = (origin, rest) else {
+            return Some(Err(TemplateError::UnknownVariable));
+        };
+
+        Some(Ok(Self {
             origin,
             rest,
             keeps_query,
-        });
-        Some(target.ok_or(TemplateError::UnknownVariable))
+        }))
     }
 
     pub fn fill(&self, captures: &Captures<'_>, request: &RequestValues<'_>) -> String {
         let groups = (1..=MAX_GROUPS).map(|group| captures.get(group));
         let groups: Vec<_> = [""].into_iter().chain(groups).map(str::to_owned).collect();
         let rest = self.rest.with_variables(request).fill_groups(&groups);
+
+        // Without a slash, a group could extend the host name.
         let slash = if rest.is_empty() || rest.starts_with(['/', '?']) {
             ""
         } else {
             "/"
         };
         let mut url = self.origin.fill(request) + slash + &rest;
-        if let Some((_, query)) = request.target.split_once('?').filter(|_| self.keeps_query) {
+
+        if self.keeps_query
+            && let Some((_, query)) = request.target.split_once('?')
+        {
             url.push(if rest.contains('?') { '&' } else { '?' });
             url.push_str(query);
         }

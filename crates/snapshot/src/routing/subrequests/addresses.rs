@@ -26,12 +26,12 @@ impl Snapshot {
                 .settings
                 .gateway_ports
                 .iter()
-                .any(|it| it.listener == port)
+                .any(|mapping| mapping.listener == port)
     }
 
     pub(super) fn is_local_port(&self, port: u16) -> bool {
         [self.settings.http_port, self.settings.https_port].contains(&port)
-            || self.own_sites().any(|it| it.port() == port)
+            || self.own_sites().any(|local| local.port() == port)
     }
 
     fn own_sites(&self) -> impl Iterator<Item = SocketAddr> {

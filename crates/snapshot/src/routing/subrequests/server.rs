@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::backends::clusters::{ClusterKey, Endpoint};
 
+/// The kind of server that a configured URL names.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Server {
     /// A Service, and its DNS name as fallback if the gateway does not know the Service.
