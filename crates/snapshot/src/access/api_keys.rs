@@ -15,6 +15,7 @@ pub const MIN_LENGTH: usize = 16;
 /// Longer values are other data of a Secret, and are not hashed.
 pub const MAX_LENGTH: usize = 512;
 
+/// The API keys that a route accepts, and the fields that carry them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiKeyAuth {
     pub secret: ObjectName,
@@ -65,18 +66,17 @@ impl ApiKeys {
         let count = entries.len();
         let mut names = HashMap::new();
         for (name, key) in entries.map(|(name, key)| (name, key.trim_ascii())) {
-            if (MIN_LENGTH..=MAX_LENGTH).contains(&key.len())
-                && key.iter().all(u8::is_ascii_graphic)
-            {
-                let is_valid = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
-                let name = HeaderValue::from_str(name).ok().filter(|_| is_valid);
-                // A key with several names identifies none of them.
-                names
-                    .entry(digest(key))
-                    .and_modify(|name| *name = None)
-                    .or_insert(name);
+            if !is_valid_key(key) {
+                continue;
             }
+
+            // A key with several names identifies none of them.
+            names
+                .entry(digest(key))
+                .and_modify(|name| *name = None)
+                .or_insert(name_as_value(name));
         }
+
         let names: HashMap<_, _> = names
             .into_iter()
             .filter_map(|(digest, name)| Some((digest, name?)))
@@ -93,8 +93,10 @@ impl ApiKeys {
 
     /// The identifier and the name of a valid key.
     pub fn find(&self, key: &[u8]) -> Option<(KeyId, &HeaderValue)> {
-        let (digest, name) =
-            (key.len() <= MAX_LENGTH).then(|| self.names.get_key_value(&digest(key)))??;
+        if key.len() > MAX_LENGTH {
+            return None;
+        }
+        let (digest, name) = self.names.get_key_value(&digest(key))?;
         Some((KeyId(*digest), name))
     }
 
@@ -111,6 +113,17 @@ impl fmt::Debug for ApiKeys {
     }
 }
 
+fn is_valid_key(key: &[u8]) -> bool {
+    (MIN_LENGTH..=MAX_LENGTH).contains(&key.len()) && key.iter().all(u8::is_ascii_graphic)
+}
+
+fn name_as_value(name: &str) -> Option<HeaderValue> {
+    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return None;
+    }
+    HeaderValue::from_str(name).ok()
+}
+
 fn digest(key: &[u8]) -> Digest {
     static SALT: LazyLock<[u8; 16]> = LazyLock::new(|| {
         let mut salt = [0; 16];
@@ -118,14 +131,13 @@ fn digest(key: &[u8]) -> Digest {
         let _ = aws_lc_rs::rand::fill(&mut salt);
         salt
     });
+
     let mut context = Context::new(&SHA256);
     context.update(&*SALT);
     context.update(key);
+
     let mut digest = Digest::default();
-    digest
-        .iter_mut()
-        .zip(context.finish().as_ref())
-        .for_each(|(to, from)| *to = *from);
+    digest.copy_from_slice(context.finish().as_ref());
     digest
 }
 

@@ -18,6 +18,7 @@ pub struct AuthService<P> {
     pub policy: Arc<P>,
 }
 
+/// The parts of a request that the Service gets, and how it is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthFilter {
     pub protocol: AuthProtocol,
@@ -29,6 +30,7 @@ pub struct AuthFilter {
     pub max_body: u64,
 }
 
+/// The protocol in which the Service is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthProtocol {
     Http {
@@ -41,6 +43,7 @@ pub enum AuthProtocol {
     Grpc,
 }
 
+/// One operation of a `RequestHeaderModifier`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FieldEdit {
     Set(HeaderName, HeaderValue),

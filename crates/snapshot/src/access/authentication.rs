@@ -11,6 +11,7 @@ use super::passwords::PasswordAuth;
 use super::providers::Provider;
 use super::tokens::{MeshTokens, TokenAuth};
 
+/// One way in which a client proves who it is.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AuthRule {
     /// At a waypoint: the tokens that requests may have.
@@ -52,14 +53,14 @@ impl AuthRule {
     }
 }
 
-/// At most one rule of each kind.
+/// The authentication rules of a route: at most one of each kind, in a fixed order.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Authentication(Vec<AuthRule>);
 
 macro_rules! accessors {
     ($($name:ident: $variant:ident($type:ty),)+) => {
         $(pub fn $name(&self) -> Option<&Arc<$type>> {
-            self.0.iter().find_map(|rule| if let AuthRule::$variant(it) = rule { Some(it) } else { None })
+            self.0.iter().find_map(|rule| if let AuthRule::$variant(value) = rule { Some(value) } else { None })
         })+
     };
 }
@@ -91,18 +92,17 @@ impl Authentication {
             .token()
             .into_iter()
             .flat_map(|auth| &auth.issuers)
-            .map(|it| (&it.provider, "jwt"));
+            .map(|issuer| (&issuer.provider, "jwt"));
         of_token.chain(self.oidc().map(|login| (&login.client.provider, "oidc")))
     }
 
     /// Replaces a rule of the same kind.
     pub fn set(&mut self, rule: AuthRule) {
         self.0.retain(|other| other.position() != rule.position());
-        self.0.insert(
-            self.0
-                .partition_point(|other| other.position() < rule.position()),
-            rule,
-        );
+        let at = self
+            .0
+            .partition_point(|other| other.position() < rule.position());
+        self.0.insert(at, rule);
     }
 
     pub fn remove_password(&mut self) {

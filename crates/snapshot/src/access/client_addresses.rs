@@ -57,6 +57,7 @@ impl Networks {
         } else {
             &self.v6
         };
+
         let number = number(address);
         let after = ranges.partition_point(|(first, _)| *first <= number);
         after
@@ -70,6 +71,7 @@ fn merged(networks: &[IpNet]) -> Ranges {
     let ends = |network: &IpNet| (number(network.network()), number(network.broadcast()));
     let mut ranges: Vec<_> = networks.iter().map(ends).collect();
     ranges.sort_unstable();
+
     let mut merged: Vec<(u128, u128)> = Vec::with_capacity(ranges.len());
     for (first, last) in ranges {
         match merged.last_mut() {
@@ -97,14 +99,14 @@ pub struct SourceRanges {
 impl SourceRanges {
     /// `None` if all clients are allowed. An empty `allowed` allows all that are not denied.
     pub fn new(allowed: &[IpNet], denied: &[IpNet]) -> Option<Arc<Self>> {
-        let listed = (!allowed.is_empty()).then(|| Networks::new(allowed));
-        let is_restricted = listed.is_some() || !denied.is_empty();
-        is_restricted.then(|| {
-            Arc::new(Self {
-                allowed: listed,
-                denied: Networks::new(denied),
-            })
-        })
+        if allowed.is_empty() && denied.is_empty() {
+            return None;
+        }
+
+        Some(Arc::new(Self {
+            allowed: (!allowed.is_empty()).then(|| Networks::new(allowed)),
+            denied: Networks::new(denied),
+        }))
     }
 
     /// Whether the ranges name the clients that are allowed, not only those that are denied.

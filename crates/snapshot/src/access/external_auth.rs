@@ -10,6 +10,7 @@ use portcullis_snippets::request_text::RequestText;
 use crate::routing::redirects::Location;
 use crate::routing::subrequests::server::Server;
 
+/// The subrequest that authenticates a request, and the use of its response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExternalAuth {
     /// Requested for each request. 2xx allows it.

@@ -8,6 +8,7 @@ use portcullis_settings::server_url::ServerUrl;
 use portcullis_tls::client::ClientTls;
 use zeroize::Zeroizing;
 
+/// Whether the settings name a server, and whether it can be used.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum ConfiguredServer {
     #[default]
@@ -17,6 +18,7 @@ pub enum ConfiguredServer {
     Usable(Arc<LimitServer>),
 }
 
+/// How to connect to the server.
 #[derive(PartialEq, Eq)]
 pub struct LimitServer {
     pub url: ServerUrl,
@@ -26,6 +28,7 @@ pub struct LimitServer {
     pub timeout: Duration,
 }
 
+/// The credentials with which the gateway logs in to the server.
 #[derive(PartialEq, Eq)]
 pub struct Account {
     /// `None` is the default user of the server.

@@ -11,7 +11,7 @@ use portcullis_tokens::claims::ClaimName;
 
 use crate::access::client_addresses::Networks;
 
-/// Shared by the routes of an Ingress.
+/// The limits of an Ingress, which its routes share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     pub per_second: Option<Rate>,
@@ -20,7 +20,7 @@ pub struct Limits {
     pub connections: Option<NonZeroU32>,
     /// Client addresses without limits.
     pub exempt: Networks,
-    /// Of `per_second` and `per_minute`.
+    /// What `per_second` and `per_minute` count by.
     pub key: LimitKey,
     /// Replicas count `per_second` and `per_minute` together.
     pub is_shared: bool,
@@ -48,7 +48,7 @@ pub struct RateLimit<'a> {
     pub is_shared: bool,
 }
 
-/// The numbers are part of keys that outlive the process.
+/// Which limit a counter belongs to. The numbers are part of keys that outlive the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum LimitKind {
     PerSecond = 0,
@@ -62,7 +62,7 @@ pub enum LimitKind {
 pub enum LimitKey {
     #[default]
     Address,
-    /// With its source.
+    /// A text with variables, and its source for messages.
     Text(RequestText, Box<str>),
     /// The subject of a verified client certificate.
     Certificate,
@@ -129,6 +129,7 @@ pub struct StatedLimits {
     pub global: StatedGlobalLimit,
 }
 
+/// Values of the annotations `global-rate-limit*`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatedGlobalLimit {
     pub requests: Option<u32>,
@@ -167,41 +168,31 @@ impl Limits {
             is_shared: options.is_shared,
             global: GlobalLimit::new(&options.global),
         };
+
         let is_limited = limits.rates().next().is_some() || limits.connections.is_some();
         is_limited.then(|| Arc::new(limits))
     }
 
     #[inline]
     pub fn rates(&self) -> impl Iterator<Item = RateLimit<'_>> {
-        let Self {
-            key,
-            exempt,
-            is_shared,
-            ..
-        } = self;
-        let own = |kind, rate: Option<Rate>| {
-            Some(RateLimit {
-                kind,
-                rate: rate?,
-                key,
-                exempt,
-                is_shared: *is_shared,
-            })
+        let own = |kind, rate| RateLimit {
+            kind,
+            rate,
+            key: &self.key,
+            exempt: &self.exempt,
+            is_shared: self.is_shared,
         };
-        let global = self.global.as_ref().map(
-            |GlobalLimit {
-                 rate, key, exempt, ..
-             }| RateLimit {
-                kind: LimitKind::Global,
-                rate: *rate,
-                key,
-                exempt,
-                is_shared: true,
-            },
-        );
+        let global = self.global.as_ref().map(|global| RateLimit {
+            kind: LimitKind::Global,
+            rate: global.rate,
+            key: &global.key,
+            exempt: &global.exempt,
+            is_shared: true,
+        });
+
         let all: [_; Self::MAX_RATES] = [
-            own(LimitKind::PerSecond, self.per_second),
-            own(LimitKind::PerMinute, self.per_minute),
+            self.per_second.map(|rate| own(LimitKind::PerSecond, rate)),
+            self.per_minute.map(|rate| own(LimitKind::PerMinute, rate)),
             global,
         ];
         all.into_iter().flatten()
@@ -222,6 +213,7 @@ impl GlobalLimit {
         let requests = NonZeroU32::new(stated.requests?)?;
         let window = stated.window?;
         let Rate { interval, .. } = Rate::new(requests.get(), window, 0)?;
+
         // All requests of a window may arrive at once; the first of them is not early.
         let rate = Rate {
             interval,
@@ -248,7 +240,7 @@ impl LimitKind {
     }
 }
 
-/// Continues "for each".
+/// The text follows the words "for each".
 impl fmt::Display for LimitKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -19,6 +19,8 @@ use super::providers::Provider;
 /// The path of the redirect URI, on every host with a login.
 pub const CALLBACK_PATH: &str = "/.portcullis/callback";
 pub const LOGOUT_PATH: &str = "/.portcullis/logout";
+/// Bytes of a client's digest that form its ID.
+const ID_BYTES: usize = 8;
 
 /// In rules, both stand for a verified address, and are compared without regard to case.
 pub const EMAIL: &str = "email";
@@ -42,16 +44,17 @@ pub struct OidcLogin {
     pub client: OidcClient,
     /// A user must meet all.
     pub conditions: Box<[Condition]>,
-    /// From the login or the last renewal.
+    /// How long a session lasts after the login or its last renewal.
     pub lifetime: Duration,
     /// Where a logout ends.
     pub after_logout: Option<Box<str>>,
 }
 
-/// Routes of a host whose clients have the same `id` share a session.
+/// The gateway as a client of a provider. Routes of a host whose clients have the same `id` share
+/// a session.
 #[derive(Debug, PartialEq)]
 pub struct OidcClient {
-    /// In the name of the cookie and in `state`.
+    /// Appears in the name of the cookie and in `state`.
     pub id: Box<str>,
     pub provider: Arc<Provider>,
     pub credentials: Arc<Credentials>,
@@ -118,30 +121,35 @@ impl OidcClient {
             options.scopes(),
             groups,
         ];
+
         // Browsers have sessions under the ID, so an option that is not set adds nothing to it.
         let further = [
             options.token_field.as_ref().map(|_| "token"),
             options.renewal.map(|_| "renewal"),
             options.parameters.as_deref(),
         ];
+
+        // The length of each part keeps different lists from having the same digest.
         let mut digest = Context::new(&SHA256);
         for part in parts.into_iter().chain(further.into_iter().flatten()) {
             digest.update(&(part.len() as u64).to_be_bytes());
             digest.update(part.as_bytes());
         }
         let digest = digest.finish();
+
         let id: String = digest
             .as_ref()
             .iter()
-            .take(8)
+            .take(ID_BYTES)
             .map(|byte| format!("{byte:02x}"))
             .collect();
+
+        // Each kind of cookie has its own keys, so that none can be presented as another.
         let [sessions, flows, hints] = [&b"session"[..], b"flow", b"hint"].map(|purpose| {
-            Seal::new(
-                &credentials.cookie_secrets,
-                &[digest.as_ref(), purpose].concat(),
-            )
+            let context = [digest.as_ref(), purpose].concat();
+            Seal::new(&credentials.cookie_secrets, &context)
         });
+
         Self {
             id: id.into(),
             provider,
@@ -156,24 +164,26 @@ impl OidcClient {
 
 impl Condition {
     pub fn all(rules: &ClaimRules) -> Box<[Self]> {
-        let conditions = rules.0.iter().map(|rule| {
-            let name = rule.name.to_string();
-            let mut any_of = rule.any_of.clone();
-            if name == EMAIL || name == EMAIL_DOMAIN {
-                any_of
-                    .iter_mut()
-                    .for_each(|value| value.make_ascii_lowercase());
+        rules.0.iter().map(Self::new).collect()
+    }
+
+    fn new(rule: &ClaimRule) -> Self {
+        let name = rule.name.to_string();
+        let mut any_of = rule.any_of.clone();
+        if name == EMAIL || name == EMAIL_DOMAIN {
+            for value in &mut any_of {
+                value.make_ascii_lowercase();
             }
-            any_of.sort_unstable();
-            Self {
-                rule: ClaimRule {
-                    name: rule.name.clone(),
-                    any_of,
-                },
-                name: name.into(),
-            }
-        });
-        conditions.collect()
+        }
+        any_of.sort_unstable();
+
+        Self {
+            rule: ClaimRule {
+                name: rule.name.clone(),
+                any_of,
+            },
+            name: name.into(),
+        }
     }
 
     pub fn claim(&self) -> &ClaimName {

@@ -1,5 +1,7 @@
 //! Users with password hashes in the formats of `htpasswd` and `htdigest`.
 
+mod md5_crypt;
+
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
@@ -9,9 +11,11 @@ use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
-use md5::{Digest, Md5};
 use sha_crypt::{PasswordVerifier, ShaCrypt};
 
+use self::md5_crypt::{md5_crypt, md5_parts};
+
+/// The basic or digest authentication of a route.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PasswordAuth {
     pub users: Arc<Users>,
@@ -21,6 +25,7 @@ pub struct PasswordAuth {
     pub challenge: HeaderValue,
 }
 
+/// The users of one Secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Users {
     by_name: HashMap<Box<[u8]>, Arc<PasswordHash>>,
@@ -36,7 +41,7 @@ pub struct Users {
 #[derive(Clone, PartialEq, Eq)]
 pub struct DigestSecret(pub Box<str>);
 
-/// Its `Debug` output is empty, to keep hashes out of logs.
+/// A hash in a supported scheme. Its `Debug` output is empty, to keep hashes out of logs.
 #[derive(PartialEq, Eq)]
 pub struct PasswordHash {
     text: Box<str>,
@@ -90,14 +95,15 @@ impl Users {
                 .or_insert(secret);
             return;
         }
+
         let hash = entry.split(|byte| *byte == b':').next().unwrap_or_default();
-        match PasswordHash::parse(hash.trim_ascii()).filter(|_| !name.is_empty()) {
-            Some(hash) => {
+        match PasswordHash::parse(hash.trim_ascii()) {
+            Some(hash) if !name.is_empty() => {
                 let hash = Arc::new(hash);
                 self.decoy.get_or_insert_with(|| hash.clone());
                 self.by_name.entry(name.into()).or_insert(hash);
             }
-            None => self.unusable += 1,
+            _ => self.unusable += 1,
         }
     }
 
@@ -117,8 +123,10 @@ impl Users {
     /// The hash to verify, and whether the user exists. For unknown users, the caller must verify the hash too and
     /// then reject.
     pub fn find(&self, name: &[u8]) -> Option<(&Arc<PasswordHash>, bool)> {
-        let known = self.by_name.get(name).map(|hash| (hash, true));
-        known.or(self.decoy.as_ref().map(|hash| (hash, false)))
+        match self.by_name.get(name) {
+            Some(hash) => Some((hash, true)),
+            None => Some((self.decoy.as_ref()?, false)),
+        }
     }
 }
 
@@ -150,14 +158,12 @@ impl PasswordHash {
         if password.len() > MAX_PASSWORD_LENGTH {
             return false;
         }
+
         match self.scheme {
             Scheme::Bcrypt => bcrypt::verify(password, &self.text).unwrap_or(false),
             Scheme::Md5(magic) => md5_parts(&self.text, magic).is_some_and(|(salt, digest)| {
-                verify_slices_are_equal(
-                    &md5_crypt(password, salt.as_bytes(), magic),
-                    digest.as_bytes(),
-                )
-                .is_ok()
+                let computed = md5_crypt(password, salt.as_bytes(), magic);
+                verify_slices_are_equal(&computed, digest.as_bytes()).is_ok()
             }),
             Scheme::ShaCrypt => ShaCrypt::default()
                 .verify_password(password, &*self.text)
@@ -190,9 +196,11 @@ impl fmt::Debug for DigestSecret {
     }
 }
 
+/// Splits `realm:digest`, as `htdigest` writes it.
 fn digest_parts(entry: &[u8]) -> Option<(&str, DigestSecret)> {
     let (realm, digest) = str::from_utf8(entry).ok()?.rsplit_once(':')?;
     let is_md5 = digest.len() == 32 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
+    // `hash:comment` has the same form if the comment looks like a digest.
     (is_md5 && scheme_of(realm).is_none())
         .then(|| (realm, DigestSecret(digest.to_ascii_lowercase().into())))
 }
@@ -203,9 +211,11 @@ fn is_sha_crypt(text: &str) -> bool {
         ["", id, rounds, _salt, digest] => (id, rounds, digest),
         _ => return false,
     };
+
     let rounds = rounds
         .strip_prefix("rounds=")
         .and_then(|rounds| rounds.parse().ok());
+    // `$5$` is SHA-256 and `$6$` is SHA-512; the lengths are those of their digests in base64.
     matches!(rounds, Some(1000..=MAX_SHA_CRYPT_ROUNDS))
         && matches!((id, digest.len()), ("5", 43) | ("6", 86))
 }
@@ -221,86 +231,26 @@ fn scheme_of(text: &str) -> Option<Scheme> {
             return Some(Scheme::Md5(magic));
         }
     }
-    match () {
-        () if is_sha_crypt(text) => Some(Scheme::ShaCrypt),
-        () if sha1_parts(text, "{SHA}").is_some_and(|(_, salt)| salt.is_empty()) => {
-            Some(Scheme::Sha1)
-        }
-        () if sha1_parts(text, "{SSHA}").is_some_and(|(_, salt)| !salt.is_empty()) => {
-            Some(Scheme::SaltedSha1)
-        }
-        () => None,
+
+    if is_sha_crypt(text) {
+        Some(Scheme::ShaCrypt)
+    } else if sha1_parts(text, "{SHA}").is_some_and(|(_, salt)| salt.is_empty()) {
+        Some(Scheme::Sha1)
+    } else if sha1_parts(text, "{SSHA}").is_some_and(|(_, salt)| !salt.is_empty()) {
+        Some(Scheme::SaltedSha1)
+    } else {
+        None
     }
 }
 
+/// Decodes a hash into its digest and the salt that follows it.
 fn sha1_parts(text: &str, prefix: &str) -> Option<(Vec<u8>, Vec<u8>)> {
     let mut digest = STANDARD.decode(text.strip_prefix(prefix)?).ok()?;
-    let salt = (digest.len() >= SHA1_OUTPUT_LEN).then(|| digest.split_off(SHA1_OUTPUT_LEN))?;
+    if digest.len() < SHA1_OUTPUT_LEN {
+        return None;
+    }
+    let salt = digest.split_off(SHA1_OUTPUT_LEN);
     Some((digest, salt))
-}
-
-fn md5_parts<'a>(text: &'a str, magic: &str) -> Option<(&'a str, &'a str)> {
-    let (salt, digest) = text.strip_prefix(magic)?.split_once('$')?;
-    let is_digest =
-        digest.len() == MD5_LETTERS && digest.bytes().all(|byte| ALPHABET.contains(&byte));
-    (salt.len() <= 8 && is_digest).then_some((salt, digest))
-}
-
-const ALPHABET: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
-const MD5_LETTERS: usize = 22;
-
-/// `md5crypt` of FreeBSD, which Apache uses as `apr1`. Returns the encoded digest.
-fn md5_crypt(password: &[u8], salt: &[u8], magic: &str) -> Vec<u8> {
-    let inner: [u8; 16] = Md5::new()
-        .chain_update(password)
-        .chain_update(salt)
-        .chain_update(password)
-        .finalize()
-        .into();
-    let mut outer = Md5::new()
-        .chain_update(password)
-        .chain_update(magic)
-        .chain_update(salt);
-    for piece in password.chunks(inner.len()) {
-        outer.update(inner.get(..piece.len()).unwrap_or_default());
-    }
-    let mut rest = password.len();
-    while rest > 0 {
-        let odd = rest & 1 == 1;
-        outer.update(if odd {
-            b"\0".as_slice()
-        } else {
-            password.get(..1).unwrap_or_default()
-        });
-        rest >>= 1;
-    }
-    let mut digest: [u8; 16] = outer.finalize().into();
-    for round in 0..1000 {
-        let mut context = Md5::new();
-        let odd = round % 2 == 1;
-        context.update(if odd { password } else { digest.as_slice() });
-        if round % 3 != 0 {
-            context.update(salt);
-        }
-        if round % 7 != 0 {
-            context.update(password);
-        }
-        context.update(if odd { digest.as_slice() } else { password });
-        digest = context.finalize().into();
-    }
-    let byte = |at: usize| u32::from(digest.get(at).copied().unwrap_or_default());
-    let mut letters = Vec::with_capacity(MD5_LETTERS);
-    let mut write = |mut number: u32, count: usize| {
-        for _ in 0..count {
-            letters.extend(ALPHABET.get((number & 63) as usize));
-            number >>= 6;
-        }
-    };
-    for (a, b, c) in [(0, 6, 12), (1, 7, 13), (2, 8, 14), (3, 9, 15), (4, 10, 5)] {
-        write((byte(a) << 16) | (byte(b) << 8) | byte(c), 4);
-    }
-    write(byte(11), 2);
-    letters
 }
 
 #[cfg(test)]

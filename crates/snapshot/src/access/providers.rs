@@ -5,11 +5,13 @@ use std::sync::Arc;
 use portcullis_tls::client::ClientTls;
 use portcullis_tokens::keys::KeySet;
 
+/// An issuer of tokens, as one namespace has configured it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Provider {
     /// Must equal the `iss` claim. Only at a waypoint can it be empty, which accepts any.
     pub issuer: Box<str>,
-    /// Of the object that names it. Namespaces never share fetched keys, so none can supply those of another.
+    /// The namespace of the object that names it. Namespaces never share fetched keys, so none can
+    /// supply those of another.
     pub namespace: Arc<str>,
     /// Identifies its fetched documents within the namespace, also across restarts.
     pub id: Arc<str>,
@@ -27,6 +29,7 @@ pub struct ClusterIssuer {
     pub own_audiences: Box<[Box<str>]>,
 }
 
+/// Where the signing keys of a provider come from.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum KeySource {
     /// The discovery document of the issuer names the URL.

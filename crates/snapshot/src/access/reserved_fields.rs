@@ -19,30 +19,34 @@ pub struct Reservation {
     pub credentials: FieldNames,
 }
 
+/// The reservations of all hosts.
 #[derive(Clone, Default)]
 pub struct ReservedFields {
     pub of_ingresses: HostTree<Arc<[Reservation]>>,
-    /// Of the routes on all listeners.
+    /// The reservations of the Gateway API's routes, on all listeners.
     pub of_routes: HostTree<Arc<[Reservation]>>,
     /// The number of hosts in both.
     pub hosts: usize,
 }
 
 impl Snapshot {
-    /// For a canonical host, on any port.
+    /// The reservations that apply to a canonical host, on any port.
     pub fn reservations<'a>(&'a self, host: Option<&str>) -> Vec<&'a Reservation> {
         let ReservedFields {
             of_ingresses,
             of_routes,
             ..
         } = &self.reserved_fields;
-        // Unlike those of routes, requests do not fall through to the wider host of an Ingress.
-        let serving = || host.map_or(self.hosts.any.as_ref(), |host| self.hosts.find(host));
-        let of_ingresses = of_ingresses
-            .covering(host)
-            .next()
-            .and_then(|_| of_ingresses.get(&serving()?.pattern));
-        of_ingresses
+
+        // A request can fall through to the wider hosts of routes, but only one host of Ingresses
+        // serves it.
+        let mut of_ingress = None;
+        if of_ingresses.covering(host).next().is_some() {
+            let serving = host.map_or(self.hosts.any.as_ref(), |host| self.hosts.find(host));
+            of_ingress = serving.and_then(|host| of_ingresses.get(&host.pattern));
+        }
+
+        of_ingress
             .into_iter()
             .chain(of_routes.covering(host))
             .flat_map(|all| &**all)
@@ -50,7 +54,8 @@ impl Snapshot {
     }
 }
 
-/// Has each name in every spelling that a backend could take for it: only letters and digits count.
+/// A set of field names, in every spelling that a backend could take for them: only letters and
+/// digits count.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FieldNames {
     sorted: Arc<[Box<[u8]>]>,

@@ -14,6 +14,7 @@ use super::providers::Provider;
 /// The query parameter of RFC 6750, section 2.3.
 pub const ACCESS_TOKEN: &str = "access_token";
 
+/// The token that a route requires.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TokenAuth {
     /// At least one. A token is judged by the first that it names.
@@ -25,6 +26,7 @@ pub struct TokenAuth {
     pub keeps_claims: bool,
 }
 
+/// An accepted issuer, with the audiences and claims that its tokens must have.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TokenIssuer {
     pub provider: Arc<Provider>,
@@ -38,7 +40,7 @@ pub enum TokenSource {
     /// `Authorization: Bearer`.
     #[default]
     Bearer,
-    /// With the text that precedes the token.
+    /// A header field, and the text that precedes the token in it.
     Field(HeaderName, Box<str>),
     Cookie(Box<str>),
 }
@@ -49,7 +51,7 @@ pub struct MeshTokens {
     pub rules: Box<[(Arc<Provider>, TokenUsage)]>,
     /// The fields from which some rule removes its token.
     pub consumed: Box<[HeaderName]>,
-    /// Those, and the fields that some rule writes.
+    /// The consumed fields, and those that some rule writes.
     pub reserved: Box<[HeaderName]>,
     /// The query parameters in which some rule reads its token.
     pub parameters: Box<[Box<str>]>,
@@ -102,18 +104,21 @@ impl MeshTokens {
             .clone()
             .filter(|usage| !usage.is_forwarded)
             .flat_map(|usage| &usage.sources);
-        let written = usages.flat_map(|it| {
-            it.fields
+        let written = usages.flat_map(|usage| {
+            usage
+                .fields
                 .iter()
                 .map(|(name, _)| name)
-                .chain(&it.payload_field)
+                .chain(&usage.payload_field)
         });
         let written = distinct(written);
+
         let read = distinct(sources.filter_map(TokenSource::field));
         let consumed: Box<[_]> = read
             .into_iter()
             .filter(|name| !written.contains(name))
             .collect();
+
         let parameters =
             BTreeSet::from_iter(rules.iter().flat_map(|(_, usage)| usage.parameters.clone()));
         Self {
@@ -128,7 +133,7 @@ impl MeshTokens {
     pub fn reads_or_writes(&self, name: &HeaderName) -> bool {
         let mut sources = self.rules.iter().flat_map(|(_, usage)| &usage.sources);
         self.reserved.contains(name)
-            || sources.any(|it| it.field().map_or(name == COOKIE, |it| it == name))
+            || sources.any(|source| source.field().map_or(name == COOKIE, |field| field == name))
     }
 }
 

@@ -41,16 +41,17 @@ pub fn judge(
     api_server: &[SocketAddr],
 ) -> Result<(), Reserved> {
     let address = reached(target.ip());
-    let is_it = |other: &IpAddr| reached(*other) == address;
+    let is_target = |other: &IpAddr| reached(*other) == address;
+
     if is_local(&address) {
         Err(Reserved::Local)
     } else if METADATA.contains(&address) {
         Err(Reserved::Metadata)
-    } else if own.iter().any(is_it) {
+    } else if own.iter().any(is_target) {
         Err(Reserved::Own)
     } else if api_server
         .iter()
-        .any(|server| is_it(&server.ip()) && server.port() == target.port())
+        .any(|server| is_target(&server.ip()) && server.port() == target.port())
     {
         Err(Reserved::ApiServer)
     } else {
@@ -61,14 +62,14 @@ pub fn judge(
 /// Loopback, link-local, unspecified, multicast and broadcast addresses, also IPv4 addresses within IPv6 addresses.
 pub fn is_local(address: &IpAddr) -> bool {
     match reached(*address) {
-        IpAddr::V4(it) => {
-            it.is_loopback()
-                || it.is_link_local()
-                || it.is_multicast()
-                || it.is_broadcast()
-                || it.octets()[0] == 0
+        IpAddr::V4(v4) => {
+            v4.is_loopback()
+                || v4.is_link_local()
+                || v4.is_multicast()
+                || v4.is_broadcast()
+                || v4.octets()[0] == 0
         }
-        IpAddr::V6(it) => it.is_unicast_link_local() || it.is_multicast(),
+        IpAddr::V6(v6) => v6.is_unicast_link_local() || v6.is_multicast(),
     }
 }
 

@@ -24,6 +24,7 @@ pub struct Affinity {
     pub share: Option<WeightedShare>,
 }
 
+/// What happens to sessions when endpoints are added.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AffinityMode {
     /// New endpoints take over a share of the existing sessions.
@@ -51,6 +52,7 @@ pub struct SessionCookie {
     pub secure: Option<bool>,
 }
 
+/// The `SameSite` attribute of a cookie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SameSite {
     None,
@@ -89,8 +91,11 @@ impl Affinity {
         if self.lifetime.is_none() {
             return Token::parse(value);
         }
+
         let (token, end) = str::from_utf8(value).ok()?.split_once('-')?;
-        Token::parse(token.as_bytes()).filter(|_| end.parse().is_ok_and(|end: u64| end > now()))
+        let token = Token::parse(token.as_bytes())?;
+        let end: u64 = end.parse().ok()?;
+        (end > now()).then_some(token)
     }
 
     /// The value for a session that starts `now`, in seconds since the Unix epoch.

@@ -60,6 +60,7 @@ impl ClusterKey {
         )
     }
 
+    /// The same Service port, reached through its ClusterIP or through its endpoints.
     #[must_use]
     pub fn reached(&self, by_service: bool) -> Self {
         Self {
@@ -76,14 +77,14 @@ impl fmt::Display for ClusterKey {
             ServicePortRef::Name(port) => write!(f, "{}:{port}", self.service),
             ServicePortRef::First => self.service.fmt(f),
         }?;
-        f.write_str(if self.by_service {
-            " (service-upstream)"
-        } else {
-            ""
-        })
+        if self.by_service {
+            f.write_str(" (service-upstream)")?;
+        }
+        Ok(())
     }
 }
 
+/// Backends by their key.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterMap(pub SharedMap<Arc<ClusterKey>, Arc<Cluster>>);
 
@@ -95,24 +96,34 @@ impl ClusterMap {
     /// State of the unhealthy endpoints by identity, for the next generation.
     pub fn save_state(&self) -> Vec<(u64, SavedHealth)> {
         let now = Moment::now();
-        let all = self
-            .0
-            .values()
-            .flat_map(|cluster| (0..).zip(&cluster.health).map(move |it| (cluster, it)));
-        all.filter_map(|(cluster, (at, health)): (_, (usize, _))| {
-            let state = health.save_state(now)?;
-            Some((*cluster.ids().get(at)?, state))
-        })
-        .collect()
+        let mut saved = Vec::new();
+        for cluster in self.0.values() {
+            for (at, health) in cluster.health.iter().enumerate() {
+                // Identities are computed on demand, so only unhealthy backends are asked for them.
+                if let Some(state) = health.save_state(now)
+                    && let Some(id) = cluster.ids().get(at)
+                {
+                    saved.push((*id, state));
+                }
+            }
+        }
+        saved
     }
 
     /// Restores the state that the previous generation exported `age` ago.
     pub fn restore_state(&self, known: &[(u64, SavedHealth)], age: Duration) {
-        let (known, now): (HashMap<_, _>, _) = (known.iter().copied().collect(), Moment::now());
-        for cluster in self.0.values().filter(|_| !known.is_empty()) {
+        let now = Moment::now();
+        if known.is_empty() {
+            return;
+        }
+
+        let known: HashMap<_, _> = known.iter().copied().collect();
+        for cluster in self.0.values() {
             for (id, health) in cluster.ids().iter().zip(&cluster.health) {
                 let Some(known) = known.get(id) else { continue };
-                if let Some(ejection) = known.ejection.filter(|_| cluster.may_eject()) {
+                if let Some(ejection) = known.ejection
+                    && cluster.may_eject()
+                {
                     health.ejection.restore_state(ejection, age, now);
                 }
                 health.restore_state(*known, age, cluster.check.is_some(), now);
@@ -131,7 +142,7 @@ pub struct Cluster {
     pub unavailable: Option<&'static str>,
     /// Identities of the endpoints for session affinity, in the same order. Most backends never need them.
     ids: OnceLock<Box<[u64]>>,
-    /// In the order of the endpoints.
+    /// The health of the endpoints, in the same order.
     health: Box<[Arc<EndpointHealth>]>,
     /// Number of transitions from healthy to unhealthy.
     pub failures: Arc<Counter>,
@@ -144,6 +155,7 @@ pub struct Cluster {
     resolution: Option<Arc<Resolution>>,
     tag: OnceLock<u32>,
     ring: OnceLock<Box<Ring>>,
+    /// The position of the round robin.
     next: AtomicUsize,
 }
 
@@ -165,34 +177,41 @@ impl Cluster {
         endpoints: Vec<Endpoint>,
         unavailable: Option<&'static str>,
     ) -> Self {
-        let keep = |endpoint| match self
-            .endpoints
-            .binary_search_by(|known| (**known).cmp(&endpoint))
-        {
-            Ok(at) => (self.endpoints[at].clone(), self.health[at].clone()),
-            Err(_) if self.balancing.slow_start.is_some() => (
-                Arc::new(endpoint),
-                Arc::new(EndpointHealth::starting_slowly()),
-            ),
-            Err(_) => (Arc::new(endpoint), Arc::default()),
-        };
-        let (endpoints, health): (Vec<_>, Vec<_>) = endpoints.into_iter().map(keep).unzip();
-        let new = Self::with_health(
+        let (endpoints, health): (Vec<_>, Vec<_>) = endpoints
+            .into_iter()
+            .map(|endpoint| self.carry_over(endpoint))
+            .unzip();
+
+        let mut new = Self::with_health(
             self.key.clone(),
             endpoints.into(),
             health.into(),
             unavailable,
         );
-        let new = if new.endpoints == self.endpoints {
-            new.resolved_like(self)
-        } else {
-            new
-        };
-        Self {
-            failures: self.failures.clone(),
-            cross_zone: self.cross_zone.clone(),
-            ..new
+        new.failures = self.failures.clone();
+        new.cross_zone = self.cross_zone.clone();
+
+        // An unchanged name keeps the addresses that it resolved to.
+        if new.endpoints == self.endpoints {
+            new = new.resolved_like(self);
         }
+        new
+    }
+
+    /// Returns `endpoint` with its current health, or with a new one if it was added.
+    fn carry_over(&self, endpoint: Endpoint) -> (Arc<Endpoint>, Arc<EndpointHealth>) {
+        let position = self
+            .endpoints
+            .binary_search_by(|known| (**known).cmp(&endpoint));
+        if let Ok(at) = position {
+            return (self.endpoints[at].clone(), self.health[at].clone());
+        }
+
+        let health = match self.balancing.slow_start {
+            Some(_) => EndpointHealth::starting_slowly(),
+            None => EndpointHealth::default(),
+        };
+        (Arc::new(endpoint), Arc::new(health))
     }
 
     fn with_health(
@@ -219,6 +238,8 @@ impl Cluster {
         }
     }
 
+    /// Sets the options, and applies their limit of ejections.
+    ///
     /// Ejected endpoints beyond the limit return with a new health, so that earlier snapshots stay unchanged. So do
     /// suspects if nothing can be ejected, because no outcome would clear them.
     #[must_use]
@@ -229,11 +250,9 @@ impl Cluster {
             0 => !health.ejection.is_clear(),
             _ => health.ejection.is_ejected(),
         };
-        self.health
-            .iter_mut()
-            .filter(is_affected)
-            .skip(limit)
-            .for_each(|health| *health = Arc::default());
+        for health in self.health.iter_mut().filter(is_affected).skip(limit) {
+            *health = Arc::default();
+        }
         self
     }
 
@@ -318,10 +337,12 @@ impl Cluster {
     /// Whether any endpoint is healthy or due for a retry.
     pub fn is_usable(&self) -> bool {
         let live = self.live();
-        live.health.iter().any(|health| health.is_healthy()) || {
-            let now = Moment::now();
-            live.health.iter().any(|health| health.is_usable(now))
+        if live.health.iter().any(|health| health.is_healthy()) {
+            return true;
         }
+
+        let now = Moment::now();
+        live.health.iter().any(|health| health.is_usable(now))
     }
 }
 
@@ -339,6 +360,7 @@ pub fn hash(texts: &[&str]) -> u64 {
         .map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
+/// One server of a backend.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Endpoint {
     Address(SocketAddr),

@@ -30,11 +30,13 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Clients that must have failed since the last success before requests that are pinned to the suspect take part.
 const MIN_CLIENTS: u32 = 5;
 
+/// Rises when the suspect fails a sample, and falls when a peer fails a control.
 const FAILURES: Score = Score {
     gain: 4,
     loss: 14,
     limit: 48,
 };
+/// Rises when a peer answers a control, and falls when the suspect answers any request.
 const SUCCESSES: Score = Score {
     gain: 2,
     loss: 3,
@@ -42,7 +44,8 @@ const SUCCESSES: Score = Score {
 };
 
 /// Failed samples and successful controls that suffice while no comparison of the backend has a contrary result.
-const UNOPPOSED: (i8, i8) = (5, 4);
+const UNOPPOSED_FAILURES: i8 = 5;
+const UNOPPOSED_SUCCESSES: i8 = 4;
 /// A contrary result counts this long, so a client gets one try at the short comparison in this time.
 const OPPOSITION: Duration = Duration::from_secs(600);
 
@@ -82,6 +85,7 @@ pub enum Role {
     StandIn,
 }
 
+/// How an attempt ended, as far as it counts for an ejection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Success,
@@ -91,7 +95,8 @@ pub enum Outcome {
     ServerError,
 }
 
-/// Lock-free; an endpoint without recent failures costs one atomic load.
+/// The ejection state of one endpoint. It is lock-free, and costs one atomic load without recent
+/// failures.
 #[derive(Debug, Default)]
 pub struct Ejection {
     /// The bits of a [`Standing`].
@@ -117,6 +122,9 @@ pub struct SavedEjection {
     since: i64,
 }
 
+/// The state machine: strikes make an endpoint a suspect, a lost comparison ejects it, and
+/// successful probes bring it back.
+///
 /// `clients` has a bit for each client that failed since the last success. Clients can share a bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
@@ -163,12 +171,15 @@ impl Standing {
                 probe_at,
             } => (2, level, passed, probe_at.0.min(Self::MAX_TIME)),
         };
+
         u64::from_be_bytes([variant, first, second, 0, 0, 0, 0, 0]) | last
     }
 
     #[inline]
     fn unpack(bits: u64) -> Self {
-        let ([variant, first, second, ..], clients) = (bits.to_be_bytes(), bits as u32);
+        let [variant, first, second, ..] = bits.to_be_bytes();
+        let clients = bits as u32;
+
         match variant {
             0 => Self::InUse {
                 strikes: first,
@@ -187,6 +198,7 @@ impl Standing {
         }
     }
 
+    /// A suspect with these scores, unless they clear it.
     fn scored(failures: i8, successes: i8, clients: u32) -> Self {
         match failures.saturating_add(successes) {
             ..0 => Self::CLEAR,
@@ -198,6 +210,7 @@ impl Standing {
         }
     }
 
+    /// An ejection whose next probe follows after the pause of `level`.
     fn paused(level: u8, passed: u8, now: Moment) -> Self {
         let level = level.clamp(1, MAX_LEVEL);
         Self::Ejected {
@@ -264,8 +277,16 @@ impl Ejection {
 
     /// Whether a suspect has the results that suffice if no endpoint of its backend [is opposed](Self::is_opposed).
     pub(crate) fn has_lost_short_comparison(&self) -> bool {
-        matches!(self.standing(), Standing::Suspect { failures, successes, .. }
-            if failures >= UNOPPOSED.0 * FAILURES.gain && successes >= UNOPPOSED.1 * SUCCESSES.gain)
+        let Standing::Suspect {
+            failures,
+            successes,
+            ..
+        } = self.standing()
+        else {
+            return false;
+        };
+        failures >= UNOPPOSED_FAILURES * FAILURES.gain
+            && successes >= UNOPPOSED_SUCCESSES * SUCCESSES.gain
     }
 
     /// Whether a recent comparison had a result in favor of this endpoint.
@@ -273,13 +294,14 @@ impl Ejection {
         now.0 < self.opposition_end.load(Relaxed)
     }
 
+    /// Records a result in favor of the endpoint, if it is a suspect.
     fn oppose(&self, now: Moment) {
         if matches!(self.standing(), Standing::Suspect { .. }) {
             self.opposition_end.store(now.after(OPPOSITION).0, Relaxed);
         }
     }
 
-    /// Returns whether this ends an ejection.
+    /// Records a success of this endpoint. Returns whether it ends an ejection.
     pub(crate) fn succeeded(&self, role: Role, now: Moment) -> bool {
         self.oppose(now);
         let change = self.update(|standing| match standing {
@@ -294,46 +316,81 @@ impl Ejection {
             } => Some(Standing::scored(failures, SUCCESSES.lower(successes), 0)),
             Standing::Ejected { .. } if !matches!(role, Role::Probe | Role::StandIn) => None,
             Standing::Ejected { passed, .. } if passed + 1 >= PROBES => Some(Standing::CLEAR),
+            // The next probe may follow at once.
             Standing::Ejected { level, passed, .. } => Some(Standing::Ejected {
                 level,
                 passed: passed + 1,
                 probe_at: now,
             }),
         });
+
         let Some((Standing::Ejected { level, .. }, Standing::InUse { .. })) = change else {
             return false;
         };
+        // If it is ejected again soon, its pause continues to grow.
         self.last_level.store(level, Relaxed);
         self.memory_end.store(now.after(MEMORY).0, Relaxed);
         true
     }
 
-    /// `client` is a hash of the client address. Returns whether the comparison has shown that the endpoint is at fault.
+    /// Records a failure of this endpoint. `client` is a hash of the client address. Returns
+    /// whether the comparison has shown that the endpoint is at fault.
     pub(crate) fn failed(&self, role: Role, client: u64, now: Moment) -> bool {
-        let client = 1 << (client % u64::from(u32::BITS));
-        let change = self.update(|standing| match standing {
+        let client_bit = 1 << (client % u64::from(u32::BITS));
+        let change = self.update(|standing| self.after_failure(standing, role, client_bit, now));
+        let Some((before, after)) = change else {
+            return false;
+        };
+        let Standing::Suspect {
+            failures,
+            successes,
+            ..
+        } = after
+        else {
+            return false;
+        };
+
+        let starts_comparison = matches!(before, Standing::InUse { .. });
+        if starts_comparison {
+            self.interval_end.store(now.after(INTERVAL).0, Relaxed);
+        }
+        failures == FAILURES.limit && successes == SUCCESSES.limit
+    }
+
+    /// The standing that follows a failure, or `None` if it stays.
+    #[inline]
+    fn after_failure(
+        &self,
+        standing: Standing,
+        role: Role,
+        client_bit: u32,
+        now: Moment,
+    ) -> Option<Standing> {
+        match standing {
             Standing::InUse { strikes, clients } => {
                 let strikes = (strikes + STRIKES_PER_FAILURE).min(MAX_STRIKES);
-                let clients = clients | client;
-                Some(
-                    match strikes == MAX_STRIKES && self.has_interval_ended(now) {
-                        true => Standing::scored(0, 0, clients),
-                        false => Standing::InUse { strikes, clients },
-                    },
-                )
+                let clients = clients | client_bit;
+                if strikes == MAX_STRIKES && self.has_interval_ended(now) {
+                    Some(Standing::scored(0, 0, clients))
+                } else {
+                    Some(Standing::InUse { strikes, clients })
+                }
             }
+
             Standing::Suspect {
                 failures,
                 successes,
                 clients,
             } => {
+                // Only requests that the coin assigned count: a client can direct the others.
                 let failures = if role == Role::Sample {
                     FAILURES.raise(failures)
                 } else {
                     failures
                 };
-                Some(Standing::scored(failures, successes, clients | client))
+                Some(Standing::scored(failures, successes, clients | client_bit))
             }
+
             Standing::Ejected {
                 level, probe_at, ..
             } => match role {
@@ -345,22 +402,7 @@ impl Ejection {
                 }),
                 _ => None,
             },
-        });
-        let Some((
-            before,
-            Standing::Suspect {
-                failures,
-                successes,
-                ..
-            },
-        )) = change
-        else {
-            return false;
-        };
-        if matches!(before, Standing::InUse { .. }) {
-            self.interval_end.store(now.after(INTERVAL).0, Relaxed);
         }
-        (failures, successes) == (FAILURES.limit, SUCCESSES.limit)
     }
 
     /// Records the outcome of a request that a peer got in place of this endpoint.
@@ -368,6 +410,7 @@ impl Ejection {
         if outcome != Outcome::Success {
             self.oppose(now);
         }
+
         self.update(|standing| {
             let Standing::Suspect {
                 failures,
@@ -388,14 +431,14 @@ impl Ejection {
 
     /// Returns whether the endpoint was still a suspect. `at` is in seconds since the Unix epoch.
     pub(crate) fn eject(&self, now: Moment, at: i64) -> bool {
-        let earlier = if now.0 < self.memory_end.load(Relaxed) {
+        let earlier_level = if now.0 < self.memory_end.load(Relaxed) {
             self.last_level.load(Relaxed)
         } else {
             0
         };
-        let ejected = Standing::paused(earlier + 1, 0, now);
+        let ejected = Standing::paused(earlier_level + 1, 0, now);
         let is_new = self
-            .update(|it| matches!(it, Standing::Suspect { .. }).then_some(ejected))
+            .update(|standing| matches!(standing, Standing::Suspect { .. }).then_some(ejected))
             .is_some();
         if is_new {
             self.since.store(at, Relaxed);
@@ -420,21 +463,15 @@ impl Ejection {
     /// Restores the state that the previous generation exported `age` ago.
     pub(crate) fn restore_state(&self, known: SavedEjection, age: Duration, now: Moment) {
         let level = known.level.clamp(1, MAX_LEVEL);
-        let probe_at = now.after(
-            Duration::from_millis(known.pause)
-                .min(pause(level))
-                .saturating_sub(age),
-        );
+        let remaining = Duration::from_millis(known.pause).min(pause(level));
+        let standing = Standing::Ejected {
+            level,
+            passed: 0,
+            probe_at: now.after(remaining.saturating_sub(age)),
+        };
+
         self.since.store(known.since, Relaxed);
-        self.standing.store(
-            Standing::Ejected {
-                level,
-                passed: 0,
-                probe_at,
-            }
-            .pack(),
-            Relaxed,
-        );
+        self.standing.store(standing.pack(), Relaxed);
     }
 
     fn has_interval_ended(&self, now: Moment) -> bool {

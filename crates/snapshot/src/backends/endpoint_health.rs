@@ -16,13 +16,13 @@ use serde::{Deserialize, Serialize};
 use super::endpoint_ejection::{Ejection, SavedEjection};
 use super::endpoint_load::EndpointLoad;
 pub use super::moment::Moment;
-use super::silence::Silence;
+use super::silence::AbandonedRequests;
 use super::slow_start::SlowStart;
 
 pub const FIRST_PAUSE: Duration = Duration::from_secs(10);
 pub const MAX_PAUSE: Duration = Duration::from_secs(80);
 
-/// Lock-free.
+/// Everything that the workers have learned about one endpoint. It is lock-free.
 #[derive(Debug, Default)]
 pub struct EndpointHealth {
     /// The bits of a [`State`]; 0 while connections and health checks succeed.
@@ -31,7 +31,7 @@ pub struct EndpointHealth {
     since: AtomicI64,
     pub ejection: Ejection,
     pub start: SlowStart,
-    pub silence: Silence,
+    pub silence: AbandonedRequests,
     pub load: Arc<EndpointLoad>,
     /// The last request with `Expect` had to send its body without `100 Continue`, and got none later.
     pub ignores_expect: AtomicBool,
@@ -45,6 +45,7 @@ pub struct HealthCheck {
     pub tls: bool,
 }
 
+/// Why and since when an endpoint is unhealthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub kind: FailureKind,
@@ -52,6 +53,7 @@ pub struct Failure {
     pub since: i64,
 }
 
+/// What made an endpoint unhealthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
     Connect,
@@ -171,14 +173,19 @@ impl EndpointHealth {
         if bits == State::HEALTHY {
             return Some(Trial::HEALTHY);
         }
+
         let state = State::unpack(bits);
+        if !state.is_due(now) {
+            return None;
+        }
+
         // Other requests wait for the outcome, or for this long if there is none.
         let claimed = State {
             retry_at: now.after(FIRST_PAUSE),
             ..state
         }
         .pack();
-        (state.is_due(now) && self.replace(bits, claimed)).then_some(Trial(Some(claimed)))
+        self.replace(bits, claimed).then_some(Trial(Some(claimed)))
     }
 
     /// Records a successful connection or response. Returns whether the endpoint was unhealthy.
@@ -186,7 +193,11 @@ impl EndpointHealth {
         let bits = self.state.load(Ordering::Relaxed);
         // A successful connection does not clear a failed health check.
         let failed_to_connect = bits != State::HEALTHY && !State::unpack(bits).check_failed;
-        self.recovered(failed_to_connect && self.replace(bits, State::HEALTHY))
+        let has_recovered = failed_to_connect && self.replace(bits, State::HEALTHY);
+        if has_recovered {
+            self.start.restart();
+        }
+        has_recovered
     }
 
     /// Records a failed connection; of several concurrent ones, only the first counts. `at` is in seconds since the
@@ -195,6 +206,7 @@ impl EndpointHealth {
         let Trial(Some(before)) = trial else {
             return false;
         };
+
         let state = State::unpack(before);
         let failures = (state.failures + 1).min(State::MAX_FAILURES);
         let after = State {
@@ -203,6 +215,7 @@ impl EndpointHealth {
             ..state
         }
         .pack();
+
         let is_new = self.replace(before, after) && before == State::HEALTHY;
         if is_new {
             self.since.store(at, Ordering::Relaxed);
@@ -221,13 +234,8 @@ impl EndpointHealth {
 
     /// Also called when health checks are disabled. Returns whether the endpoint was unhealthy.
     pub fn check_passed(&self) -> bool {
-        self.recovered(
-            !self.is_healthy()
-                && self.state.swap(State::HEALTHY, Ordering::Relaxed) != State::HEALTHY,
-        )
-    }
-
-    fn recovered(&self, has_recovered: bool) -> bool {
+        let has_recovered = !self.is_healthy()
+            && self.state.swap(State::HEALTHY, Ordering::Relaxed) != State::HEALTHY;
         if has_recovered {
             self.start.restart();
         }
@@ -236,21 +244,22 @@ impl EndpointHealth {
 
     pub fn failure(&self) -> Option<Failure> {
         let bits = self.state.load(Ordering::Relaxed);
+        if bits == State::HEALTHY {
+            return Some(Failure {
+                kind: FailureKind::Ejected,
+                since: self.ejection.since()?,
+            });
+        }
+
         let kind = if bits & State::CHECK == 0 {
             FailureKind::Connect
         } else {
             FailureKind::Check
         };
-        match bits {
-            State::HEALTHY => self.ejection.since().map(|since| Failure {
-                kind: FailureKind::Ejected,
-                since,
-            }),
-            _ => Some(Failure {
-                kind,
-                since: self.since.load(Ordering::Relaxed),
-            }),
-        }
+        Some(Failure {
+            kind,
+            since: self.since.load(Ordering::Relaxed),
+        })
     }
 
     /// State for the next generation; `None` while healthy.

@@ -9,6 +9,7 @@ use super::moment::Moment;
 /// Time constant of the moving average in milliseconds, as in ingress-nginx.
 const DECAY: f64 = 10_000.0;
 
+/// The in-flight requests of an endpoint, and the moving average of its response time.
 #[derive(Debug, Default)]
 pub struct EndpointLoad {
     open: AtomicU32,

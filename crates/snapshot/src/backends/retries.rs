@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::StatusCode;
 use portcullis_settings::choices::NextUpstream;
 
+/// When a failed request is sent again. `None` means that the setting applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetryRules {
     pub causes: Option<Box<[NextUpstream]>>,

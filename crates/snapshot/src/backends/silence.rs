@@ -8,15 +8,16 @@ use std::time::Duration;
 /// A client that leaves earlier says nothing about the endpoint.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 /// Abandoned requests, without a response in between, that are worth a report.
-const REPORTED: u32 = 5;
+const REPORT_THRESHOLD: u32 = 5;
 
+/// Counts the requests that were abandoned since the last response of an endpoint.
 #[derive(Debug, Default)]
-pub struct Silence(AtomicU32);
+pub struct AbandonedRequests(AtomicU32);
 
-impl Silence {
+impl AbandonedRequests {
     pub fn abandoned(&self) {
         _ = self.0.fetch_update(Relaxed, Relaxed, |count| {
-            (count < REPORTED).then_some(count + 1)
+            (count < REPORT_THRESHOLD).then_some(count + 1)
         });
     }
 
@@ -28,6 +29,6 @@ impl Silence {
     }
 
     pub fn is_suspicious(&self) -> bool {
-        self.0.load(Relaxed) == REPORTED
+        self.0.load(Relaxed) == REPORT_THRESHOLD
     }
 }

@@ -50,6 +50,8 @@ impl SlowStart {
         if self.has_ended() {
             return 1.0;
         }
+
+        // The start must not be 0, which means `ENDED`.
         let _ = self
             .0
             .compare_exchange(PENDING, now.0.max(1), Relaxed, Relaxed);

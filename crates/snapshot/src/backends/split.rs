@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+/// A weighted choice among routes, one for each backend of a rule.
 pub struct Split<T> {
     /// Each with the sum of the weights up to it.
     legs: Box<[(u64, Arc<T>)]>,
@@ -14,12 +15,16 @@ impl<T> Split<T> {
     /// `None` if no backend has a weight. One without a weight is never drawn.
     pub fn new(legs: impl IntoIterator<Item = (u32, Arc<T>)>, is_early: bool) -> Option<Self> {
         let mut total = 0;
-        let legs = legs.into_iter().map(|(weight, route)| {
+        let mut summed = Vec::new();
+        for (weight, route) in legs {
             total += u64::from(weight);
-            (total, route)
-        });
-        let legs = legs.collect();
-        (total > 0).then_some(Self { legs, is_early })
+            summed.push((total, route));
+        }
+
+        (total > 0).then(|| Self {
+            legs: summed.into(),
+            is_early,
+        })
     }
 
     /// Selects a route at random, by weight.

@@ -11,6 +11,7 @@ use super::policies::WorkloadPolicies;
 use crate::backends::clusters::Cluster;
 use crate::routing::hosts::Route;
 
+/// All Services that a tunnel can name.
 #[derive(Clone, Default)]
 pub struct MeshServices {
     pub by_name: SharedMap<ObjectName, Arc<MeshService>>,
@@ -20,7 +21,7 @@ pub struct MeshServices {
     pub routes: Option<WaypointRoutes>,
 }
 
-/// By the protocol to the backend.
+/// The routes of a waypoint, one for each protocol to the backend.
 #[derive(Clone)]
 pub struct WaypointRoutes {
     pub http1: Arc<Route>,
@@ -35,18 +36,21 @@ impl fmt::Debug for WaypointRoutes {
     }
 }
 
+/// A Service with the backends of its ports.
 pub struct MeshService {
     /// The first ClusterIP; `None` if the Service is headless.
     pub address: Option<IpAddr>,
     pub ports: Box<[MeshPort]>,
 }
 
+/// One port of a [`MeshService`].
 pub struct MeshPort {
     pub number: u16,
     pub protocol: AppProtocol,
     pub cluster: Arc<Cluster>,
 }
 
+/// The protocol that a waypoint expects inside a tunnel to a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppProtocol {
     /// The backend gets the HTTP version of the client.
@@ -116,8 +120,8 @@ impl Waypoint {
                     ..
                 },
             ) => {
-                let [ours, theirs] =
-                    [self, other].map(|it| it.routes().map(|routes| &routes.http1.policy));
+                let ours = self.routes().map(|routes| &routes.http1.policy);
+                let theirs = other.routes().map(|routes| &routes.http1.policy);
                 http.is_same(other_http) && tcp.is_same(other_tcp) && ours == theirs
             }
             (Self::Other, Self::Other) => true,

@@ -55,6 +55,7 @@ impl Authorization {
     }
 }
 
+/// The workloads to which a policy applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Scope {
     #[default]
@@ -65,6 +66,7 @@ pub enum Scope {
     WorkloadSelector,
 }
 
+/// What a policy does with the connections that it matches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Action {
     #[default]
@@ -154,6 +156,7 @@ impl fmt::Display for StringMatch {
     }
 }
 
+/// The Kubernetes identity of a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ServiceAccount {
     pub namespace: Box<str>,
@@ -162,15 +165,15 @@ pub struct ServiceAccount {
 
 /// Converts an IPv4-mapped network to IPv4. Addresses are canonical when they are compared, so networks must be too.
 pub fn canonical_network(network: IpNet) -> IpNet {
-    let IpNet::V6(v6) = network else {
-        return network;
-    };
-    let mapped = v6
-        .addr()
-        .to_ipv4_mapped()
-        .zip(v6.prefix_len().checked_sub(96));
-    match mapped.map(|(address, length)| Ipv4Net::new(address, length)) {
-        Some(Ok(v4)) => IpNet::V4(v4),
-        _ => network,
+    /// Length of the prefix `::ffff:0:0/96`.
+    const MAPPED_PREFIX: u8 = 96;
+
+    if let IpNet::V6(v6) = network
+        && let Some(address) = v6.addr().to_ipv4_mapped()
+        && let Some(length) = v6.prefix_len().checked_sub(MAPPED_PREFIX)
+        && let Ok(v4) = Ipv4Net::new(address, length)
+    {
+        return IpNet::V4(v4);
     }
+    network
 }

@@ -18,6 +18,7 @@ use super::policies::{ConnectionAttributes, Decision, Reason, WorkloadPolicies};
 /// mistaken for traffic of the mesh.
 pub const NODE_PROXY_PORTS: [u16; 3] = [15001, 15006, 15008];
 
+/// A destination of connections, with its identity and its policies.
 #[derive(Clone, Debug)]
 pub struct Workload {
     /// `None` if no pod has the address.
@@ -32,6 +33,7 @@ pub struct Workload {
     pub policies: Arc<WorkloadPolicies>,
 }
 
+/// All destinations to which policies may apply.
 #[derive(Clone, Debug, Default)]
 pub struct Workloads {
     pub by_address: SharedMap<IpAddr, Arc<[Workload]>>,
@@ -61,7 +63,7 @@ impl Workloads {
         !self.waypoint_only.is_empty() && self.waypoint_only.get(service).is_some()
     }
 
-    /// `namespace` is that of the Service, for addresses without a pod.
+    /// The workloads at `address`. If no pod has it, the Service's `namespace` decides.
     pub fn at(&self, address: IpAddr, namespace: &str) -> &[Workload] {
         let found = self.by_address.get(&address.to_canonical());
         let found = found
@@ -108,19 +110,12 @@ impl Workloads {
     /// If several workloads share the address, all of them must allow the connection. Ports of node proxies are always
     /// denied.
     pub fn decide(&self, namespace: &str, connection: &ConnectionAttributes<'_>) -> Decision<'_> {
-        let mut last = Decision {
-            allowed: true,
-            policy: None,
-            reason: Reason::NoAllowPolicy,
-        };
-        let proxy = NODE_PROXY_PORTS.contains(&connection.port);
+        let mut last = Decision::allowed(Reason::NoAllowPolicy, None);
+        let is_proxy_port = NODE_PROXY_PORTS.contains(&connection.port);
+
         for workload in self.at(connection.destination, namespace) {
-            if proxy && workload.pod.is_some() {
-                return Decision {
-                    allowed: false,
-                    policy: None,
-                    reason: Reason::NodeProxy,
-                };
+            if is_proxy_port && workload.pod.is_some() {
+                return Decision::refused(Reason::NodeProxy, None);
             }
             last = workload.policies.decide(connection);
             if !last.allowed {
@@ -136,6 +131,7 @@ pub fn principal_in<'a>(workloads: &'a [Workload], namespace: &str) -> Option<&'
     if let [only] = workloads {
         return only.principal.as_ref();
     }
+
     let is_inside = |workload: &&Workload| {
         workload
             .pod
@@ -147,7 +143,11 @@ pub fn principal_in<'a>(workloads: &'a [Workload], namespace: &str) -> Option<&'
         .filter(is_inside)
         .map(|workload| workload.principal.as_ref());
     let first = principals.next()?;
-    first.filter(|_| principals.all(|other| other == first))
+    if principals.all(|other| other == first) {
+        first
+    } else {
+        None
+    }
 }
 
 fn has_policies(workloads: &[Workload]) -> bool {

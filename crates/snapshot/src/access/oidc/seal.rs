@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use zeroize::Zeroizing;
 
-/// The first key seals, and all open.
+/// The keys for one kind of cookie. The first encrypts, and all decrypt, which allows a rotation.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Seal(Box<[Zeroizing<Vec<u8>>]>);
 
@@ -19,11 +19,8 @@ impl Seal {
     /// Derives a key for `context` from each of the `secrets`.
     pub fn new(secrets: &[Zeroizing<Vec<u8>>], context: &[u8]) -> Self {
         let derive = |secret: &Zeroizing<Vec<u8>>| {
-            Zeroizing::new(
-                hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), context)
-                    .as_ref()
-                    .to_vec(),
-            )
+            let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
+            Zeroizing::new(hmac::sign(&key, context).as_ref().to_vec())
         };
         Self(secrets.iter().map(derive).collect())
     }

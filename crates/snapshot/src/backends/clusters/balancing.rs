@@ -7,6 +7,7 @@ use portcullis_settings::choices::LoadBalance;
 
 use crate::backends::affinity::{Affinity, Hashing};
 
+/// Outlier ejection, slow start and zone preference of a backend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Balancing {
     /// Endpoints that fail while their peers succeed are ejected.

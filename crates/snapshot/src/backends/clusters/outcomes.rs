@@ -5,12 +5,13 @@ use std::sync::{Mutex, PoisonError};
 use portcullis_base::clock;
 
 use super::Cluster;
-use crate::backends::endpoint_ejection::{Outcome, Role};
+use crate::backends::endpoint_ejection::{Ejection, Outcome, Role};
 use crate::backends::moment::Moment;
 
 /// Makes counting and ejecting one step. Only a failed request takes it, at the end of a comparison.
 static EJECTING: Mutex<()> = Mutex::new(());
 
+/// The start or the end of an ejection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transition {
     Ejected,
@@ -27,40 +28,62 @@ impl Cluster {
         client: impl FnOnce() -> u64,
         now: Moment,
     ) -> Option<Transition> {
-        let ejection = &self.health(at).filter(|_| self.max_ejected() > 0)?.ejection;
+        if self.max_ejected() == 0 {
+            return None;
+        }
+        let ejection = &self.health(at)?.ejection;
+
+        // A diverted request is also evidence about the suspect for which it was meant.
         if let Role::Control { suspect } = role {
             self.health(suspect as usize)?
                 .ejection
                 .controlled(outcome, now);
         }
-        let is_unopposed = || {
-            ejection.has_lost_short_comparison()
-                && !self.health.iter().any(|it| it.ejection.is_opposed(now))
-        };
+
         match outcome {
             Outcome::Success => ejection
                 .succeeded(role, now)
                 .then_some(Transition::Returned),
-            Outcome::Failure
-                if (ejection.failed(role, client(), now) || is_unopposed()) && self.may_eject() =>
-            {
-                let _step = EJECTING.lock().unwrap_or_else(PoisonError::into_inner);
-                (self.may_eject() && ejection.eject(now, clock::now())).then(|| {
-                    self.failures.add_one();
-                    Transition::Ejected
-                })
+            Outcome::Failure => {
+                let is_at_fault =
+                    ejection.failed(role, client(), now) || self.has_lost_unopposed(ejection, now);
+                if is_at_fault && self.try_eject(ejection, now) {
+                    return Some(Transition::Ejected);
+                }
+                None
             }
-            Outcome::Failure | Outcome::ServerError => None,
+            Outcome::ServerError => None,
         }
     }
 
-    /// Whether half of the endpoints would be left. Those that are unhealthy for other reasons are not.
+    /// The short comparison suffices while no endpoint of the backend had a contrary result.
+    fn has_lost_unopposed(&self, suspect: &Ejection, now: Moment) -> bool {
+        suspect.has_lost_short_comparison()
+            && !self
+                .health
+                .iter()
+                .any(|health| health.ejection.is_opposed(now))
+    }
+
+    /// Ejects a suspect, unless too few endpoints would be left.
+    fn try_eject(&self, suspect: &Ejection, now: Moment) -> bool {
+        if !self.may_eject() {
+            return false;
+        }
+
+        // Another worker may eject a peer at the same time, so the limit is checked again.
+        let _step = EJECTING.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_ejected = self.may_eject() && suspect.eject(now, clock::now());
+        if is_ejected {
+            self.failures.add_one();
+        }
+        is_ejected
+    }
+
+    /// Whether half of the endpoints would still be healthy after one more ejection.
     pub fn may_eject(&self) -> bool {
-        self.health
-            .iter()
-            .filter(|health| !health.is_healthy())
-            .count()
-            < self.max_ejected()
+        let unhealthy = self.health.iter().filter(|health| !health.is_healthy());
+        unhealthy.count() < self.max_ejected()
     }
 
     /// Whether the endpoint at this position is a suspect that the limit keeps from being ejected.

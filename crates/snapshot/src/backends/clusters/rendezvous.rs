@@ -19,13 +19,19 @@ impl Cluster {
 
     /// Index of the endpoint with this rank for `key`. Rank 0 is the result of [`Self::first_for`].
     pub fn ranked_for(&self, key: u64, rank: usize) -> Option<usize> {
+        // The scores are inverted, so that the highest sorts first.
         let mut ranked: Vec<_> = self
             .ids()
             .iter()
             .map(|id| !mixed(key ^ id))
             .zip(0..)
             .collect();
-        (rank < ranked.len()).then(|| ranked.select_nth_unstable(rank).1.1)
+        if rank >= ranked.len() {
+            return None;
+        }
+
+        let (_, (_score, at), _) = ranked.select_nth_unstable(rank);
+        Some(*at)
     }
 }
 

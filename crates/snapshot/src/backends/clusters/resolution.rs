@@ -13,7 +13,7 @@ use crate::backends::address_rule::Reserved;
 use crate::backends::endpoint_host::EndpointHost;
 use crate::backends::moment::Moment;
 
-/// Shared by the versions of a cluster while its name stays the same.
+/// The DNS state of a backend, shared by its versions while its name stays the same.
 #[derive(Debug, Default)]
 pub struct Resolution {
     /// `None` until the first lookup has ended.
@@ -22,6 +22,7 @@ pub struct Resolution {
     pub lookup: Arc<Mutex<()>>,
 }
 
+/// The result of one lookup.
 #[derive(Clone, Debug)]
 pub struct Answer {
     pub addresses: Result<Arc<Cluster>, Unresolved>,
@@ -29,6 +30,7 @@ pub struct Answer {
     pub expires: Moment,
 }
 
+/// Why a name has no usable address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unresolved {
     /// With the error of the lookup.
@@ -91,7 +93,7 @@ impl Cluster {
         let resolved = self
             .resolution
             .as_ref()
-            .and_then(|it| it.answer.load().as_ref()?.addresses.clone().ok());
+            .and_then(|resolution| resolution.answer.load().as_ref()?.addresses.clone().ok());
         resolved.map_or(LiveCluster::Configured(self), LiveCluster::Newer)
     }
 
@@ -108,7 +110,10 @@ impl Cluster {
     #[must_use]
     pub fn detached(&self) -> Self {
         let copy = self.with_endpoints(
-            self.endpoints.iter().map(|it| (**it).clone()).collect(),
+            self.endpoints
+                .iter()
+                .map(|endpoint| (**endpoint).clone())
+                .collect(),
             self.unavailable,
         );
         Self {
@@ -122,10 +127,10 @@ impl Cluster {
     /// their health if they were known.
     #[must_use]
     pub fn resolved_to(&self, host: &EndpointHost, addresses: &[SocketAddr]) -> Self {
-        let is_preferred = |it: &SocketAddr| {
+        let is_preferred = |address: &SocketAddr| {
             addresses
                 .first()
-                .is_some_and(|first| first.is_ipv4() == it.is_ipv4())
+                .is_some_and(|first| first.is_ipv4() == address.is_ipv4())
         };
         let (mut preferred, mut others): (Vec<_>, Vec<_>) =
             addresses.iter().copied().partition(is_preferred);
@@ -133,6 +138,7 @@ impl Cluster {
             family.sort();
             family.dedup();
         }
+
         let mut fallbacks = others.into_iter().cycle();
         let is_only = preferred.len() == 1;
         let endpoints = preferred.into_iter().map(|address| {
@@ -144,6 +150,7 @@ impl Cluster {
                 is_only,
             }))
         });
+
         let cluster = match self.live() {
             LiveCluster::Newer(previous) => previous.with_endpoints(endpoints.collect(), None),
             // The first addresses do not start slowly.
@@ -153,6 +160,7 @@ impl Cluster {
                 None,
             ),
         };
+
         let cluster = Self {
             failures: self.failures.clone(),
             check: self.check.clone(),

@@ -31,6 +31,7 @@ impl Cluster {
         if self.endpoints.len() > MAX_ENDPOINTS {
             return self.first_for(point.into(), wanted);
         }
+
         let points = self.ring().points.get_or_init(|| points(self.addresses()));
         let (before, after) = points.split_at(points.partition_point(|(own, _)| *own < point));
         after
@@ -70,6 +71,7 @@ impl Cluster {
     }
 }
 
+/// Builds the ring. Each point of an endpoint is the CRC-32 of its address and its previous point.
 fn points(addresses: impl Iterator<Item = String>) -> Box<[(u32, u32)]> {
     let mut points = Vec::new();
     for (address, at) in addresses.zip(0..) {
@@ -83,6 +85,7 @@ fn points(addresses: impl Iterator<Item = String>) -> Box<[(u32, u32)]> {
             points.push((previous, at));
         }
     }
+
     points.sort_unstable();
     points.into()
 }

@@ -28,6 +28,7 @@ pub struct ConnectionAttributes<'a> {
     pub port: u16,
 }
 
+/// A decision diagram that finds the first matching policy of a list.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PolicyGraph {
     policies: Vec<Arc<Authorization>>,
@@ -78,7 +79,7 @@ impl SharedGraphs {
     pub fn add(&mut self, policy: &Arc<Authorization>) {
         let graph = PolicyGraph::new(vec![policy.clone()], self);
         if graph.branches.len() > Self::MAX_COPIED_BRANCHES {
-            // The graph keeps the address in use.
+            // The graph holds the policy, so no other one can get its address.
             self.0.insert(Arc::as_ptr(policy).addr(), graph.into());
         }
     }
@@ -86,9 +87,13 @@ impl SharedGraphs {
 
 /// In [`work`] units.
 const BRANCH_COST: usize = 12;
+/// Branches are charged in batches, because the accounting takes longer than one branch.
+const BRANCHES_PER_CHARGE: usize = 16;
+const CHARGE: usize = BRANCHES_PER_CHARGE * BRANCH_COST;
 
 impl PolicyGraph {
     pub fn new(policies: Vec<Arc<Authorization>>, shared: &SharedGraphs) -> Self {
+        // The graph is built backwards: a policy that does not match leads to the next one.
         let mut branches = Self::default();
         let mut next = Next::Nothing;
         for (at, policy) in policies.iter().enumerate().rev() {
@@ -102,6 +107,7 @@ impl PolicyGraph {
                 None => branches.any(&policy.groups, found, next, Self::group),
             };
         }
+
         Self {
             first: next,
             policies,
@@ -109,15 +115,16 @@ impl PolicyGraph {
         }
     }
 
+    /// Also returns `None` if the [`work`] allowance runs out, which the caller must check.
     pub fn first_match(&self, attributes: &Attributes<'_>) -> Option<&Authorization> {
         let mut next = self.first;
         let mut steps = 0_usize;
         while let Next::Branch(at) = next {
-            // Not at each branch, which takes less time than that.
             steps += 1;
-            if steps.is_multiple_of(16) && !work::spend(16 * BRANCH_COST) {
+            if steps.is_multiple_of(BRANCHES_PER_CHARGE) && !work::spend(CHARGE) {
                 return None;
             }
+
             let branch = self.branches.get(at as usize)?;
             next = if branch.test.holds(attributes) {
                 branch.yes
@@ -125,6 +132,7 @@ impl PolicyGraph {
                 branch.no
             };
         }
+
         match next {
             Next::Policy(at) => self.policies.get(at as usize).map(|policy| &**policy),
             Next::Branch(_) | Next::Nothing => None,
@@ -203,6 +211,7 @@ impl PolicyGraph {
         } else {
             (yes, no)
         };
+
         match &condition.values {
             Values::SourceIps(networks) => self.values(networks, yes, no, Test::SourceIp),
             Values::DestinationIps(networks) => self.values(networks, yes, no, Test::DestinationIp),
@@ -302,9 +311,7 @@ impl Test {
             Self::TrustDomain(text) => attributes
                 .peer
                 .is_some_and(|peer| text.matches(peer.trust_domain)),
-            Self::Policy(graph) => {
-                work::spend(16 * BRANCH_COST) && graph.first_match(attributes).is_some()
-            }
+            Self::Policy(graph) => work::spend(CHARGE) && graph.first_match(attributes).is_some(),
             Self::Request(one) => attributes
                 .request
                 .is_some_and(|request| one.matches(request)),

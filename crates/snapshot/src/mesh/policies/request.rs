@@ -10,7 +10,7 @@ use portcullis_tokens::claims::Claims;
 
 use super::StringMatch;
 use crate::routing::paths::readings::{Step, readings, unescape_reserved};
-use crate::routing::paths::{canonical_path, forwarded_path, normalise_escapes};
+use crate::routing::paths::{PathError, canonical_path, forwarded_path, normalise_escapes};
 
 /// A request as its backend gets it.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub struct RequestAttributes {
     pub authority: String,
     pub path: RequestPath,
     pub headers: Fields,
-    /// Of the token that a RequestAuthentication has verified.
+    /// The claims of the token that a RequestAuthentication has verified.
     pub claims: Option<Arc<Claims>>,
 }
 
@@ -40,40 +40,46 @@ pub struct RequestPath {
 impl RequestPath {
     /// Requests with an invalid path are rejected before policies apply.
     pub fn new(raw: &str) -> Self {
+        Self::parse(raw).unwrap_or(Self {
+            forwarded: String::new(),
+            others: vec![],
+            variants: vec![],
+            is_unknown: true,
+        })
+    }
+
+    #[inline]
+    fn parse(raw: &str) -> Result<Self, PathError> {
         const STEPS: [Step; 4] = [
             Step::DecodeSlashes,
             Step::DecodeBackslashes,
             Step::DropParameters,
             Step::DecodeReserved,
         ];
-        let known = canonical_path(raw).and_then(|canonical| {
-            let others = readings(&canonical, &STEPS[..3])?;
-            let mut variants = readings(&canonical, &STEPS)?;
-            variants.retain(|variant| !others.contains(variant));
-            let forwarded = match forwarded_path(raw, &canonical) {
-                with_empty_segments if with_empty_segments.contains("//") => {
-                    let forwarded = normalise_escapes(with_empty_segments)?;
-                    variants.extend(
-                        unescape_reserved(&forwarded)
-                            .into_iter()
-                            .chain([canonical.to_string()]),
-                    );
-                    forwarded
-                }
-                _ => canonical.into_owned(),
-            };
-            Ok(Self {
-                forwarded,
-                others,
-                variants,
-                is_unknown: false,
-            })
-        });
-        known.unwrap_or(Self {
-            forwarded: String::new(),
-            others: vec![],
-            variants: vec![],
-            is_unknown: true,
+        let [segment_steps @ .., _decode_reserved] = &STEPS;
+
+        let canonical = canonical_path(raw)?;
+        let others = readings(&canonical, segment_steps)?;
+        let mut variants = readings(&canonical, &STEPS)?;
+        variants.retain(|variant| !others.contains(variant));
+
+        // The backend gets empty segments as they were sent. The canonical form, which has none,
+        // is then only one more reading.
+        let sent = forwarded_path(raw, &canonical);
+        let forwarded = if sent.contains("//") {
+            let forwarded = normalise_escapes(sent)?;
+            variants.extend(unescape_reserved(&forwarded));
+            variants.push(canonical.to_string());
+            forwarded
+        } else {
+            canonical.into_owned()
+        };
+
+        Ok(Self {
+            forwarded,
+            others,
+            variants,
+            is_unknown: false,
         })
     }
 
@@ -99,13 +105,11 @@ pub enum Readings {
 impl Readings {
     /// `pattern` has normalized escapes. One that spells out what backends read differently means that spelling.
     pub fn of(pattern: &str, effect: MatchEffect) -> Self {
+        const AMBIGUOUS: [&str; 4] = ["//", ";", "%2F", "%5C"];
+
         match effect {
             MatchEffect::Denies => Self::Any,
-            MatchEffect::Allows
-                if ["//", ";", "%2F", "%5C"]
-                    .iter()
-                    .any(|it| pattern.contains(it)) =>
-            {
+            MatchEffect::Allows if AMBIGUOUS.iter().any(|text| pattern.contains(text)) => {
                 Self::Forwarded
             }
             MatchEffect::Allows => Self::All,
@@ -113,6 +117,7 @@ impl Readings {
     }
 }
 
+/// A comparison of one attribute of a request with one value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestMatch {
     /// In lower case; compared with and without the port.
@@ -143,6 +148,14 @@ pub enum MatchEffect {
 
 impl RequestMatch {
     pub(super) fn matches(&self, request: &RequestAttributes) -> bool {
+        work::spend(self.cost(request)) && self.holds(request)
+    }
+
+    /// An estimate of the [`work`] units that the comparison takes.
+    #[inline]
+    fn cost(&self, request: &RequestAttributes) -> usize {
+        const BASE_COST: usize = 60;
+
         let cost = match self {
             Self::Host(..) => 5 * request.authority.len(),
             Self::Method(_) | Self::Path(..) => 0,
@@ -156,7 +169,7 @@ impl RequestMatch {
             Self::TokenPrincipal(..) => 300,
             Self::Claim(path, _) => 100 * path.len(),
         };
-        work::spend(60 + cost) && self.holds(request)
+        BASE_COST + cost
     }
 
     fn holds(&self, request: &RequestAttributes) -> bool {
@@ -173,33 +186,11 @@ impl RequestMatch {
                 name,
                 value,
                 effect,
-            } => {
-                let texts = || request.headers.get_all(name).map(Value::as_bytes);
-                let matches_joined = || {
-                    work::spend(texts().map(|text| text.len() / 4).sum())
-                        && value.matches(texts().collect::<Vec<_>>().join(&b','))
-                };
-                match (texts().count(), effect) {
-                    (0, _) => false,
-                    (_, MatchEffect::Denies) if *value == StringMatch::Presence => true,
-                    (1, _) | (_, MatchEffect::Allows) => texts().all(|text| value.matches(text)),
-                    (_, MatchEffect::Denies) => {
-                        texts().any(|text| value.matches(text)) || matches_joined()
-                    }
-                }
-            }
-            Self::TokenPrincipal(principal, effect) => {
-                let parts = request
-                    .claims
-                    .as_ref()
-                    .and_then(|it| it.text("iss").zip(it.text("sub")));
-                parts.is_some_and(|(issuer, subject)| {
-                    work::spend(subject.len() / 4)
-                        && principal.matches([issuer, subject].join("/"))
-                        && (*effect == MatchEffect::Denies
-                            || !subject.is_empty() && !is_below(principal, issuer))
-                })
-            }
+            } => header_matches(value, *effect, &request.headers, name),
+            Self::TokenPrincipal(principal, effect) => request
+                .claims
+                .as_ref()
+                .is_some_and(|claims| principal_matches(principal, *effect, claims)),
             Self::Claim(path, value) => {
                 let strings = request
                     .claims
@@ -213,17 +204,62 @@ impl RequestMatch {
     }
 }
 
-/// A name with a final dot matches the one without it only against the client.
+/// A backend may read the first line of a repeated field, the last, or all joined by commas.
+#[inline]
+fn header_matches(
+    pattern: &StringMatch,
+    effect: MatchEffect,
+    headers: &Fields,
+    name: &HeaderName,
+) -> bool {
+    let lines = || headers.get_all(name).map(Value::as_bytes);
+    let matches_joined = || {
+        work::spend(lines().map(|line| line.len() / 4).sum())
+            && pattern.matches(lines().collect::<Vec<_>>().join(&b','))
+    };
+
+    match (lines().count(), effect) {
+        (0, _) => false,
+        (_, MatchEffect::Denies) if *pattern == StringMatch::Presence => true,
+        (1, _) | (_, MatchEffect::Allows) => lines().all(|line| pattern.matches(line)),
+        (_, MatchEffect::Denies) => lines().any(|line| pattern.matches(line)) || matches_joined(),
+    }
+}
+
+/// Compares `ISSUER/SUBJECT` of a token.
+#[inline]
+fn principal_matches(pattern: &StringMatch, effect: MatchEffect, claims: &Claims) -> bool {
+    let (Some(issuer), Some(subject)) = (claims.text("iss"), claims.text("sub")) else {
+        return false;
+    };
+    if !work::spend(subject.len() / 4) || !pattern.matches([issuer, subject].join("/")) {
+        return false;
+    }
+
+    match effect {
+        MatchEffect::Denies => true,
+        MatchEffect::Allows => !subject.is_empty() && !is_below(pattern, issuer),
+    }
+}
+
+/// Compares the authority with and without its port.
 fn host_matches(pattern: &StringMatch, effect: MatchEffect, authority: &str) -> bool {
-    let port_start = authority.rfind(':').filter(|_| !authority.ends_with(']'));
-    let (name, port) = authority.split_at(port_start.unwrap_or(authority.len()));
-    let relative = name
-        .strip_suffix('.')
-        .filter(|_| effect == MatchEffect::Denies);
-    pattern.matches(authority)
-        || pattern.matches(name)
-        || relative
-            .is_some_and(|name| pattern.matches(name) || pattern.matches([name, port].concat()))
+    let (name, port) = match authority.rfind(':') {
+        // A colon inside brackets belongs to an IPv6 address.
+        Some(colon) if !authority.ends_with(']') => authority.split_at(colon),
+        _ => (authority, ""),
+    };
+    if pattern.matches(authority) || pattern.matches(name) {
+        return true;
+    }
+
+    // A final dot must not evade a denial, but it gains no permission either.
+    match (effect, name.strip_suffix('.')) {
+        (MatchEffect::Denies, Some(name)) => {
+            pattern.matches(name) || pattern.matches([name, port].concat())
+        }
+        _ => false,
+    }
 }
 
 /// Whether `principal` is for the subjects of an issuer whose URL `issuer` continues, as another tenant of a provider
@@ -257,19 +293,20 @@ impl PathTemplate {
     /// `None` if the template is invalid or has no operator.
     pub fn parse(text: &str) -> Option<Self> {
         let mut last_operator = None;
-        let segment = |segment| match segment {
-            ONE_SEGMENT | ANY_SEGMENTS => {
-                (last_operator.replace(segment) != Some(ANY_SEGMENTS)).then(|| segment.into())
+        let mut segments = Vec::new();
+        for segment in text.strip_prefix('/')?.split('/') {
+            match segment {
+                ONE_SEGMENT | ANY_SEGMENTS if last_operator == Some(ANY_SEGMENTS) => return None,
+                ONE_SEGMENT | ANY_SEGMENTS => {
+                    last_operator = Some(segment);
+                    segments.push(segment.into());
+                }
+                _ if segment.contains(['{', '}', '*']) => return None,
+                _ => segments.push(normalise_escapes(segment).ok()?.into()),
             }
-            _ if segment.contains(['{', '}', '*']) => None,
-            _ => normalise_escapes(segment).ok().map(Box::from),
-        };
-        let segments = text
-            .strip_prefix('/')?
-            .split('/')
-            .map(segment)
-            .collect::<Option<_>>()?;
-        last_operator.map(|_| Self(segments))
+        }
+
+        last_operator.is_some().then(|| Self(segments.into()))
     }
 
     fn matches(&self, path: &str) -> bool {
@@ -278,6 +315,7 @@ impl PathTemplate {
         loop {
             match (expected.next(), found.next()) {
                 (None, None) => return true,
+                // Only literals can follow `{**}`, so the rest is compared from the end.
                 (Some(ANY_SEGMENTS), Some(_)) => {
                     return expected
                         .rev()

@@ -13,6 +13,8 @@ use super::{Action, Authorization, CONVERTED_PREFIX, RequestAttributes, STATIC_S
 
 /// A workload whose groups have up to this many policies and branches gets one graph, which is faster to evaluate.
 const MAX_COPIED_SIZE: usize = 128;
+/// Work units to start the evaluation of one dry-run policy.
+const DRY_RUN_COST: usize = 200;
 
 /// Policies that apply to the same workloads.
 pub type PolicyGroup = Arc<WorkloadPolicies>;
@@ -22,8 +24,9 @@ pub type PolicyGroup = Arc<WorkloadPolicies>;
 pub struct PolicySet {
     global: PolicyGroup,
     by_namespace: BTreeMap<Arc<str>, PolicyGroup>,
+    /// The policies that apply only to the workloads that refer to them.
     listed: BTreeMap<ObjectName, Arc<Authorization>>,
-    /// Of the global policies and those of namespaces.
+    /// The scope of each global policy and each policy of a namespace.
     scopes: BTreeMap<ObjectName, Scope>,
     graphs: SharedGraphs,
 }
@@ -31,7 +34,9 @@ pub struct PolicySet {
 impl PolicySet {
     pub fn new(policies: impl IntoIterator<Item = Arc<Authorization>>) -> Self {
         let mut set = Self::default();
-        let (mut global, mut by_namespace) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut global = Vec::new();
+        let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
+
         for policy in policies {
             set.graphs.add(&policy);
             let name = policy.name.clone();
@@ -49,6 +54,7 @@ impl PolicySet {
             }
             set.scopes.insert(name, scope);
         }
+
         set.global = set.group(global);
         set.by_namespace = by_namespace
             .into_iter()
@@ -79,7 +85,10 @@ impl PolicySet {
             .chain(self.by_namespace.get(namespace));
         let groups = wide.clone().chain(selecting.iter().copied());
         let listed = keys.iter().filter_map(|key| self.listed.get(key));
-        let workload = if groups.clone().map(|group| group.size).sum::<usize>() > MAX_COPIED_SIZE {
+
+        // Large groups are shared by reference; small ones are copied into one faster graph.
+        let size: usize = groups.clone().map(|group| group.size).sum();
+        let workload = if size > MAX_COPIED_SIZE {
             let own = WorkloadPolicies::sharing(listed.cloned(), &self.graphs);
             WorkloadPolicies {
                 groups: groups.cloned().collect(),
@@ -98,14 +107,20 @@ impl PolicySet {
                 .chain(listed);
             WorkloadPolicies::sharing(all.cloned(), &self.graphs)
         };
-        let applies = |key: &ObjectName| match self.scopes.get(key) {
+
+        let dangling = keys.iter().filter(|key| !self.can_resolve(key, namespace));
+        WorkloadPolicies {
+            dangling: dangling.cloned().collect(),
+            ..workload
+        }
+    }
+
+    /// Whether `key` names a policy that applies to a workload of `namespace` which refers to it.
+    fn can_resolve(&self, key: &ObjectName, namespace: &str) -> bool {
+        match self.scopes.get(key) {
             Some(Scope::Global) => true,
             Some(_) if *key.namespace == *namespace => true,
             _ => self.listed.contains_key(key),
-        };
-        WorkloadPolicies {
-            dangling: keys.iter().filter(|key| !applies(key)).cloned().collect(),
-            ..workload
         }
     }
 }
@@ -130,6 +145,7 @@ impl WorkloadPolicies {
         Self::sharing(policies, &SharedGraphs::default())
     }
 
+    /// Builds the graphs of `policies`. Those in `graphs` are referred to, not copied.
     pub fn sharing(
         policies: impl IntoIterator<Item = Arc<Authorization>>,
         graphs: &SharedGraphs,
@@ -139,16 +155,18 @@ impl WorkloadPolicies {
         let (deny, allow) = enforced
             .into_iter()
             .partition(|policy| policy.action == Action::Deny);
+
         let deny = PolicyGraph::new(deny, graphs);
         let allow = PolicyGraph::new(allow, graphs);
         let dry_run: Vec<_> = dry_run
             .into_iter()
             .map(|policy| PolicyGraph::new(vec![policy], graphs))
             .collect();
+
         let size = [&deny, &allow]
             .into_iter()
             .chain(&dry_run)
-            .map(|it| it.policies().len() + it.branches())
+            .map(|graph| graph.policies().len() + graph.branches())
             .sum();
         Self {
             groups: Vec::new(),
@@ -186,6 +204,8 @@ impl WorkloadPolicies {
         request: Option<&RequestAttributes>,
     ) -> Decision<'_> {
         let attributes = Attributes::new(connection, request);
+
+        // A missing policy could be a DENY policy.
         if let Some(key) = self
             .dangling
             .iter()
@@ -193,31 +213,29 @@ impl WorkloadPolicies {
         {
             return Decision::refused(Reason::DanglingPolicy, Some(key));
         }
+
         if let Some(policy) = self
             .parts()
             .find_map(|part| part.deny.first_match(&attributes))
         {
             return Decision::refused(Reason::Denied, Some(&policy.name));
         }
-        if let (None, Some(key)) = (connection.principal, self.dangling.first()) {
+
+        // Only PeerAuthentications can be missing here. At their strictest they require an identity.
+        if connection.principal.is_none()
+            && let Some(key) = self.dangling.first()
+        {
             return Decision::refused(Reason::DanglingStrict, Some(key));
         }
+
         if self.parts().all(|part| part.allow.policies().is_empty()) {
-            return Decision {
-                allowed: true,
-                policy: None,
-                reason: Reason::NoAllowPolicy,
-            };
+            return Decision::allowed(Reason::NoAllowPolicy, None);
         }
         match self
             .parts()
             .find_map(|part| part.allow.first_match(&attributes))
         {
-            Some(policy) => Decision {
-                allowed: true,
-                policy: Some(&policy.name),
-                reason: Reason::Allowed,
-            },
+            Some(policy) => Decision::allowed(Reason::Allowed, Some(&policy.name)),
             None => Decision::refused(Reason::NoneAllowed, None),
         }
     }
@@ -236,13 +254,16 @@ impl WorkloadPolicies {
         request: Option<&'a RequestAttributes>,
     ) -> impl Iterator<Item = (&Authorization, bool)> {
         let attributes = Attributes::new(connection, request);
+
+        // Dry runs have a smaller allowance of their own. The list ends when it is used up.
         let mut allowance = Allowance::fraction(4);
         let each = self
             .parts()
             .flat_map(|part| &part.dry_run)
             .map_while(move |graph| {
-                let matches = allowance
-                    .meter(|| work::spend(200) && graph.first_match(&attributes).is_some());
+                let matches = allowance.meter(|| {
+                    work::spend(DRY_RUN_COST) && graph.first_match(&attributes).is_some()
+                });
                 (!allowance.is_exhausted()).then_some((graph.policies(), matches))
             });
         each.flat_map(|(policies, matches)| policies.iter().map(move |policy| (&**policy, matches)))
@@ -261,7 +282,7 @@ impl WorkloadPolicies {
     pub fn may_deny(&self) -> bool {
         let mut enforced = self.policies().filter(|policy| !policy.dry_run);
         !self.dangling.is_empty()
-            || enforced.any(|it| it.action == Action::Allow || !it.groups.is_empty())
+            || enforced.any(|policy| policy.action == Action::Allow || !policy.groups.is_empty())
     }
 
     pub fn any(&self) -> bool {
@@ -289,6 +310,7 @@ pub fn is_peer_authentication(key: &ObjectName) -> bool {
     *key.name == *STATIC_STRICT || key.name.starts_with(CONVERTED_PREFIX)
 }
 
+/// The result of the authorization of a connection or request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Decision<'a> {
     pub allowed: bool,
@@ -298,7 +320,16 @@ pub struct Decision<'a> {
 }
 
 impl<'a> Decision<'a> {
-    fn refused(reason: Reason, policy: Option<&'a ObjectName>) -> Self {
+    #[inline]
+    pub(crate) fn allowed(reason: Reason, policy: Option<&'a ObjectName>) -> Self {
+        Self {
+            allowed: true,
+            policy,
+            reason,
+        }
+    }
+
+    pub(crate) fn refused(reason: Reason, policy: Option<&'a ObjectName>) -> Self {
         Self {
             allowed: false,
             policy,
@@ -307,6 +338,7 @@ impl<'a> Decision<'a> {
     }
 }
 
+/// Why a [`Decision`] allows or denies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
     /// No DENY policy matches and there is no ALLOW policy.
@@ -352,9 +384,7 @@ impl Reason {
             Self::WaypointRequired => "waypoint_required",
         }
     }
-}
 
-impl Reason {
     /// Response for the client. Must not contain the names of policies.
     pub fn to_client(self) -> &'static str {
         match self {
@@ -404,7 +434,10 @@ impl fmt::Display for Reason {
 impl fmt::Display for Decision<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.reason)?;
-        self.policy.map_or(Ok(()), |policy| write!(f, ": {policy}"))
+        if let Some(policy) = self.policy {
+            write!(f, ": {policy}")?;
+        }
+        Ok(())
     }
 }
 
