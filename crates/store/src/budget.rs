@@ -6,6 +6,10 @@
 //!
 //! Within a namespace, a version in use is never displaced. Versions that need more than their predecessor wait for
 //! the end of the batch, and are then admitted by age. Those that do not fit are tried again when room is freed.
+//!
+//! A *stand-in* is what a source could still read of an invalid object: its name, guards, hosts
+//! and paths (`docs/adr/0068-a-failure-never-widens-access.md`). It is never served, only compared
+//! with the last good version. Start reading at `submit_version` and `close`.
 
 mod closed;
 mod cost;
@@ -24,6 +28,7 @@ pub use self::closed::all_paths as closed_on_all_paths;
 use self::cost::Cost;
 pub use self::cost::{Limit, Measure};
 pub use self::files::{FileBudget, SharedFile};
+use self::ledger::Displaced;
 pub(crate) use self::ledger::Ledger;
 pub use self::removed::SavedRemovals;
 pub use self::routes::MAX_ROUTES;
@@ -39,11 +44,11 @@ pub const UNKNOWN_HOST: &str = "refused.invalid";
 /// Whether a stand-in has only the [`UNKNOWN_HOST`].
 pub fn has_unknown_hosts(stand_in: &Object) -> bool {
     match stand_in {
-        Object::Ingress(it) => {
-            matches!(&*it.rules, [only] if only.host.as_deref() == Some(UNKNOWN_HOST))
+        Object::Ingress(ingress) => {
+            matches!(&*ingress.rules, [only] if only.host.as_deref() == Some(UNKNOWN_HOST))
         }
-        Object::GatewayRoute(it) => {
-            matches!(&*it.route.hosts, [only] if protection::is_unknown(only))
+        Object::GatewayRoute(object) => {
+            matches!(&*object.route.hosts, [only] if protection::is_unknown(only))
         }
         _ => false,
     }
@@ -69,26 +74,39 @@ impl Store {
         let version = match object {
             Object::Ingress(new) => Version::Ingress(self.translate(&new).into()),
             Object::GatewayRoute(new) => Version::Route(new.route.into()),
-            Object::Gateway(_) | Object::ListenerSet(_) => return self.close_parent(object),
-            other => return self.put(other),
+            Object::Gateway(_) | Object::ListenerSet(_) => {
+                self.close_parent(object);
+                return;
+            }
+            other => {
+                self.put(other);
+                return;
+            }
         };
         self.ledger.closing.insert(version.key(), version);
     }
 
+    /// Decides about the stand-ins of a batch, now that their last good versions are known.
     pub(crate) fn close_stand_ins(&mut self) {
         if self.ledger.closing.is_empty() {
             return;
         }
+
         for (key, mut stand_in) in std::mem::take(&mut self.ledger.closing) {
             let _mark = mark(key.0, &key.1, Blame::Full);
+
+            // The stand-in supersedes any version that still waits for variables or for room.
             if key.0 == Kind::Ingress {
                 self.shared_variables.forget(&key.1);
             }
             self.ledger.take_waiting(&key);
+
             if let Some(last_good) = self.last_good(&key) {
                 stand_in.complete_from(&last_good);
             }
             self.close(&stand_in);
+
+            // The source has reported the error. Only a displaced version needs a second message.
             let refusal = self.ledger.displaced.contains_key(&key).then(|| Refusal {
                 reason: Reason::GuardNotApplied,
                 field: "",
@@ -97,7 +115,9 @@ impl Store {
             });
             self.set_refusal(&key, refusal);
         }
-        self.settle_with_variables();
+
+        // A closed object can free room, and no longer assigns its variables.
+        self.translate_and_admit();
     }
 
     /// The diagnostic about an object whose newest version is refused.
@@ -107,10 +127,15 @@ impl Store {
             field,
             message,
         } = self.ledger.refusal(key)?;
+
         let consequence = match (self.ledger.displaced.get(key), self.version(key)) {
-            (Some((_, guard)), _) => {
-                &format!("It adds or changes {guard}, so its requests get 503.")
-            }
+            (
+                Some(Displaced {
+                    missing_guard: guard,
+                    ..
+                }),
+                _,
+            ) => &format!("It adds or changes {guard}, so its requests get 503."),
             (_, Some(version)) if version.is_closed() => {
                 "The object is refused, and its requests get 503."
             }
@@ -119,6 +144,7 @@ impl Store {
                 "This version is refused. The last good one stays in use, if there is one."
             }
         };
+
         let message = format!("{message} {consequence}");
         Some(Diagnostic::new(
             Severity::Error,
@@ -135,26 +161,37 @@ impl Store {
     }
 
     /// Receives the newest version of an Ingress or a route.
-    pub(crate) fn offer(&mut self, mut new: Version) {
+    pub(crate) fn submit_version(&mut self, mut new: Version) {
         let key = new.key();
         let waiting = self.ledger.take_waiting(&key);
+
         // Often only the status changed, or labels and annotations of other controllers.
         if self.version(&key).is_some_and(|old| old == new) {
-            return self.set_refusal(&key, None);
+            self.set_refusal(&key, None);
+            return;
         }
-        if let Some(previous) = self
+
+        // Warn about the guards that this version removes.
+        let previous = self
             .last_good(&key)
-            .or_else(|| Some(waiting.as_ref()?.0.clone()))
-        {
+            .or_else(|| waiting.as_ref().map(|(version, _)| version.clone()));
+        if let Some(previous) = previous {
             self.compare_guards(&key, &previous.restrictions(), &new.restrictions());
             if previous.has_other_class_than(&new) {
                 self.withdraw_guards(&previous);
             }
         }
-        let cost = match waiting {
-            Some((known, cost)) if known == new => return self.ledger.wait(known, cost),
-            _ => new.measure(),
-        };
+
+        // An unchanged version that already waits is not measured again.
+        if let Some((known, cost)) = waiting
+            && known == new
+        {
+            self.ledger.wait(known, cost);
+            return;
+        }
+
+        let cost = new.measure();
+
         if let Err(refusal) = cost.check_object() {
             self.close(&new);
             self.set_refusal(&key, Some(refusal));
@@ -166,16 +203,16 @@ impl Store {
     }
 
     /// Admits the waiting versions that fit into their namespaces, and refuses the others.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn admit_waiting(&mut self) {
         while let Some(keys) = self.ledger.next_unsettled() {
             for (key, cost) in keys {
                 let refusal = self.ledger.check_room(&key, cost).err();
                 if refusal.is_none() {
-                    self.ledger
-                        .take_waiting(&key)
-                        .into_iter()
-                        .for_each(|(new, cost)| self.admit(new, cost));
+                    if let Some((new, cost)) = self.ledger.take_waiting(&key) {
+                        self.admit(new, cost);
+                    }
                 } else if let Some(new) = self.ledger.newly_refused(&key) {
+                    // It keeps waiting, and is tried again when room is freed.
                     self.close(&new);
                 }
                 self.set_refusal(&key, refusal);
@@ -192,6 +229,7 @@ impl Store {
             .check_object()
             .and_then(|()| self.ledger.check_room(&key, cost))
             .err();
+
         match refusal {
             None => self.install(new),
             Some(_) => self.install(new.closed()),
@@ -199,21 +237,22 @@ impl Store {
         self.ledger.set_refusal(&key, refusal)
     }
 
-    /// For a deleted object.
+    /// Releases the budget and the diagnostics of a deleted object.
     pub(crate) fn forget(&mut self, key: &ObjectKey) {
-        self.last_good(key)
-            .into_iter()
-            .for_each(|version| self.withdraw_guards(&version));
+        if let Some(version) = self.last_good(key) {
+            self.withdraw_guards(&version);
+        }
         self.ledger.forget(key);
         self.set_removed_guards(key, Vec::new());
         self.set_refusal(key, None);
     }
 
+    /// Records the guarded paths of a version that is no longer served.
     fn withdraw_guards(&mut self, version: &Version) {
         let paths = version.guarded_paths();
-        self.changes
-            .deleted_guards
-            .extend((!paths.is_empty()).then(|| (version.key(), paths)));
+        if !paths.is_empty() {
+            self.changes.deleted_guards.push((version.key(), paths));
+        }
     }
 
     pub(crate) fn set_refusal(&mut self, key: &ObjectKey, refusal: Option<Refusal>) {
@@ -246,39 +285,48 @@ impl Store {
         let last_good = self
             .last_good(&key)
             .filter(|old| !old.has_other_class_than(refused));
-        let before = self.ledger.displaced.remove(&key).map(|(_, guard)| guard);
+        let displaced = self.ledger.displaced.remove(&key);
+        let reported_guard = displaced.map(|displaced| displaced.missing_guard);
+
         let next = match last_good {
+            // Nothing says which requests to close.
             None if refused.has_unknown_hosts() => return,
             None => {
                 self.ledger.charge(&key, Cost::default());
                 refused.closed()
             }
             Some(old) => match refused.guard_added_to(&old) {
+                // A mistake that touches no guard must not cause an outage.
                 None => old,
+                // The old version would serve requests that the author now means to protect.
                 Some(guard) => {
                     let closed = refused.closed_with(&old);
-                    if before.as_ref() != Some(&guard) {
+                    if reported_guard.as_ref() != Some(&guard) {
                         self.touch_diagnostics(&key);
                     }
-                    self.ledger.displaced.insert(key.clone(), (old, guard));
+                    let displaced = Displaced {
+                        version: old,
+                        missing_guard: guard,
+                    };
+                    self.ledger.displaced.insert(key.clone(), displaced);
                     closed
                 }
             },
         };
+
         if self.version(&key).is_none_or(|current| current != next) {
             self.install(next);
         }
     }
 
     fn last_good(&self, key: &ObjectKey) -> Option<Version> {
-        let displaced = self
-            .ledger
-            .displaced
-            .get(key)
-            .map(|(version, _)| version.clone());
-        displaced.or_else(|| self.version(key).filter(|version| !version.is_closed()))
+        match self.ledger.displaced.get(key) {
+            Some(displaced) => Some(displaced.version.clone()),
+            None => self.version(key).filter(|version| !version.is_closed()),
+        }
     }
 
+    /// Makes `version` the one that `compile` sees.
     fn install(&mut self, mut version: Version) {
         version.prepare(&mut self.ledger.patterns);
         let key = version.key();
@@ -290,6 +338,7 @@ impl Store {
         }
     }
 
+    /// The installed version, which may be a closed form.
     fn version(&self, key: &ObjectKey) -> Option<Version> {
         match key.0 {
             Kind::Ingress => self.routes.get(&key.1).cloned().map(Version::Ingress),

@@ -32,6 +32,7 @@ pub const SERVICE_LABEL: &str = "portcullis.dev/gateway-of";
 /// A port that is opened for a Gateway.
 pub type GatewayPort = (PortProtocol, SocketAddr);
 
+/// The part of the store for the Gateway API.
 #[derive(Default)]
 pub struct GatewayObjects {
     classes: BTreeMap<ObjectName, GatewayClass>,
@@ -86,13 +87,12 @@ impl GatewayObjects {
     }
 
     fn set_gateway(&mut self, key: &ObjectKey, new: Option<Arc<Gateway>>, changes: &mut Changes) {
-        for (gateway, entry) in self.gateways.replace(&key.1, new) {
-            self.index(key, &*gateway, entry);
-            self.count(clusters_of_gateway(&gateway), entry, changes);
-            gateway
-                .annotated()
-                .into_iter()
-                .for_each(|set| self.count_login(&set.effects, entry));
+        for (gateway, update) in self.gateways.replace(&key.1, new) {
+            self.index(key, &*gateway, update);
+            self.count_clusters(clusters_of_gateway(&gateway), update, changes);
+            if let Some(set) = gateway.annotated() {
+                self.count_login(&set.effects, update);
+            }
             changes.gateways = true;
         }
     }
@@ -103,9 +103,9 @@ impl GatewayObjects {
         new: Option<Arc<ListenerSet>>,
         changes: &mut Changes,
     ) {
-        for (set, entry) in self.sets.replace(&key.1, new) {
-            self.index(key, &*set, entry);
-            self.count(clusters_of_listeners(&set.listeners), entry, changes);
+        for (set, update) in self.sets.replace(&key.1, new) {
+            self.index(key, &*set, update);
+            self.count_clusters(clusters_of_listeners(&set.listeners), update, changes);
             changes.listener_sets.insert(key.1.clone());
         }
     }
@@ -116,8 +116,8 @@ impl GatewayObjects {
         new: Option<Arc<BackendTlsPolicy>>,
         changes: &mut Changes,
     ) {
-        for (policy, entry) in self.tls_policies.replace(&key.1, new) {
-            self.index(key, &*policy, entry);
+        for (policy, update) in self.tls_policies.replace(&key.1, new) {
+            self.index(key, &*policy, update);
             self.touch_targets(&policy, changes);
             changes.gateway_objects.insert(key.clone());
         }
@@ -129,24 +129,30 @@ impl GatewayObjects {
         new: Option<Arc<GatewayRoute>>,
         changes: &mut Changes,
     ) {
-        for (route, entry) in self.routes.entry(key.0).or_default().replace(&key.1, new) {
-            self.index(key, &*route, entry);
-            self.count_login(route.effects(), entry);
-            self.count(clusters_of(&route), entry, changes);
+        for (route, update) in self.routes.entry(key.0).or_default().replace(&key.1, new) {
+            self.index(key, &*route, update);
+            self.count_login(route.effects(), update);
+            self.count_clusters(clusters_of(&route), update, changes);
             changes.gateway_objects.insert(key.clone());
         }
     }
 
-    fn count_login(&mut self, effects: &Effects, entry: IndexUpdate) {
+    fn count_login(&mut self, effects: &Effects, update: IndexUpdate) {
         if effects.oidc.is_some() {
-            entry.count(&mut self.logins);
+            update.count(&mut self.logins);
         }
     }
 
-    fn count(&mut self, clusters: BTreeSet<ClusterKey>, entry: IndexUpdate, changes: &mut Changes) {
+    /// Counts the users of each backend, and marks it as changed.
+    fn count_clusters(
+        &mut self,
+        clusters: BTreeSet<ClusterKey>,
+        update: IndexUpdate,
+        changes: &mut Changes,
+    ) {
         for cluster in clusters {
             let count = self.clusters.entry(cluster.clone()).or_default();
-            match entry {
+            match update {
                 IndexUpdate::Add => *count += 1,
                 IndexUpdate::Remove if *count > 1 => *count -= 1,
                 IndexUpdate::Remove => _ = self.clusters.remove(&cluster),
@@ -155,36 +161,35 @@ impl GatewayObjects {
         }
     }
 
-    fn index(&mut self, (kind, name): &ObjectKey, object: &impl Dependent, entry: IndexUpdate) {
+    fn index(&mut self, (kind, name): &ObjectKey, object: &impl Dependent, update: IndexUpdate) {
         for dependency in object.dependencies() {
-            self.dependents.apply((dependency, *kind), name, entry);
+            self.dependents.apply((dependency, *kind), name, update);
         }
     }
 
     /// Records the objects that depend on `changed`.
     pub(super) fn touch(&self, changed: ObjectKey, changes: &mut Changes) {
-        if changed.0 == Kind::Namespace && self.gateways.values().next().is_some() {
+        let (kind, _) = changed;
+
+        // The labels of a Namespace decide which of its routes a listener allows.
+        if kind == Kind::Namespace && self.gateways.values().next().is_some() {
             changes.gateway_objects.insert(changed.clone());
         }
         changes.gateway_objects.extend(self.routes_using(&changed));
+
         for key in self.dependents(&changed, [Kind::BackendTlsPolicy]) {
-            if let (Kind::ConfigMap | Kind::ClusterTrustBundle, Some(policy)) =
-                (changed.0, self.tls_policies.get(&key.1))
+            // New CA certificates affect all routes to the Services of the policy.
+            if matches!(kind, Kind::ConfigMap | Kind::ClusterTrustBundle)
+                && let Some(policy) = self.tls_policies.get(&key.1)
             {
                 self.touch_targets(policy, changes);
             }
             changes.gateway_objects.insert(key);
         }
+
         for key in self.parents_using(&changed) {
-            let is_for_routes = self.gateways.get(&key.1).is_some_and(|gateway| {
-                gateway
-                    .client_certificate
-                    .as_ref()
-                    .is_some_and(|client| client.name == changed.1)
-                    || references_of(gateway.annotated()).any(|it| it == changed)
-            });
             // The certificate of a listener affects no other object.
-            if changed.0 == Kind::Secret && !is_for_routes {
+            if kind == Kind::Secret && !self.routes_depend_on(&key.1, &changed) {
                 changes.gateway_objects.insert(key);
             } else if key.0 == Kind::ListenerSet {
                 changes.listener_sets.insert(key.1);
@@ -194,12 +199,23 @@ impl GatewayObjects {
         }
     }
 
+    /// Whether a Gateway uses `object` for its routes: as a client certificate or in an annotation.
+    fn routes_depend_on(&self, gateway: &ObjectName, object: &ObjectKey) -> bool {
+        let Some(gateway) = self.gateways.get(gateway) else {
+            return false;
+        };
+
+        let client = gateway.client_certificate.as_ref();
+        client.is_some_and(|client| client.name == object.1)
+            || references_of(gateway.annotated()).any(|reference| reference == *object)
+    }
+
     fn touch_targets(&self, policy: &BackendTlsPolicy, changes: &mut Changes) {
-        for name in policy
+        let services: BTreeSet<_> = policy
             .services()
             .map(|target| &target.object.name)
-            .collect::<BTreeSet<_>>()
-        {
+            .collect();
+        for name in services {
             self.touch((Kind::Service, name.clone()), changes);
         }
     }
@@ -248,7 +264,9 @@ impl GatewayObjects {
 
     /// The oldest first.
     pub fn gateways(&self) -> Vec<&Arc<Gateway>> {
-        oldest_first(self.gateways.values(), |it| it.metadata.age_order())
+        oldest_first(self.gateways.values(), |gateway| {
+            gateway.metadata.age_order()
+        })
     }
 
     pub fn gateway(&self, name: &ObjectName) -> Option<&Arc<Gateway>> {
@@ -264,7 +282,7 @@ impl GatewayObjects {
         let keys = self.dependents(&(Kind::Gateway, gateway.clone()), [Kind::ListenerSet]);
         oldest_first(
             keys.iter().filter_map(|(_, name)| self.sets.get(name)),
-            |it| it.metadata.age_order(),
+            |set| set.metadata.age_order(),
         )
     }
 
@@ -281,7 +299,7 @@ impl GatewayObjects {
         let keys = self.dependents(&(Kind::Service, service.clone()), [Kind::BackendTlsPolicy]);
         oldest_first(
             keys.iter().filter_map(|(_, name)| self.tls_policy(name)),
-            |it| it.metadata.age_order(),
+            |policy| policy.metadata.age_order(),
         )
     }
 
@@ -299,27 +317,28 @@ impl GatewayObjects {
         let gateways = self
             .gateways
             .values()
-            .map(|it| (Kind::Gateway, &it.metadata.name, &it.listeners));
+            .map(|gateway| (Kind::Gateway, &gateway.metadata.name, &gateway.listeners));
         let sets = self
             .sets
             .values()
-            .map(|it| (Kind::ListenerSet, &it.metadata.name, &it.listeners));
+            .map(|set| (Kind::ListenerSet, &set.metadata.name, &set.listeners));
+
         gateways.chain(sets).flat_map(|(kind, name, listeners)| {
-            let own = listeners
+            let without_secret = listeners
                 .iter()
-                .filter(|it| it.uses_default_certificate())
-                .map(|it| &it.host);
-            let routes = own
-                .clone()
-                .next()
-                .map(|_| self.routes_using(&(kind, name.clone())));
-            own.chain(
-                routes
-                    .into_iter()
-                    .flatten()
-                    .filter_map(|key| self.route(&key))
-                    .flat_map(|it| it.hostnames()),
-            )
+                .filter(|listener| listener.uses_default_certificate());
+            let routes = match without_secret.clone().next() {
+                Some(_) => self.routes_using(&(kind, name.clone())),
+                None => Vec::new(),
+            };
+
+            let of_routes = routes
+                .into_iter()
+                .filter_map(|key| self.route(&key))
+                .flat_map(|route| route.hostnames());
+            without_secret
+                .map(|listener| &listener.host)
+                .chain(of_routes)
         })
     }
 
@@ -333,6 +352,7 @@ impl GatewayObjects {
         if from.namespace == to.name.namespace {
             return true;
         }
+
         let from = Referrer {
             group: GROUP.into(),
             kind: kind.as_str().into(),

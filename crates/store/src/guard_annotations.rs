@@ -15,25 +15,30 @@ pub(crate) fn among(
     prefix: &str,
     effects: &Effects,
 ) -> Box<[NamedGuard]> {
-    let guard = |(key, text): (&String, &String)| {
-        let (given, name) = key.split_once('/')?;
-        let is_read = (given == prefix || given == OWN_PREFIX) && !text.is_empty();
-        Some(NamedGuard {
-            name: named(name).filter(|_| is_read)?,
-            digest: digest(text),
-        })
-    };
-    let mut guards: Vec<_> = annotations.iter().filter_map(guard).collect();
-    // Such as a guard that is misspelled or not supported.
-    let closing = effects
-        .refusal
-        .map(Cause::name)
-        .filter(|name| guards.iter().all(|guard| guard.name != *name));
-    guards.extend(closing.map(|name| NamedGuard { name, digest: 0 }));
+    let mut guards = Vec::new();
+    for (key, text) in annotations {
+        if let Some((given, name)) = key.split_once('/')
+            && (given == prefix || given == OWN_PREFIX)
+            && !text.is_empty()
+            && let Some(name) = named(name)
+        {
+            guards.push(NamedGuard {
+                name,
+                digest: digest(text),
+            });
+        }
+    }
+
+    // Whatever closes the routes counts too, such as a guard that is misspelled or not supported.
+    if let Some(name) = effects.refusal.map(Cause::name)
+        && guards.iter().all(|guard| guard.name != name)
+    {
+        guards.push(NamedGuard { name, digest: 0 });
+    }
     guards.into()
 }
 
-/// `name` has no prefix.
+/// Returns `name`, which has no prefix, if that annotation is a guard.
 pub(crate) fn named(name: &str) -> Option<&'static str> {
     static NAMES: LazyLock<HashSet<&str>> = LazyLock::new(|| {
         rows()

@@ -20,16 +20,22 @@ use crate::routes::{
 };
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
-/// Further ones are not reported: a warning takes thirty times the memory of its rule.
+/// Empty rules that are reported. A warning takes thirty times the memory of its rule.
 const MAX_EMPTY_RULES: usize = 1000;
 
 /// Shared by all Ingresses without effective annotations, which are most of them.
 static PLAIN: LazyLock<(Arc<Effects>, Arc<HostEffects>)> = LazyLock::new(Default::default);
 
-/// Paths of one host, each with the index of its rule.
-type Paths<'a> = Vec<(usize, &'a IngressPath)>;
+/// The rules of an Ingress for one host.
+#[derive(Default)]
+struct WrittenHost<'a> {
+    /// The position of its first rule.
+    position: usize,
+    /// Its paths, each with the index of its rule.
+    paths: Vec<(usize, &'a IngressPath)>,
+}
 
-/// Without the variables of other objects and of the settings.
+/// Translates an Ingress without the variables of other objects and of the settings.
 pub fn translate(ingress: &Ingress, options: &AnnotationOptions) -> RouteSet {
     translate_with(ingress, options, &[])
 }
@@ -42,6 +48,8 @@ pub(crate) fn translate_with(
 ) -> RouteSet {
     let metadata = &ingress.metadata;
     let object = ObjectRef::new(Kind::Ingress, &metadata.name);
+
+    // Of an Ingress that the operator's limits forbid, only some annotations are read.
     let forbidden = forbidden(ingress, &object, options);
     let remaining = forbidden
         .as_ref()
@@ -62,109 +70,47 @@ pub(crate) fn translate_with(
         &metadata.labels,
     ));
 
-    let mut written = BTreeMap::<HostPattern, (usize, Paths<'_>)>::new();
-    for (position, rule) in ingress.rules.iter().enumerate() {
-        // The decoder has reported invalid hosts.
-        let Ok(host) = HostPattern::parse(rule.host.as_deref().unwrap_or("")) else {
-            continue;
-        };
-        let (_, paths) = written
-            .entry(host)
-            .or_insert_with(|| (position, Vec::new()));
-        paths.extend(rule.paths.iter().map(|path| (rule.index, path)));
-    }
-    if ingress.rules.is_empty() {
-        written.insert(HostPattern::Any, (0, Vec::new()));
-    }
-    if options.limits.forbids_catch_all
-        && let Some((position, _)) = written
-            .remove(&HostPattern::Any)
-            .filter(|_| forbidden.is_none())
-    {
-        let message = "The setting disable-catch-all forbids rules without a host, so they are not served: add a host.";
-        diagnostics.push(Diagnostic::new(
-            Severity::Error,
-            object.clone(),
-            format!("spec.rules[{position}]"),
-            Reason::ForbiddenByOperator,
-            message,
-        ));
+    let mut written = group_by_host(ingress);
+    if options.limits.forbids_catch_all {
+        let removed = written.remove(&HostPattern::Any);
+        if let Some(catch_all) = removed
+            && forbidden.is_none()
+        {
+            diagnostics.push(catch_all_forbidden(&object, catch_all.position));
+        }
     }
 
     let (role, mut effects, host_effects) = stated.finish(&written.keys().collect::<Vec<_>>());
-    effects.errors.is_own_backend = effects.backend.fallback.as_ref().is_some_and(|pages| {
-        let of_paths = ingress.rules.iter().flat_map(|rule| &rule.paths).map(|path| &path.backend);
-        let mut backends = of_paths.chain(&ingress.default_backend);
-        backends
-            .any(|it| matches!(it, objects::IngressBackend::Service { name, .. } if **name == *pages.name))
-    });
+    if let Some(fallback) = &effects.backend.fallback {
+        effects.errors.is_own_backend = has_backend(ingress, fallback);
+    }
     let (plain_effects, plain_host_effects) = &*PLAIN;
-    let effects = if effects == **plain_effects {
-        plain_effects.clone()
-    } else {
-        Arc::new(effects)
+    let effects = share_if_equal(effects, plain_effects);
+    let host_effects = share_if_equal(host_effects, plain_host_effects);
+
+    let builder = RuleBuilder {
+        owner: &metadata.name,
+        effects: &effects,
+        is_forbidden: forbidden.is_some(),
     };
-    let host_effects = if host_effects == **plain_host_effects {
-        plain_host_effects.clone()
-    } else {
-        Arc::new(host_effects)
+    let hosts: Few<_> = written
+        .into_iter()
+        .map(|(host, written)| builder.host_rules(host, &written))
+        .collect();
+    let default = match &ingress.default_backend {
+        Some(backend) if !options.limits.forbids_catch_all => Some(builder.default_rule(backend)),
+        _ => None,
     };
 
-    // The paths stay claimed: otherwise a shorter one would serve them without their guards.
-    let answer = |backend: &objects::IngressBackend| match forbidden {
-        Some(_) => RuleAction::NotFound,
-        None => answer(backend, &metadata.name, &effects),
-    };
-    let rule = |(rule, path): &(usize, &IngressPath)| Rule {
-        field: RuleField::Path {
-            rule: *rule,
-            path: path.index,
-        },
-        path: shared_name(if path.path.is_empty() {
-            "/"
-        } else {
-            &path.path
-        }),
-        path_type: path.kind,
-        answer: answer(&path.backend),
-        effects: effects.clone(),
-    };
-    let hosts = written
-        .into_iter()
-        .map(|(host, (written_at, paths))| HostRules {
-            host,
-            written_at,
-            rules: paths.iter().map(rule).collect(),
-        });
-    let default = ingress
-        .default_backend
-        .as_ref()
-        .filter(|_| !options.limits.forbids_catch_all)
-        .map(|backend| Rule {
-            field: RuleField::DefaultBackend,
-            path: "/".into(),
-            path_type: PathType::Prefix,
-            answer: answer(backend),
-            effects: effects.clone(),
-        });
     let tls: TlsBindings = ingress
         .tls
         .iter()
         .map(|entry| binding(entry, &metadata.name))
         .collect();
-    references.extend(
-        tls.iter()
-            .filter_map(|entry| entry.secret.name())
-            .map(|secret| Reference {
-                kind: Kind::Secret,
-                name: secret.clone(),
-                used_for: Use::Certificates,
-            }),
-    );
+    references.extend(certificate_references(&tls));
     references.sort();
     references.dedup();
 
-    let hosts: Few<_> = hosts.collect();
     let mut set = RouteSet {
         owner: Owner {
             kind: Kind::Ingress,
@@ -185,7 +131,11 @@ pub(crate) fn translate_with(
         own_annotations: own.into(),
         patterns: Default::default(),
     };
-    diagnostics.extend(forbidden.map_or_else(|| about_rules(ingress, &set), |why| vec![why]));
+
+    match forbidden {
+        Some(why) => diagnostics.push(why),
+        None => diagnostics.extend(about_rules(ingress, &set)),
+    }
     if !responds(&set.effects) {
         diagnostics.extend(missing_backends(ingress, &set));
     }
@@ -194,6 +144,138 @@ pub(crate) fn translate_with(
     }
     set.diagnostics = diagnostics.into();
     set
+}
+
+fn group_by_host(ingress: &Ingress) -> BTreeMap<HostPattern, WrittenHost<'_>> {
+    let mut hosts = BTreeMap::new();
+    for (position, rule) in ingress.rules.iter().enumerate() {
+        // The decoder has reported invalid hosts.
+        let Ok(host) = HostPattern::parse(rule.host.as_deref().unwrap_or("")) else {
+            continue;
+        };
+        let written = hosts.entry(host).or_insert_with(|| WrittenHost {
+            position,
+            paths: Vec::new(),
+        });
+        written
+            .paths
+            .extend(rule.paths.iter().map(|path| (rule.index, path)));
+    }
+
+    // Without rules, the default backend serves all hosts.
+    if ingress.rules.is_empty() {
+        hosts.insert(HostPattern::Any, WrittenHost::default());
+    }
+    hosts
+}
+
+/// Whether a path or the default backend of an Ingress names `service`.
+fn has_backend(ingress: &Ingress, service: &ObjectName) -> bool {
+    let paths = ingress.rules.iter().flat_map(|rule| &rule.paths);
+    let mut backends = paths
+        .map(|path| &path.backend)
+        .chain(&ingress.default_backend);
+    backends.any(|backend| match backend {
+        objects::IngressBackend::Service { name, .. } => **name == *service.name,
+        _ => false,
+    })
+}
+
+fn share_if_equal<T: PartialEq>(value: T, shared: &Arc<T>) -> Arc<T> {
+    if value == **shared {
+        shared.clone()
+    } else {
+        Arc::new(value)
+    }
+}
+
+fn certificate_references(tls: &TlsBindings) -> impl Iterator<Item = Reference> {
+    let secrets = tls.iter().filter_map(|entry| entry.secret.name());
+    secrets.map(|secret| Reference {
+        kind: Kind::Secret,
+        name: secret.clone(),
+        used_for: Use::Certificates,
+    })
+}
+
+/// Builds the rules of one Ingress.
+struct RuleBuilder<'a> {
+    owner: &'a ObjectName,
+    effects: &'a Arc<Effects>,
+    is_forbidden: bool,
+}
+
+impl RuleBuilder<'_> {
+    fn host_rules(&self, host: HostPattern, written: &WrittenHost<'_>) -> HostRules {
+        let rules = written
+            .paths
+            .iter()
+            .map(|(rule, path)| self.path_rule(*rule, path));
+        HostRules {
+            host,
+            written_at: written.position,
+            rules: rules.collect(),
+        }
+    }
+
+    fn path_rule(&self, rule: usize, path: &IngressPath) -> Rule {
+        let text = if path.path.is_empty() {
+            "/"
+        } else {
+            &path.path
+        };
+        Rule {
+            field: RuleField::Path {
+                rule,
+                path: path.index,
+            },
+            path: shared_name(text),
+            path_type: path.kind,
+            answer: self.action(&path.backend),
+            effects: self.effects.clone(),
+        }
+    }
+
+    fn default_rule(&self, backend: &objects::IngressBackend) -> Rule {
+        Rule {
+            field: RuleField::DefaultBackend,
+            path: "/".into(),
+            path_type: PathType::Prefix,
+            answer: self.action(backend),
+            effects: self.effects.clone(),
+        }
+    }
+
+    fn action(&self, backend: &objects::IngressBackend) -> RuleAction {
+        use objects::IngressBackend::{Invalid, Missing, Resource, Service};
+
+        // The paths stay claimed: otherwise a shorter one would serve them without their guards.
+        if self.is_forbidden {
+            return RuleAction::NotFound;
+        }
+
+        match backend {
+            Service { name, port } => RuleAction::Forward(ServiceBackend {
+                service: ObjectName::shared(&self.owner.namespace, name),
+                port: port.clone(),
+            }),
+            Resource => RuleAction::NotFound,
+            Missing if responds(self.effects) => RuleAction::NotFound,
+            Missing | Invalid => RuleAction::Refuse,
+        }
+    }
+}
+
+fn catch_all_forbidden(object: &ObjectRef, position: usize) -> Diagnostic {
+    let message = "The setting disable-catch-all forbids rules without a host, so they are not \
+        served: add a host.";
+    Diagnostic::new(
+        Severity::Error,
+        object.clone(),
+        format!("spec.rules[{position}]"),
+        Reason::ForbiddenByOperator,
+        message,
+    )
 }
 
 /// Why the limits of the operator forbid an Ingress.
@@ -213,6 +295,7 @@ fn forbidden(
         ),
         None => return None,
     };
+
     let message =
         format!("The setting {why}. The paths of the Ingress get 404 until you remove it.");
     Some(Diagnostic::new(
@@ -247,18 +330,6 @@ pub(crate) fn class(ingress: &Ingress) -> Class {
     }
 }
 
-fn answer(backend: &objects::IngressBackend, owner: &ObjectName, effects: &Effects) -> RuleAction {
-    match backend {
-        objects::IngressBackend::Service { name, port } => RuleAction::Forward(ServiceBackend {
-            service: ObjectName::shared(&owner.namespace, name),
-            port: port.clone(),
-        }),
-        objects::IngressBackend::Resource => RuleAction::NotFound,
-        objects::IngressBackend::Missing if responds(effects) => RuleAction::NotFound,
-        objects::IngressBackend::Missing | objects::IngressBackend::Invalid => RuleAction::Refuse,
-    }
-}
-
 /// Whether the rules need no backend.
 fn responds(effects: &Effects) -> bool {
     effects.redirect.is_some() || effects.response.is_some()
@@ -270,6 +341,7 @@ fn missing_backends(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
         .iter()
         .flat_map(|rule| rule.paths.iter().map(|path| (rule.index, path)));
     let missing = paths.filter(|(_, path)| path.backend == objects::IngressBackend::Missing);
+
     let report = |(rule, path): (usize, &IngressPath)| {
         let field = RuleField::Path {
             rule,
@@ -309,11 +381,13 @@ fn binding(entry: &objects::IngressTls, owner: &ObjectName) -> TlsBinding {
     }
 }
 
+/// Warnings about rules that probably do not do what their author meant.
 fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     let mut warn = |field: String, reason, message: &str| {
         found.push(set.warning(field, reason, message));
     };
+
     let empty = ingress
         .rules
         .iter()
@@ -327,19 +401,16 @@ fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
         };
         warn(field, Reason::EmptyRule, message);
     }
+
+    // One dash too many in YAML splits a rule into a host without paths and paths without a host.
     let is_split = |(first, second): &(&IngressRule, &IngressRule)| {
         first.host.is_some()
             && first.paths.is_empty()
             && second.host.is_none()
             && !second.paths.is_empty()
     };
-    for (_, rule) in ingress
-        .rules
-        .iter()
-        .zip(ingress.rules.iter().skip(1))
-        .filter(is_split)
-        .take(MAX_EMPTY_RULES)
-    {
+    let neighbours = ingress.rules.iter().zip(ingress.rules.iter().skip(1));
+    for (_, rule) in neighbours.filter(is_split).take(MAX_EMPTY_RULES) {
         let message = "the rule has no host and so serves all hosts; if its paths are meant for the host of the rule \
                        before it, remove the - in front of http";
         warn(
@@ -348,6 +419,7 @@ fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
             message,
         );
     }
+
     for rule in set
         .rules()
         .filter(|rule| rule.answer == RuleAction::NotFound && !responds(&rule.effects))
@@ -376,6 +448,8 @@ fn about_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
         let message = "rules without a host are served with the default certificate: add a host to the rules to use this Secret";
         return vec![set.warning("spec.tls", Reason::TlsIgnored, message)];
     }
+
+    // An entry is useful if it names a served host, or the wildcard that covers one.
     let effects = &set.host_effects;
     let own = set.hosts.iter().map(|rules| &rules.host);
     let served = own.chain(&*effects.redirected).chain(&*effects.aliases);
@@ -384,6 +458,7 @@ fn about_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
         .cloned()
         .chain(served.filter_map(HostPattern::wildcard))
         .collect();
+
     let mut found = Vec::new();
     for entry in &ingress.tls {
         for written in &entry.hosts {
@@ -393,6 +468,7 @@ fn about_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
             if useful.contains(&host) {
                 continue;
             }
+
             let field = format!("spec.tls[{}].hosts[{}]", entry.index, written.index);
             let message = "no rule has this host, so the certificate is not used for it: add a rule or remove the host";
             found.push(set.warning(field, Reason::TlsHostWithoutRule, message));

@@ -285,7 +285,7 @@ impl Store {
     ) -> R {
         let name = routes.name().clone();
 
-        self.settle();
+        self.admit_waiting();
         let pending = std::mem::take(&mut self.changes);
         let before = self.routes.get(&name).cloned();
 
@@ -349,7 +349,7 @@ impl Store {
     /// Returns and resets the recorded changes. Objects that need more of the [`budget`] of their namespace, or that
     /// read [`shared_variables`], only take effect now.
     pub fn take_changes(&mut self) -> Changes {
-        self.settle_with_variables();
+        self.translate_and_admit();
         self.close_stand_ins();
         self.complete_chains();
         std::mem::take(&mut self.changes)

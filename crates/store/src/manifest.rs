@@ -24,6 +24,7 @@ pub struct Document<'a> {
     pub content: Result<Element<'a>, ManifestError>,
 }
 
+/// A syntax error. It never quotes the text.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct ManifestError {
@@ -36,7 +37,7 @@ pub fn has_manifest_extension(file: &Path) -> bool {
     file.extension().is_some_and(|end| {
         ["yaml", "yml", "json"]
             .iter()
-            .any(|it| end.eq_ignore_ascii_case(it))
+            .any(|known| end.eq_ignore_ascii_case(known))
     })
 }
 
@@ -52,23 +53,33 @@ pub fn documents_if<'a, G>(
 ) -> impl Iterator<Item = Document<'a>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let expansion = Expansion::default();
+
     chunks(text)
         .into_iter()
         .map(without_byte_order_mark)
         .filter(|(_, chunk)| !is_blank(chunk))
-        .flat_map(move |(line, chunk)| {
-            let mut documents = Vec::new();
-            let Some(_guard) = guard(line, chunk) else {
-                return documents;
-            };
-            if !(starts_like_json(chunk) && parse_json(line, chunk, &mut documents)) {
-                match plain::parse(chunk).map_or_else(|| parse_yaml(line, chunk, &expansion), Ok) {
-                    Ok(Element::Null) => {}
-                    content => documents.push(Document { line, content }),
-                }
-            }
-            documents
+        .flat_map(move |(line, chunk)| match guard(line, chunk) {
+            Some(_guard) => parse_chunk(line, chunk, &expansion),
+            None => Vec::new(),
         })
+}
+
+/// Tries the parsers from the fastest to the most complete.
+fn parse_chunk<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Vec<Document<'a>> {
+    if starts_like_json(chunk)
+        && let Some(documents) = parse_json(line, chunk)
+    {
+        return documents;
+    }
+
+    let content = match plain::parse(chunk) {
+        Some(element) => Ok(element),
+        None => parse_yaml(line, chunk, expansion),
+    };
+    match content {
+        Ok(Element::Null) => Vec::new(),
+        content => vec![Document { line, content }],
+    }
 }
 
 /// Splits at lines with `---` or `...`, which YAML does not allow inside a document, not even in a quoted or block
@@ -79,22 +90,26 @@ fn chunks(text: &str) -> Vec<(u64, &str)> {
     let mut start_line = 1;
     let mut offset = 0;
     let line_end = if text.contains('\n') { '\n' } else { '\r' };
+
     for (line, content) in (1..).zip(text.split_inclusive(line_end)) {
         let end = offset + content.len();
         if is_marker(content, "---") {
             chunks.push((start_line, text.get(start..offset).unwrap_or_default()));
-            (start, start_line) = (offset, line);
+            start = offset;
+            start_line = line;
         } else if is_marker(content, "...") {
             chunks.push((start_line, text.get(start..offset).unwrap_or_default()));
-            (start, start_line) = (end, line + 1);
+            start = end;
+            start_line = line + 1;
         }
         offset = end;
     }
+
     chunks.push((start_line, text.get(start..).unwrap_or_default()));
     chunks
 }
 
-/// Files from Windows that were joined with `---` each start with one.
+/// Files from Windows that were joined with `---` each start with a byte order mark.
 fn without_byte_order_mark((line, chunk): (u64, &str)) -> (u64, &str) {
     let rest = chunk
         .strip_prefix("---")
@@ -124,27 +139,27 @@ fn starts_like_json(chunk: &str) -> bool {
         .starts_with('{')
 }
 
-/// Parses one or more JSON values; `false` if the text is not JSON, but possibly YAML.
-fn parse_json<'a>(line: u64, chunk: &'a str, documents: &mut Vec<Document<'a>>) -> bool {
+/// Parses one or more JSON values; `None` if the text is not JSON, but possibly YAML.
+fn parse_json(line: u64, chunk: &str) -> Option<Vec<Document<'_>>> {
     let body = chunk.strip_prefix("---").unwrap_or(chunk);
-    let mut elements = Vec::new();
+    let mut documents = Vec::new();
     let mut values = serde_json::Deserializer::from_str(body).into_iter::<Element>();
-    let mut at = line;
+    let mut value_line = line;
     let mut counted = 0;
+
     loop {
-        at += body
-            .get(counted..values.byte_offset())
-            .unwrap_or_default()
-            .matches('\n')
-            .count() as u64;
+        let consumed = body.get(counted..values.byte_offset()).unwrap_or_default();
+        value_line += consumed.matches('\n').count() as u64;
         counted = values.byte_offset();
+
         match values.next() {
-            Some(Ok(element)) => elements.push(Document {
-                line: at,
+            Some(Ok(element)) => documents.push(Document {
+                line: value_line,
                 content: Ok(element),
             }),
             None => break,
-            Some(Err(error)) if elements.is_empty() && !error.is_eof() => return false,
+            // A flow mapping of YAML starts with a brace too.
+            Some(Err(error)) if documents.is_empty() && !error.is_eof() => return None,
             Some(Err(error)) => {
                 let line = line + (error.line() as u64).saturating_sub(1);
                 let problem = if error.is_eof() {
@@ -152,7 +167,7 @@ fn parse_json<'a>(line: u64, chunk: &'a str, documents: &mut Vec<Document<'a>>) 
                 } else {
                     "invalid JSON"
                 };
-                elements.push(Document {
+                documents.push(Document {
                     line,
                     content: Err(ManifestError {
                         line,
@@ -164,8 +179,7 @@ fn parse_json<'a>(line: u64, chunk: &'a str, documents: &mut Vec<Document<'a>>) 
             }
         }
     }
-    documents.append(&mut elements);
-    true
+    Some(documents)
 }
 
 fn parse_yaml<'a>(
@@ -177,11 +191,14 @@ fn parse_yaml<'a>(
         Ok(element) => return Ok(element),
         Err(error) => error,
     };
-    // Unlike YAML, kubectl accepts a comment directly after a quote or a bracket.
+
+    // Unlike YAML, kubectl accepts a comment directly after a quote or a bracket. Each such
+    // comment gets a space, and the document is parsed again.
     let mut text = Zeroizing::new(String::new());
-    for _ in 0..MAX_REPARSED / chunk.len().max(MAX_REPARSED / MAX_JOINED_COMMENTS) {
-        let Some(spaced) = with_spaced_comment(if text.is_empty() { chunk } else { &text }, &error)
-        else {
+    let attempts = MAX_REPARSED / chunk.len().max(MAX_REPARSED / MAX_JOINED_COMMENTS);
+    for _ in 0..attempts {
+        let current = if text.is_empty() { chunk } else { &text };
+        let Some(spaced) = with_spaced_comment(current, &error) else {
             break;
         };
         text = spaced.into();
@@ -190,11 +207,13 @@ fn parse_yaml<'a>(
             Err(next) => error = next,
         }
     }
-    Err(fault(line, chunk, &error))
+
+    Err(explain_error(line, chunk, &error))
 }
 
-/// Limits for one document, which is parsed again for each such comment. The second one is in bytes.
+/// Comments without a space that are repaired in one document.
 const MAX_JOINED_COMMENTS: usize = 32;
+/// Bytes that are parsed again for those repairs.
 const MAX_REPARSED: usize = 1 << 20;
 
 fn parse_element<'a>(text: &'a str, expansion: &Expansion) -> Result<Element<'a>, Error> {
@@ -206,11 +225,11 @@ fn parse_element<'a>(text: &'a str, expansion: &Expansion) -> Result<Element<'a>
     serde_saphyr::from_str_with_options(text, options)
 }
 
-/// `None` unless the error is at a `#` that follows a quote or a bracket.
+/// Inserts a space at the error, if that is a `#` which follows a quote or a bracket.
 fn with_spaced_comment(text: &str, error: &Error) -> Option<String> {
     let location = error.location()?;
-    let [line, column] =
-        [location.line(), location.column()].map(|it| usize::try_from(it).ok()?.checked_sub(1));
+    let [line, column] = [location.line(), location.column()]
+        .map(|number| usize::try_from(number).ok()?.checked_sub(1));
     let start: usize = text.split_inclusive('\n').take(line?).map(str::len).sum();
     let (offset, _) = text.get(start..)?.char_indices().nth(column?)?;
     let (before, after) = text.split_at_checked(start + offset)?;
@@ -231,8 +250,9 @@ pub(crate) fn compare_parsers(text: &str) {
     }
 }
 
-fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
-    let within = error
+/// Replaces the parser's message with one that quotes nothing. `first` is the line of `chunk`.
+fn explain_error(first: u64, chunk: &str, error: &Error) -> ManifestError {
+    let mut within = error
         .location()
         .map_or(1, |location| location.line())
         .max(1);
@@ -240,15 +260,13 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
     while let Error::AliasError { error, .. } = inner {
         inner = error;
     }
+
     let (reason, problem) = match inner {
         Error::Eof { .. } => (Reason::InvalidYaml, "unexpected end of the YAML text"),
         Error::DuplicateMappingKey { .. } => match missing_separator(chunk) {
             Some((line, problem)) => {
-                return ManifestError {
-                    line: first + line - 1,
-                    reason: Reason::DuplicateKey,
-                    problem,
-                };
+                within = line;
+                (Reason::DuplicateKey, problem)
             }
             None => (
                 Reason::DuplicateKey,
@@ -274,11 +292,8 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
         | Error::AliasReplayCounterOverflow { .. } => (Reason::TooComplex, expansion::TOO_LARGE),
         _ => match mistake_near(chunk, within) {
             Some((line, problem)) => {
-                return ManifestError {
-                    line: first + line - 1,
-                    reason: Reason::InvalidYaml,
-                    problem,
-                };
+                within = line;
+                (Reason::InvalidYaml, problem)
             }
             None => (
                 Reason::InvalidYaml,
@@ -286,6 +301,7 @@ fn fault(first: u64, chunk: &str, error: &Error) -> ManifestError {
             ),
         },
     };
+
     ManifestError {
         line: first + within - 1,
         reason,

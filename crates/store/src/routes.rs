@@ -46,12 +46,12 @@ pub struct RouteSet {
     pub hosts: Few<HostRules>,
     /// Serves hosts that no rule of any object matches.
     pub default: Option<Box<Rule>>,
-    /// Of `hosts` and `default`.
+    /// An index of `hosts` and `default`.
     pub index: RuleIndex,
     /// Options that apply to all rules of the object.
     pub effects: Arc<Effects>,
     pub host_effects: Arc<HostEffects>,
-    /// Those among its annotations.
+    /// The guards among its annotations.
     pub guards: Box<[NamedGuard]>,
     pub tls: TlsBindings,
     /// Objects that this one refers to, except the Services of its rules. Sorted.
@@ -73,6 +73,7 @@ pub struct Owner {
     pub created: Option<i64>,
 }
 
+/// How an Ingress names its class.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Class {
     /// `spec.ingressClassName`.
@@ -82,6 +83,7 @@ pub enum Class {
     None,
 }
 
+/// Whether an Ingress is a canary.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Role {
     Main,
@@ -91,6 +93,7 @@ pub enum Role {
     Unreadable,
 }
 
+/// The rules of one object for one host.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HostRules {
     pub host: HostPattern,
@@ -99,6 +102,7 @@ pub struct HostRules {
     pub rules: Few<Rule>,
 }
 
+/// One path with its backend.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rule {
     pub field: RuleField,
@@ -110,6 +114,7 @@ pub struct Rule {
     pub effects: Arc<Effects>,
 }
 
+/// The `pathType` of an Ingress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum PathType {
     Exact,
@@ -124,6 +129,7 @@ pub enum RuleField {
     DefaultBackend,
 }
 
+/// What a rule does with its requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleAction {
     Forward(ServiceBackend),
@@ -133,6 +139,7 @@ pub enum RuleAction {
     Refuse,
 }
 
+/// A port of a Service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServiceBackend {
     pub service: ObjectName,
@@ -221,10 +228,11 @@ impl RouteSet {
 
     /// The first rule that forwards to `backend`.
     pub fn first_rule_to(&self, backend: &ServiceBackend) -> Option<&Rule> {
-        let is_it = |rule: &&Rule| matches!(&rule.answer, RuleAction::Forward(to) if to == backend);
+        let forwards_there =
+            |rule: &&Rule| matches!(&rule.answer, RuleAction::Forward(to) if to == backend);
         self.index
             .first_to(&self.hosts, backend)
-            .or(self.default.as_deref().filter(is_it))
+            .or(self.default.as_deref().filter(forwards_there))
     }
 
     /// Whether an entry of `spec.tls` names `secret`.

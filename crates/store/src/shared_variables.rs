@@ -23,7 +23,7 @@ use crate::ingress::{class, translate_with};
 use crate::objects::{Ingress, Kind, ObjectName};
 use crate::routes::{Class, RouteSet};
 
-/// For one Ingress. Each use of a variable searches the list of all.
+/// Shared variables of one Ingress. Each use of a variable searches the list of all.
 const MAX_VARIABLES: usize = 256;
 /// In bytes, for the names that an Ingress gets only because its ConfigMap could have them.
 const MAX_NAME: usize = 128;
@@ -31,7 +31,7 @@ const MAX_NAME: usize = 128;
 /// it. A third one follows if a budget has closed it.
 const ROUNDS: usize = 3;
 
-/// In lower case.
+/// Names of variables, in lower case.
 type Names = BTreeSet<Box<str>>;
 
 #[derive(Default)]
@@ -48,6 +48,7 @@ pub(crate) struct SharedVariables {
     stale: BTreeSet<Arc<str>>,
 }
 
+/// An Ingress that reads variables which it does not assign.
 struct Reader {
     ingress: Ingress,
     foreign: ForeignVariables,
@@ -99,29 +100,28 @@ type Cache = HashMap<(Arc<str>, HostPattern, Option<Box<str>>), Rc<Names>>;
 impl Store {
     /// Takes the variables that the snippets of the settings assign, and whether those of annotations run.
     pub fn set_snippet_settings(&mut self, settings: &Settings) {
-        let new = (
-            lower_case(&settings.snippet_variables()).collect(),
-            !settings.allow_snippet_annotations,
-        );
-        let shared = &mut self.shared_variables;
+        let of_settings = lower_case(&settings.snippet_variables()).collect();
+        let forbids_snippets = !settings.allow_snippet_annotations;
         let dependent = settings
             .dependent_variables()
             .map(|(name, needs)| (name.into(), needs.into()))
             .collect();
-        if (
-            &shared.of_settings,
-            shared.forbids_snippets,
-            &shared.dependent,
-        ) != (&new.0, new.1, &dependent)
+
+        let shared = &mut self.shared_variables;
+        if shared.of_settings == of_settings
+            && shared.forbids_snippets == forbids_snippets
+            && shared.dependent == dependent
         {
-            (
-                (shared.of_settings, shared.forbids_snippets),
-                shared.dependent,
-            ) = (new, dependent);
-            shared.stale.extend(shared.readers.keys().cloned());
+            return;
         }
+
+        shared.of_settings = of_settings;
+        shared.forbids_snippets = forbids_snippets;
+        shared.dependent = dependent;
+        shared.stale.extend(shared.readers.keys().cloned());
     }
 
+    /// Translates an Ingress with the variables of the other stored objects, without storing it.
     pub fn translate(&self, ingress: &Ingress) -> RouteSet {
         let foreign = foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES);
         let except = Some(&ingress.metadata.name);
@@ -139,10 +139,12 @@ impl Store {
         let shared = &mut self.shared_variables;
         let Some(foreign) = foreign_variables(&ingress.metadata.annotations, MAX_VARIABLES) else {
             shared.forget(&name);
-            return self.offer(Version::Ingress(
-                translate_with(&ingress, &self.annotation_options, &[]).into(),
-            ));
+            let set = translate_with(&ingress, &self.annotation_options, &[]);
+            self.submit_version(Version::Ingress(set.into()));
+            return;
         };
+
+        // Its variables may come later in this batch, so the translation waits.
         let readers = shared.readers.entry(name.namespace.clone()).or_default();
         readers.insert(
             name.name.clone(),
@@ -156,16 +158,16 @@ impl Store {
     }
 
     /// Translates the readers that are due, and admits the waiting versions.
-    pub(crate) fn settle_with_variables(&mut self) {
+    pub(crate) fn translate_and_admit(&mut self) {
         for _ in 0..ROUNDS {
             let mut cache = Cache::default();
             for name in self.shared_variables.take_due() {
                 let _mark = mark(Kind::Ingress, &name, Blame::Full);
                 if let Some(set) = self.translate_reader(&name, &mut cache) {
-                    self.offer(Version::Ingress(set.into()));
+                    self.submit_version(Version::Ingress(set.into()));
                 }
             }
-            self.settle();
+            self.admit_waiting();
             if self.shared_variables.stale.is_empty() {
                 return;
             }
@@ -183,6 +185,7 @@ impl Store {
         if reader.known.as_ref() == Some(&variables) {
             return None;
         }
+
         let set = translate_with(&reader.ingress, &self.annotation_options, &variables);
         self.shared_variables
             .readers
@@ -192,7 +195,7 @@ impl Store {
         Some(set)
     }
 
-    /// Those of `foreign` that a snippet assigns. The snippet of `except` does not count.
+    /// The variables among `foreign` that a snippet assigns. The snippet of `except` does not count.
     fn variables_for(
         &self,
         ingress: &Ingress,
@@ -200,72 +203,96 @@ impl Store {
         except: Option<&ObjectName>,
         cache: &mut Cache,
     ) -> Vec<Box<str>> {
-        let namespace = &ingress.metadata.name.namespace;
-        let class = class(ingress);
-        let class = name_of(&class);
-        let is_assigning = |set: &&Arc<RouteSet>| {
-            set.name().namespace == *namespace
-                && Some(set.name()) != except
-                && !set.is_canary()
-                && name_of(&set.class)
-                    .zip(class)
-                    .is_none_or(|(one, other)| one == other)
-        };
-        let written = ingress
-            .rules
-            .iter()
-            .map(|rule| rule.host.as_deref().unwrap_or_default());
-        let hosts = written.chain(ingress.rules.is_empty().then_some(""));
-        let hosts = hosts.filter(|_| !self.shared_variables.forbids_snippets);
-        let mut of_hosts = Vec::new();
-        for host in hosts
-            .filter_map(|host| HostPattern::parse(host).ok())
-            .collect::<BTreeSet<_>>()
-        {
-            let names = cache
-                .entry((namespace.clone(), host, class.map(Box::from)))
-                .or_insert_with_key(|key| {
-                    let sets = self
-                        .routes_by_host
-                        .get(&key.1)
-                        .filter_map(|name| self.routes.get(name));
-                    Rc::new(
-                        sets.filter(is_assigning)
-                            .flat_map(|set| lower_case(&set.host_effects.variables))
-                            .collect(),
-                    )
-                });
-            of_hosts.extend((!names.is_empty()).then(|| names.clone()));
-        }
-        let assigned = [&self.shared_variables.of_settings]
+        let shared = &self.shared_variables;
+        let of_hosts = self.variables_of_hosts(ingress, except, cache);
+        let assigned = [&shared.of_settings]
             .into_iter()
-            .chain(of_hosts.iter().map(|it| &**it));
+            .chain(of_hosts.iter().map(Rc::as_ref));
+
         let is_assigned = |name: &str| {
             foreign.own.contains(name) || assigned.clone().any(|names| names.contains(name))
         };
         let is_defined = |name: &str| {
-            self.shared_variables
-                .dependent
-                .get(name)
-                .is_some_and(|needs| needs.iter().all(|it| is_assigned(it)))
+            let needs = shared.dependent.get(name);
+            needs.is_some_and(|needs| needs.iter().all(|need| is_assigned(need)))
         };
-        let named = foreign
+        let mut variables: Vec<_> = foreign
             .names
             .iter()
-            .filter(|name| is_assigned(name) || is_defined(name));
-        // The other annotations keep the variables of the gateway that a snippet overrides.
-        let is_own = |name: &str| {
-            name.len() <= MAX_NAME && unknown_variables(&format!("${name}"), &[]).next().is_some()
-        };
-        let further = assigned.clone().flatten().take(if foreign.has_field_map {
-            MAX_VARIABLES
-        } else {
-            0
-        });
-        named
-            .chain(further.filter(|name| is_own(name)))
+            .filter(|name| is_assigned(name) || is_defined(name))
             .cloned()
-            .collect()
+            .collect();
+
+        // A ConfigMap with header fields could use any variable. Built-in ones are left out: the
+        // other annotations keep the gateway's value even if a snippet overrides it.
+        if foreign.has_field_map {
+            let further = assigned.flatten().take(MAX_VARIABLES);
+            variables.extend(further.filter(|name| is_custom(name)).cloned());
+        }
+        variables
+    }
+
+    /// For each host of an Ingress, the variables that `server-snippet`s assign for it there.
+    fn variables_of_hosts(
+        &self,
+        ingress: &Ingress,
+        except: Option<&ObjectName>,
+        cache: &mut Cache,
+    ) -> Vec<Rc<Names>> {
+        if self.shared_variables.forbids_snippets {
+            return Vec::new();
+        }
+
+        let namespace = &ingress.metadata.name.namespace;
+        let class = class(ingress);
+        let is_assigning = |set: &&Arc<RouteSet>| {
+            set.name().namespace == *namespace
+                && Some(set.name()) != except
+                && !set.is_canary()
+                && may_be_same_class(&set.class, &class)
+        };
+
+        let mut of_hosts = Vec::new();
+        for host in hosts_of(ingress) {
+            let key = (namespace.clone(), host, name_of(&class).map(Box::from));
+            let names = cache.entry(key).or_insert_with_key(|(_, host, _)| {
+                let names = self
+                    .routes_by_host
+                    .get(host)
+                    .filter_map(|name| self.routes.get(name))
+                    .filter(is_assigning)
+                    .flat_map(|set| lower_case(&set.host_effects.variables));
+                Rc::new(names.collect())
+            });
+            if !names.is_empty() {
+                of_hosts.push(names.clone());
+            }
+        }
+        of_hosts
+    }
+}
+
+fn hosts_of(ingress: &Ingress) -> BTreeSet<HostPattern> {
+    let written = ingress
+        .rules
+        .iter()
+        .map(|rule| rule.host.as_deref().unwrap_or_default());
+    let catch_all = ingress.rules.is_empty().then_some("");
+    written
+        .chain(catch_all)
+        .filter_map(|host| HostPattern::parse(host).ok())
+        .collect()
+}
+
+/// Whether `name` is short enough, and no variable of the gateway.
+fn is_custom(name: &str) -> bool {
+    name.len() <= MAX_NAME && unknown_variables(&format!("${name}"), &[]).next().is_some()
+}
+
+fn may_be_same_class(one: &Class, other: &Class) -> bool {
+    match (name_of(one), name_of(other)) {
+        (Some(one), Some(other)) => one == other,
+        _ => true,
     }
 }
 

@@ -74,7 +74,7 @@ impl Store {
             Object::EndpointSlice(new) => self.set_endpoint_slice(&name, Some(new.into())),
             Object::Secret(new) => self.put_secret(&name, new),
             Object::Ingress(new) => self.put_ingress(new),
-            Object::GatewayRoute(new) => self.offer(Version::Route(new.route.into())),
+            Object::GatewayRoute(new) => self.submit_version(Version::Route(new.route.into())),
             plain => self.set_plain(plain.kind(), &name, Some(plain)),
         }
     }
@@ -251,12 +251,14 @@ impl Store {
 
         if has_moved && let Some(service) = old_service {
             self.touch_endpoints(&service);
-            self.slices_by_service.apply(service, name, IndexUpdate::Remove);
+            self.slices_by_service
+                .apply(service, name, IndexUpdate::Remove);
         }
         if let Some(service) = new_service {
             self.touch_endpoints(&service);
             if has_moved {
-                self.slices_by_service.apply(service, name, IndexUpdate::Add);
+                self.slices_by_service
+                    .apply(service, name, IndexUpdate::Add);
             }
         }
     }

@@ -22,6 +22,7 @@ const MAX_SUBJECT_SIZE: usize = 8 << 10;
 /// Hosts of `from-to-www-redirect`. Further ones are not served.
 const MAX_REDIRECTED: usize = 1000;
 
+/// The closed form of an Ingress: the same hosts and paths, each of which refuses its requests.
 pub(super) fn ingress(set: &RouteSet) -> RouteSet {
     let effects = effects();
     let rule = |rule: &Rule| Rule {
@@ -34,7 +35,7 @@ pub(super) fn ingress(set: &RouteSet) -> RouteSet {
         written_at: rules.written_at,
         rules: rules.rules.iter().map(rule).collect(),
     };
-    let covering = |text: &str| (text.into(), Ok(Arc::new(PathPattern::covering(text))));
+
     // The requests of a canary stay with the main Ingress, under the same protection.
     let (role, hosts, default): (_, Few<_>, _) = match set.role {
         Role::Canary(_) => (Role::Canary(Arc::default()), Few::default(), None),
@@ -44,6 +45,9 @@ pub(super) fn ingress(set: &RouteSet) -> RouteSet {
             set.default.as_deref().map(rule),
         ),
     };
+
+    // An expression is replaced with its literal start, which needs no automaton.
+    let covering = |text: &str| (text.into(), Ok(Arc::new(PathPattern::covering(text))));
     RouteSet {
         owner: set.owner.clone(),
         class: set.class.clone(),
@@ -62,16 +66,17 @@ pub(super) fn ingress(set: &RouteSet) -> RouteSet {
     }
 }
 
+/// The closed form of a route: the same parents and matches, without filters and backends.
 pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
     let rule = |rule: &GatewayRule| GatewayRule {
         matches: rule.matches.iter().map(widened).collect(),
         ..GatewayRule::default()
     };
-    let annotated = route
-        .annotated
-        .as_deref()
-        .map(ingress)
-        .unwrap_or_else(|| RouteSet {
+
+    // The refusal is stored with the annotations, so a route without any gets an empty set.
+    let annotated = match &route.annotated {
+        Some(set) => ingress(set),
+        None => RouteSet {
             owner: route.owner.clone(),
             class: Class::None,
             role: Role::Main,
@@ -86,7 +91,9 @@ pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
             diagnostics: Box::default(),
             own_annotations: Box::default(),
             patterns: PathPatterns::default(),
-        });
+        },
+    };
+
     GatewayRoute {
         owner: route.owner.clone(),
         generation: route.generation,
@@ -105,6 +112,8 @@ pub(super) fn both_ingresses(new: &RouteSet, old: &RouteSet) -> RouteSet {
     }
     let new = ingress(new);
     let old = ingress(old);
+
+    // The new version gets the hosts and paths that only the old one has.
     let mut hosts: BTreeMap<_, _> = new
         .hosts
         .iter()
@@ -125,7 +134,8 @@ pub(super) fn both_ingresses(new: &RouteSet, old: &RouteSet) -> RouteSet {
             .filter(|rule| !known.contains(&(&rule.path, rule.path_type)));
         rules.rules = rules.rules.iter().chain(missing).cloned().collect();
     }
-    // Builds the index and the patterns again.
+
+    // Closing the union builds the index and the patterns again.
     ingress(&RouteSet {
         hosts: hosts.into_values().collect(),
         default: new.default.clone().or(old.default.clone()),
@@ -140,6 +150,7 @@ pub(super) fn both_ingresses(new: &RouteSet, old: &RouteSet) -> RouteSet {
 
 /// Closes the requests of two versions of a route.
 pub(super) fn both_routes(new: &GatewayRoute, old: &GatewayRoute) -> GatewayRoute {
+    // Of the old rules, only those with a guard stay closed.
     let has_common_guard = old
         .annotated
         .as_ref()
@@ -148,37 +159,43 @@ pub(super) fn both_routes(new: &GatewayRoute, old: &GatewayRoute) -> GatewayRout
         .rules
         .iter()
         .filter(|rule| has_common_guard || rule.filters.guard.is_some());
-    let hosts = union(new.hostnames(), old.hostnames());
+
+    let hosts = if new.hosts.is_empty() && old.hosts.is_empty() {
+        Box::default()
+    } else {
+        union(new.hostnames(), old.hostnames())
+    };
     let added = old
         .parents
         .iter()
         .filter(|parent| !new.parents.contains(parent));
+
     let mut both = route(&GatewayRoute {
         parents: new.parents.iter().chain(added).cloned().collect(),
-        hosts: if new.hosts.is_empty() && old.hosts.is_empty() {
-            Box::default()
-        } else {
-            hosts
-        },
+        hosts,
         rules: new.rules.iter().chain(guarded).cloned().collect(),
         ..new.clone()
     });
+
     if let (Some(set), Some(earlier)) = (&mut both.annotated, &old.annotated) {
         *set = with_host_effects_of(set, &ingress(earlier)).into();
     }
     both
 }
 
-/// Both are closed forms.
+/// Returns `new` with the host-wide protection of `old` added. Both must be closed forms.
 fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
     let own = &*new.host_effects;
     let earlier = &*old.host_effects;
-    let requires_certificates = own.client_certificates.secret.is_some();
+    let client_certificates = match own.client_certificates.secret {
+        Some(_) => &own.client_certificates,
+        None => &earlier.client_certificates,
+    };
+
     let host_effects = HostEffects {
         refusal: own.refusal.or(earlier.refusal),
-        client_certificates: if requires_certificates { own } else { earlier }
-            .client_certificates
-            .clone(),
+        client_certificates: client_certificates.clone(),
+        // If the versions disagree, paths are matched in both syntaxes.
         paths: if own.paths == earlier.paths {
             own.paths
         } else {
@@ -187,6 +204,7 @@ fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
         aliases: union(&own.aliases, &earlier.aliases),
         ..own.clone()
     };
+
     let references = union(&new.references, &old.references).into_vec().into();
     RouteSet {
         host_effects: host_effects.into(),
@@ -195,7 +213,7 @@ fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
     }
 }
 
-/// Sorted.
+/// The sorted union, without duplicates.
 fn union<T: Clone + Ord>(one: &[T], other: &[T]) -> Box<[T]> {
     one.iter()
         .chain(other)
@@ -205,7 +223,7 @@ fn union<T: Clone + Ord>(one: &[T], other: &[T]) -> Box<[T]> {
         .collect()
 }
 
-/// For a route whose matches are too many to be closed one by one.
+/// Closes all paths of a route whose matches are too many to be closed one by one.
 pub fn all_paths(refused: &GatewayRoute) -> GatewayRoute {
     let rule = GatewayRule {
         matches: [RuleMatch::new(PathMatch::Prefix, "/")].into(),
@@ -228,24 +246,32 @@ fn effects() -> Arc<Effects> {
 fn host_effects(set: &RouteSet) -> HostEffects {
     let host = &set.host_effects;
     let rewriting = &set.effects.rewriting;
+
     let mut client_certificates = host.client_certificates.clone();
     if let Some(Ok(subject)) = &client_certificates.subject
         && subject.size() > MAX_SUBJECT_SIZE
     {
         client_certificates.subject = Some(Err(RegexError::TooLarge(MAX_SUBJECT_SIZE)));
     }
+
+    // A rewrite makes all paths of the host regular expressions. That must outlast the rewrite,
+    // which the closed form drops.
     let is_rewritten = |rule: &Rule| {
         rewriting
             .target
             .as_ref()
-            .is_some_and(|it| it.as_str() != &*rule.path)
+            .is_some_and(|target| target.as_str() != &*rule.path)
     };
     let makes_patterns = rewriting.redirect.is_some() || set.rules().any(is_rewritten);
+
+    // A `server-snippet` may guard the whole host, so the host closes without it.
+    let dropped_snippet = host
+        .snippet
+        .as_ref()
+        .map(|_| Cause::Annotation("server-snippet"));
+
     HostEffects {
-        refusal: host.refusal.or(host
-            .snippet
-            .as_ref()
-            .map(|_| Cause::Annotation("server-snippet"))),
+        refusal: host.refusal.or(dropped_snippet),
         snippet: None,
         variables: Box::default(),
         backend_tls: None,
@@ -269,18 +295,17 @@ fn host_effects(set: &RouteSet) -> HostEffects {
     }
 }
 
+/// A match without regular expressions that covers at least the same requests.
 fn widened(matched: &RuleMatch) -> RuleMatch {
     let mut wider = matched.clone();
     wider.pattern = matched
         .pattern
         .as_ref()
         .map(|pattern| pattern.widened().into());
-    let headers = wider.conditions.headers.iter_mut();
-    let query = wider.conditions.query.iter_mut();
-    for value in headers
-        .map(|(_, value)| value)
-        .chain(query.map(|(_, value)| value))
-    {
+
+    let headers = wider.conditions.headers.iter_mut().map(|(_, value)| value);
+    let query = wider.conditions.query.iter_mut().map(|(_, value)| value);
+    for value in headers.chain(query) {
         if matches!(value, ValueMatch::Pattern(_)) {
             *value = ValueMatch::Any;
         }

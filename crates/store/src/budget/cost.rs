@@ -6,6 +6,7 @@ use super::{FileBudget, MAX_ROUTES, Refusal};
 use crate::routes::path_patterns::MAX_PATTERN_TEXT;
 use portcullis_base::diagnostics::Reason;
 
+/// A resource of which an object and a namespace may use only so much.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
     /// Bytes of regular expressions, which determine the time to parse them.
@@ -18,6 +19,7 @@ pub enum Measure {
     ServicePorts,
 }
 
+/// The limits of one [`Measure`], and the words for reporting an excess.
 pub struct Limit {
     pub object: usize,
     /// For the sum of the versions in use. `None` if there is no such limit.
@@ -75,8 +77,8 @@ impl Measure {
 
 impl Limit {
     fn refusal(&self, subject: &str, limit: usize) -> Refusal {
-        let number = limit / self.unit.0;
-        let unit = self.unit.1;
+        let (per_unit, unit) = self.unit;
+        let number = limit / per_unit;
         let message = format!(
             "{subject} exceeds the limit of {number} {unit}. {}",
             self.repair
@@ -95,12 +97,13 @@ pub(crate) struct Cost([usize; Measure::ALL.len()]);
 
 impl Cost {
     pub fn check_object(self) -> Result<(), Refusal> {
-        let excess = Measure::ALL
-            .into_iter()
-            .find(|measure| self[*measure] > measure.limit().object);
-        excess.map(Measure::limit).map_or(Ok(()), |limit| {
-            Err(limit.refusal("The object", limit.object))
-        })
+        for measure in Measure::ALL {
+            let limit = measure.limit();
+            if self[measure] > limit.object {
+                return Err(limit.refusal("The object", limit.object));
+            }
+        }
+        Ok(())
     }
 
     pub fn check_namespace(self) -> Result<(), Refusal> {
@@ -112,11 +115,10 @@ impl Cost {
     }
 
     fn check_sum(self, subject: &str, scale: impl Fn(usize) -> usize) -> Result<(), Refusal> {
-        for (measure, limit) in Measure::ALL.map(|measure| (measure, measure.limit())) {
-            if let Some(amount) = limit
-                .namespace
-                .map(&scale)
-                .filter(|amount| self[measure] > *amount)
+        for measure in Measure::ALL {
+            let limit = measure.limit();
+            if let Some(amount) = limit.namespace.map(&scale)
+                && self[measure] > amount
             {
                 return Err(limit.refusal(subject, amount));
             }

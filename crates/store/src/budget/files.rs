@@ -16,7 +16,7 @@ const BYTES_PER_BUDGET: usize = 1_500_000;
 /// Objects that share the budget of a file.
 #[derive(Clone, Debug)]
 pub struct SharedFile {
-    /// Those of the previous version of the file.
+    /// The objects of the previous version of the file.
     former: Vec<ObjectKey>,
     objects: Vec<ObjectKey>,
     bytes: usize,
@@ -61,6 +61,7 @@ impl SharedFile {
     }
 }
 
+/// The objects with a budget, if they are in more than one namespace.
 fn sharing<'a>(all: impl Iterator<Item = &'a ObjectKey> + Clone) -> Vec<ObjectKey> {
     let keys = all.filter(|(kind, _)| *kind == Kind::Ingress || kind.is_route());
     let first = keys.clone().next().map(|(_, name)| &name.namespace);
@@ -74,6 +75,7 @@ fn sharing<'a>(all: impl Iterator<Item = &'a ObjectKey> + Clone) -> Vec<ObjectKe
 
 #[derive(Default)]
 pub(super) struct Files {
+    /// The number of the account to which each object is charged.
     numbers: HashMap<ObjectKey, u64>,
     accounts: HashMap<u64, Account>,
     last_number: u64,
@@ -87,7 +89,8 @@ struct Account {
 }
 
 impl Files {
-    /// `in_use` is the cost of an object. Returns the namespaces whose room may have changed.
+    /// Moves the objects of a file to a new account. `in_use` returns the cost of an object.
+    /// Returns the namespaces whose room may have changed.
     pub fn set(
         &mut self,
         file: SharedFile,
@@ -98,15 +101,18 @@ impl Files {
             self.replace(key, in_use(key), Cost::default());
             self.forget(key);
         }
+
         self.last_number += 1;
         let budget = FileBudget {
             number: self.last_number,
             budgets: file.bytes.div_ceil(BYTES_PER_BUDGET).max(1),
         };
         for key in &file.objects {
-            if self.numbers.insert(key.clone(), self.last_number).is_some() {
+            let is_duplicate = self.numbers.insert(key.clone(), self.last_number).is_some();
+            if is_duplicate {
                 continue;
             }
+
             let account = self
                 .accounts
                 .entry(self.last_number)
@@ -120,10 +126,11 @@ impl Files {
             account.namespaces.insert(key.1.namespace.clone());
             self.replace(key, Cost::default(), in_use(key));
         }
+
         affected().map(|key| key.1.namespace.clone()).collect()
     }
 
-    /// For an object that costs nothing any more.
+    /// Removes an object, whose cost must already be released, from its account.
     pub fn forget(&mut self, key: &ObjectKey) {
         let Some(number) = self.numbers.remove(key) else {
             return;
@@ -148,9 +155,10 @@ impl Files {
     }
 
     pub fn check(&self, key: &ObjectKey, old: Cost, new: Cost) -> Result<(), Refusal> {
-        self.account(key).map_or(Ok(()), |account| {
-            account.total.replacing(old, new).check_file(account.budget)
-        })
+        let Some(account) = self.account(key) else {
+            return Ok(());
+        };
+        account.total.replacing(old, new).check_file(account.budget)
     }
 
     pub fn budget(&self, key: &ObjectKey) -> Option<FileBudget> {

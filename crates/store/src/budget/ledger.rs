@@ -12,6 +12,7 @@ use super::{Refusal, Version};
 use crate::routes::gateway::ObjectKey;
 use crate::routes::path_patterns::SharedPatterns;
 
+/// What each namespace uses, and the state of the objects that are not served as written.
 #[derive(Default)]
 pub(crate) struct Ledger {
     /// By namespace. Most objects cost nothing and have no entry.
@@ -23,12 +24,18 @@ pub(crate) struct Ledger {
     pub(super) patterns: SharedPatterns,
     /// Stand-ins that wait for the end of the batch, when the last good version is known.
     pub(crate) closing: BTreeMap<ObjectKey, Version>,
-    /// Last good versions that a closed form has replaced, each with the guard that it lacks. They stay charged.
-    pub(super) displaced: HashMap<ObjectKey, (Version, String)>,
+    pub(super) displaced: HashMap<ObjectKey, Displaced>,
     /// Guards of earlier versions that the newest one lacks, the last removed first.
     pub(super) removed_guards: HashMap<ObjectKey, Vec<RemovedGuard>>,
     /// Gateways and ListenerSets without a good version.
     pub(super) stand_ins: BTreeSet<ObjectKey>,
+}
+
+/// A last good version that a closed form has replaced. It stays charged.
+pub(super) struct Displaced {
+    pub version: Version,
+    /// Describes the guard of the newest version that this one lacks.
+    pub missing_guard: String,
 }
 
 #[derive(Default)]
@@ -38,8 +45,9 @@ struct Account {
     waiting: HashMap<ObjectKey, Waiting>,
 }
 
+/// A version that needs more room than its predecessor.
 struct Waiting {
-    /// Without automata.
+    /// Its automata are not built yet.
     version: Version,
     cost: Cost,
     is_refused: bool,
@@ -77,7 +85,7 @@ impl Ledger {
     pub(super) fn check_room(&self, key: &ObjectKey, cost: Cost) -> Result<(), Refusal> {
         let account = self.accounts.get(&key.1.namespace);
         let (total, old) = account
-            .map(|it| (it.total, it.cost_of(key)))
+            .map(|account| (account.total, account.cost_of(key)))
             .unwrap_or_default();
         total.replacing(old, cost).check_namespace()?;
         self.files.check(key, old, cost)
@@ -88,13 +96,13 @@ impl Ledger {
         let in_use = |key: &ObjectKey| {
             accounts
                 .get(&key.1.namespace)
-                .map(|it| it.cost_of(key))
+                .map(|account| account.cost_of(key))
                 .unwrap_or_default()
         };
         self.unsettled.extend(self.files.set(file, in_use));
     }
 
-    /// For a deleted object.
+    /// Removes all records of a deleted object.
     pub(super) fn forget(&mut self, key: &ObjectKey) {
         self.take_waiting(key);
         self.charge(key, Cost::default());
@@ -112,6 +120,7 @@ impl Ledger {
         if is_free && !self.accounts.contains_key(namespace) {
             return;
         }
+
         let account = self.accounts.entry(namespace.clone()).or_default();
         let old = if is_free {
             account.in_use.remove(key)
@@ -124,6 +133,8 @@ impl Ledger {
             self.accounts.remove(namespace);
         }
         self.files.replace(key, old, cost);
+
+        // The freed room may let a waiting version in.
         if old.exceeds(cost) {
             self.unsettled
                 .extend(self.files.namespaces(key).chain([namespace]).cloned());
@@ -153,14 +164,19 @@ impl Ledger {
         Some((waiting.version, waiting.cost))
     }
 
-    /// Returns the waiting version once.
+    /// Marks the waiting version as refused. Returns it only the first time.
     pub(super) fn newly_refused(&mut self, key: &ObjectKey) -> Option<Version> {
         let waiting = self
             .accounts
             .get_mut(&key.1.namespace)?
             .waiting
             .get_mut(key)?;
-        (!std::mem::replace(&mut waiting.is_refused, true)).then(|| waiting.version.clone())
+        if waiting.is_refused {
+            return None;
+        }
+
+        waiting.is_refused = true;
+        Some(waiting.version.clone())
     }
 
     /// The waiting versions of one namespace, the oldest first.
@@ -170,11 +186,11 @@ impl Ledger {
             .into_iter()
             .flat_map(|account| &account.waiting)
             .collect();
-        waiting.sort_by_key(|(key, it)| (it.version.owner().age_order(), key.0));
+        waiting.sort_by_key(|(key, entry)| (entry.version.owner().age_order(), key.0));
         Some(
             waiting
                 .into_iter()
-                .map(|(key, it)| (key.clone(), it.cost))
+                .map(|(key, entry)| (key.clone(), entry.cost))
                 .collect(),
         )
     }

@@ -13,11 +13,10 @@ use crate::routes::gateway::ObjectKey;
 type Listeners = Box<[Arc<ListenerSpec>]>;
 
 impl Store {
+    /// Stores a valid Gateway or ListenerSet, and warns about the guards that it removes.
     pub(crate) fn put_parent(&mut self, new: Object) {
         let key = (new.kind(), new.metadata().name.clone());
-        let old = self
-            .parent(&key)
-            .filter(|_| !self.ledger.stand_ins.contains(&key));
+        let old = self.last_good_parent(&key);
         self.ledger.stand_ins.remove(&key);
         if let Some(old) = old {
             self.compare_guards(&key, &outline(&old), &outline(&new));
@@ -26,65 +25,53 @@ impl Store {
     }
 
     /// Keeps the last good version, and closes the listeners for which `refused` has a guard that it lacks.
-    pub(super) fn close_parent(&mut self, mut refused: Object) {
+    pub(super) fn close_parent(&mut self, refused: Object) {
         let key = (refused.kind(), refused.metadata().name.clone());
-        let Some(mut old) = self
-            .parent(&key)
-            .filter(|_| !self.ledger.stand_ins.contains(&key))
-        else {
-            if let Some(listeners) = listeners_mut(&mut refused) {
-                *listeners = listeners
-                    .iter()
-                    .map(|listener| closed(listener).into())
-                    .collect();
-            }
-            close_all_if_guarded(&mut refused, None);
-            self.ledger.stand_ins.insert(key);
-            return self.gateways.put(refused, &mut self.changes);
+        let Some(mut old) = self.last_good_parent(&key) else {
+            self.put_stand_in(key, refused);
+            return;
         };
-        let ((known, old_frontend), (named, frontend)) = (parts(&old), parts(&refused));
-        let mut listeners = known.to_vec();
-        for listener in named.iter().take(MAX_LISTENERS) {
-            let is_same =
-                |it: &Arc<ListenerSpec>| (&it.host, it.port) == (&listener.host, listener.port);
-            let before = Protection::of_listeners(
-                known.iter().filter(|it| is_same(it)).map(Arc::as_ref),
-                old_frontend,
-            );
-            if Protection::of_listeners([&**listener].into_iter(), frontend)
-                .beyond(&before)
-                .is_none()
-            {
-                continue;
-            }
-            let is_name_taken = listeners.iter().any(|it| it.name == listener.name);
-            let has_room = listeners.len() < MAX_LISTENERS;
-            match listeners.iter_mut().find(|it| is_same(it)) {
-                Some(same) => *same = closed(same).into(),
-                None if has_room => {
-                    let name = if is_name_taken {
-                        format!("{}-refused", listener.name)
-                    } else {
-                        listener.name.clone()
-                    };
-                    listeners.push(
-                        ListenerSpec {
-                            name,
-                            ..closed(listener)
-                        }
-                        .into(),
-                    );
-                }
-                None => {}
-            }
+
+        let listeners = close_unguarded_listeners(&old, &refused);
+        let mut has_changed = *listeners != *parts(&old).0;
+
+        // The annotations of a Gateway cover all its listeners, and those of its ListenerSets.
+        if annotation_guards(&refused)
+            .beyond(&annotation_guards(&old))
+            .is_some()
+        {
+            has_changed |= close_gateway(&mut old);
         }
-        let has_changed = *listeners != *known;
-        if close_all_if_guarded(&mut old, Some(&refused)) || has_changed {
-            listeners_mut(&mut old)
-                .into_iter()
-                .for_each(|all| *all = listeners.clone().into());
+
+        if has_changed {
+            if let Some(all) = listeners_mut(&mut old) {
+                *all = listeners.into();
+            }
             self.gateways.put(old, &mut self.changes);
         }
+    }
+
+    /// Stores a refused object that has no good version, with all its listeners closed.
+    fn put_stand_in(&mut self, key: ObjectKey, mut refused: Object) {
+        if let Some(listeners) = listeners_mut(&mut refused) {
+            *listeners = listeners
+                .iter()
+                .map(|listener| closed(listener).into())
+                .collect();
+        }
+        if !annotation_guards(&refused).is_empty() {
+            close_gateway(&mut refused);
+        }
+
+        self.ledger.stand_ins.insert(key);
+        self.gateways.put(refused, &mut self.changes);
+    }
+
+    fn last_good_parent(&self, key: &ObjectKey) -> Option<Object> {
+        if self.ledger.stand_ins.contains(key) {
+            return None;
+        }
+        self.parent(key)
     }
 
     pub(super) fn parent(&self, (kind, name): &ObjectKey) -> Option<Object> {
@@ -92,11 +79,11 @@ impl Store {
             Kind::Gateway => self
                 .gateways
                 .gateway(name)
-                .map(|it| Object::Gateway(Box::new((**it).clone()))),
+                .map(|gateway| Object::Gateway(Box::new((**gateway).clone()))),
             _ => self
                 .gateways
                 .listener_set(name)
-                .map(|it| Object::ListenerSet((**it).clone())),
+                .map(|set| Object::ListenerSet((**set).clone())),
         }
     }
 }
@@ -106,20 +93,46 @@ const MAX_LISTENERS: usize = 4096;
 
 const INVALID: &str = "the newest version is invalid";
 
-/// Closes a Gateway with its ListenerSets if the annotations of `refused` have a guard that it lacks. Without `refused`,
-/// it is itself the stand-in. Returns whether that changed it.
-fn close_all_if_guarded(served: &mut Object, refused: Option<&Object>) -> bool {
-    let guards = |object| Protection::default().with_annotations(annotated(object));
-    let lacks_guard = match refused {
-        Some(refused) => guards(refused).beyond(&guards(served)).is_some(),
-        None => !guards(served).is_empty(),
-    };
-    match served {
-        Object::Gateway(gateway) if lacks_guard => {
-            gateway.not_understood.replace(INVALID.into()).is_none()
+/// Returns the listeners of `old`, closed wherever `refused` has a guard that they lack.
+fn close_unguarded_listeners(old: &Object, refused: &Object) -> Vec<Arc<ListenerSpec>> {
+    let (known, old_frontend) = parts(old);
+    let (named, new_frontend) = parts(refused);
+    let mut listeners = known.to_vec();
+
+    for listener in named.iter().take(MAX_LISTENERS) {
+        let is_same =
+            |other: &ListenerSpec| other.host == listener.host && other.port == listener.port;
+        let earlier = known.iter().map(Arc::as_ref).filter(|other| is_same(other));
+        let before = Protection::of_listeners(earlier, old_frontend);
+        let after = Protection::of_listeners([&**listener].into_iter(), new_frontend);
+        if after.beyond(&before).is_none() {
+            continue;
         }
-        _ => false,
+
+        if let Some(same) = listeners.iter_mut().find(|other| is_same(other)) {
+            *same = closed(same).into();
+        } else if listeners.len() < MAX_LISTENERS {
+            // Otherwise a wider listener would serve the new hostname without its guard.
+            let mut added = closed(listener);
+            if listeners.iter().any(|other| other.name == added.name) {
+                added.name.push_str("-refused");
+            }
+            listeners.push(added.into());
+        }
     }
+    listeners
+}
+
+/// Closes a Gateway with its ListenerSets. Returns whether it was open.
+fn close_gateway(object: &mut Object) -> bool {
+    let Object::Gateway(gateway) = object else {
+        return false;
+    };
+    gateway.not_understood.replace(INVALID.into()).is_none()
+}
+
+fn annotation_guards(object: &Object) -> Protection<'_> {
+    Protection::default().with_annotations(annotated(object))
 }
 
 fn annotated(object: &Object) -> Option<&RouteSet> {
@@ -137,6 +150,7 @@ fn closed(listener: &ListenerSpec) -> ListenerSpec {
     }
 }
 
+/// All guards of a parent, without their values.
 pub(super) fn outline(object: &Object) -> Protection<'_> {
     let (listeners, frontend) = parts(object);
     Protection::of_listeners(listeners.iter().map(Arc::as_ref), frontend)

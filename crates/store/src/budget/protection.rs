@@ -20,6 +20,7 @@ use crate::routes::{PathType, RouteSet};
 /// Limits the search for a shorter prefix.
 const MAX_SEGMENTS: usize = 16;
 
+/// The guards of one version of an object, and the places at which they apply.
 #[derive(Default)]
 pub(super) struct Protection<'a> {
     /// Guards of all `places`.
@@ -31,14 +32,17 @@ pub(super) struct Protection<'a> {
     claims: Vec<String>,
 }
 
+/// A set of requests, as an object names it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Place<'a> {
+    /// A `parentRef`, with its section name and port.
     Host(&'a HostPattern),
     Parent(ObjectKey, Option<&'a str>, Option<u16>),
     Path {
         host: Option<&'a HostPattern>,
         path: &'a str,
         is_exact: bool,
+        /// A hash of the conditions on method, headers and query.
         conditions: u64,
     },
     Listener(&'a HostPattern, u16),
@@ -49,22 +53,24 @@ impl<'a> Protection<'a> {
         if set.guards.is_empty() || set.is_canary() {
             return Self::default();
         }
+
         let mut places: Vec<_> = set.host_effects.aliases.iter().map(Place::Host).collect();
         for rules in set.hosts.iter().filter(|rules| !is_unknown(&rules.host)) {
             places.push(Place::Host(&rules.host));
-            places.extend(
-                rules
-                    .rules
-                    .iter()
-                    .chain(set.default.as_deref())
-                    .map(|rule| Place::Path {
-                        host: Some(&rules.host),
-                        path: as_compared(&rule.path, rule.path_type == PathType::Prefix),
-                        is_exact: rule.path_type == PathType::Exact,
-                        conditions: 0,
-                    }),
-            );
+            for rule in rules.rules.iter().chain(set.default.as_deref()) {
+                let path = match rule.path_type {
+                    PathType::Prefix => without_final_slash(&rule.path),
+                    _ => &rule.path,
+                };
+                places.push(Place::Path {
+                    host: Some(&rules.host),
+                    path,
+                    is_exact: rule.path_type == PathType::Exact,
+                    conditions: 0,
+                });
+            }
         }
+
         Self {
             common: set.guards.to_vec(),
             places,
@@ -82,33 +88,29 @@ impl<'a> Protection<'a> {
             common,
             ..Self::default()
         };
+
         for rule in &route.rules {
             let places = rule.matches.iter().map(Place::of_match);
-            all.single.extend(
-                rule.filters
-                    .guard
-                    .into_iter()
-                    .flat_map(|guard| places.clone().map(move |it| (guard, it))),
-            );
+            if let Some(guard) = rule.filters.guard {
+                all.single
+                    .extend(places.clone().map(|place| (guard, place)));
+            }
             if !all.common.is_empty() {
                 all.places.extend(places);
             }
         }
-        if !all.is_empty() {
-            all.places.extend(
-                route
-                    .hostnames()
-                    .iter()
-                    .filter(|host| !is_unknown(host))
-                    .map(Place::Host),
-            );
-            all.places.extend(route.parents.iter().filter_map(|parent| {
-                Some(Place::Parent(
-                    route.parent_key(parent)?,
-                    parent.section.as_deref(),
-                    parent.port,
-                ))
-            }));
+        if all.is_empty() {
+            return all;
+        }
+
+        // A guard also reaches other requests if the hostnames or the parents change.
+        let hosts = route.hostnames().iter().filter(|host| !is_unknown(host));
+        all.places.extend(hosts.map(Place::Host));
+        for parent in &route.parents {
+            if let Some(key) = route.parent_key(parent) {
+                all.places
+                    .push(Place::Parent(key, parent.section.as_deref(), parent.port));
+            }
         }
         all
     }
@@ -120,28 +122,26 @@ impl<'a> Protection<'a> {
     ) -> Self {
         let mut single = Vec::new();
         for listener in listeners {
-            let filters = listener
-                .filters
-                .iter()
-                .map(|it| NamedGuard::external_auth(&it.backend.name.name));
-            let validation = frontend.and_then(|it| it.of_port(listener.port));
-            let certificates = validation
-                .filter(|it| !it.is_optional && listener.protocol == "HTTPS")
-                .map(|it| {
-                    let names =
-                        Vec::from_iter(it.authorities.iter().map(|authority| &authority.name));
-                    NamedGuard {
-                        name: "spec.tls.frontend",
-                        digest: id(names),
-                    }
-                });
             let place = Place::Listener(&listener.host, listener.port);
-            single.extend(
-                filters
-                    .chain(certificates)
-                    .map(|guard| (guard, place.clone())),
-            );
+            for filter in &listener.filters {
+                let guard = NamedGuard::external_auth(&filter.backend.name.name);
+                single.push((guard, place.clone()));
+            }
+
+            // Client certificates are a guard only where they are required.
+            if let Some(validation) = frontend.and_then(|tls| tls.of_port(listener.port))
+                && !validation.is_optional
+                && listener.protocol == "HTTPS"
+            {
+                let names: Vec<_> = validation.authorities.iter().map(|ca| &ca.name).collect();
+                let guard = NamedGuard {
+                    name: "spec.tls.frontend",
+                    digest: id(names),
+                };
+                single.push((guard, place));
+            }
         }
+
         Self {
             single,
             ..Self::default()
@@ -161,13 +161,12 @@ impl<'a> Protection<'a> {
 
     /// The protected paths, with their hosts.
     pub fn paths(&self) -> impl Iterator<Item = (&'a HostPattern, &'a str)> {
-        let of_route = self.places.iter().find_map(|it| {
-            if let Place::Host(host) = it {
-                Some(*host)
-            } else {
-                None
-            }
+        // The paths of a route have no host of their own, so its first hostname stands for all.
+        let of_route = self.places.iter().find_map(|place| match place {
+            Place::Host(host) => Some(*host),
+            _ => None,
         });
+
         self.places
             .iter()
             .chain(self.single.iter().map(|(_, place)| place))
@@ -180,10 +179,14 @@ impl<'a> Protection<'a> {
     /// Leaves out the values of guards, and the annotations whose name is not `wanted`.
     pub fn outline(mut self, wanted: impl Fn(&str) -> bool) -> Self {
         self.common.retain(|guard| wanted(guard.name));
-        self.common
-            .iter_mut()
-            .chain(self.single.iter_mut().map(|(guard, _)| guard))
-            .for_each(|it| it.digest = 0);
+        for guard in &mut self.common {
+            guard.digest = 0;
+        }
+        for (guard, _) in &mut self.single {
+            guard.digest = 0;
+        }
+
+        // These paths are listed only for the common guards.
         if self.common.is_empty() {
             self.places
                 .retain(|place| !matches!(place, Place::Path { .. }));
@@ -191,22 +194,26 @@ impl<'a> Protection<'a> {
         self
     }
 
-    /// A rule that is cut off or loses its values is still valid, and admits more users.
+    /// Adds the rules about claims: one that is cut off or loses its values is still valid, and
+    /// admits more users.
     pub fn with_claims(mut self, effects: &Effects) -> Self {
+        if self.common.is_empty() {
+            return self;
+        }
+
         let of_token = effects
             .token
             .iter()
             .flat_map(|token| token.issuers())
-            .map(|(it, _)| &it.required);
+            .map(|(issuer, _)| &issuer.required);
         let rules = of_token.chain(effects.oidc.as_ref().and_then(|oidc| oidc.rules.as_ref()));
-        for rule in rules
-            .flat_map(|rules| &rules.0)
-            .filter(|_| !self.common.is_empty())
-        {
+
+        for rule in rules.flat_map(|rules| &rules.0) {
             let name = quoted(&rule.name.to_string());
-            self.claims.extend(
-                (!rule.any_of.is_empty()).then(|| format!("required values of the claim {name}")),
-            );
+            if !rule.any_of.is_empty() {
+                self.claims
+                    .push(format!("required values of the claim {name}"));
+            }
             self.claims.push(format!("a rule for the claim {name}"));
         }
         self
@@ -216,7 +223,7 @@ impl<'a> Protection<'a> {
     pub fn beyond(&self, other: &Self) -> Option<String> {
         self.differences(other, 1, |_| false)
             .pop()
-            .map(|it| it.description)
+            .map(|difference| difference.description)
     }
 
     /// The first `limit` guards that the next version lacks. A path that it replaces with a shorter prefix keeps its
@@ -225,15 +232,18 @@ impl<'a> Protection<'a> {
         if self.is_empty() {
             return Vec::new();
         }
-        let (before, after): (HashSet<_>, HashSet<_>) =
-            (self.places.iter().collect(), next.places.iter().collect());
+
+        let before: HashSet<_> = self.places.iter().collect();
+        let after: HashSet<_> = next.places.iter().collect();
         self.differences(next, limit, |place| {
             place
                 .prefixes()
-                .any(|it| after.contains(&it) && !before.contains(&it))
+                .any(|prefix| after.contains(&prefix) && !before.contains(&prefix))
         })
     }
 
+    /// The first `limit` things that this version protects and `other` does not, the most general
+    /// first. `is_kept` excuses a place that `other` lacks.
     fn differences(
         &self,
         other: &Self,
@@ -247,48 +257,49 @@ impl<'a> Protection<'a> {
         else {
             return Vec::new();
         };
-        let single: HashSet<_> = other.single.iter().cloned().collect();
-        let places: HashSet<_> = other.places.iter().collect();
-        let at = |guard: &NamedGuard, place: &Place<'_>, id| Difference {
-            description: format!("{} for {place}", guard.name),
-            id,
-            is_place: true,
-        };
+
+        // These guards and rules are missing altogether.
         let of_common = self
             .common
             .iter()
-            .filter(|guard| !other.common.iter().any(|it| it.is_like(guard)));
-        let of_single = self.single.iter().filter(|(guard, place)| {
-            !single.contains(&(*guard, place.clone()))
-                && !single.contains(&(*guard, place.widened()))
-        });
+            .filter(|guard| !other.common.iter().any(|theirs| theirs.is_like(guard)))
+            .map(|guard| Difference::everywhere(guard.name, id(guard.kind())));
+        let of_claims = self
+            .claims
+            .iter()
+            .filter(|claim| !other.claims.contains(claim))
+            .map(|claim| Difference::everywhere(claim, id(claim)));
+
+        // These are missing from one rule or listener.
+        let single: HashSet<_> = other.single.iter().cloned().collect();
+        let of_single = self
+            .single
+            .iter()
+            .filter(|(guard, place)| {
+                !single.contains(&(*guard, place.clone()))
+                    && !single.contains(&(*guard, place.widened()))
+            })
+            .map(|pair @ (guard, place)| Difference::at(guard, place, id(pair)));
+
+        // A missing place lacks all guards, and the message names the first.
+        let places: HashSet<_> = other.places.iter().collect();
         let of_places = self
             .places
             .iter()
-            .filter(|it| !places.contains(it) && !places.contains(&it.widened()) && !is_kept(it));
-        of_common
-            .map(|guard| Difference {
-                description: guard.name.into(),
-                id: id(guard.kind()),
-                is_place: false,
+            .filter(|place| {
+                !places.contains(place) && !places.contains(&place.widened()) && !is_kept(place)
             })
-            .chain(
-                self.claims
-                    .iter()
-                    .filter(|it| !other.claims.contains(it))
-                    .map(|it| Difference {
-                        description: it.clone(),
-                        id: id(it),
-                        is_place: false,
-                    }),
-            )
-            .chain(of_single.map(|pair| at(&pair.0, &pair.1, id(pair))))
-            .chain(of_places.map(|place| at(first, place, id(place))))
+            .map(|place| Difference::at(first, place, id(place)));
+
+        of_common
+            .chain(of_claims)
+            .chain(of_single)
+            .chain(of_places)
             .take(limit)
             .collect()
     }
 
-    /// Those of the differences that this version does not have.
+    /// The IDs of everything that this version protects. A [`Difference`] with one is repaired.
     pub fn ids(&self) -> HashSet<u64> {
         let common = self.common.iter().map(|guard| id(guard.kind()));
         common
@@ -308,6 +319,24 @@ pub(super) struct Difference {
     pub is_place: bool,
 }
 
+impl Difference {
+    fn everywhere(description: &str, id: u64) -> Self {
+        Self {
+            description: description.into(),
+            id,
+            is_place: false,
+        }
+    }
+
+    fn at(guard: &NamedGuard, place: &Place<'_>, id: u64) -> Self {
+        Self {
+            description: format!("{} for {place}", guard.name),
+            id,
+            is_place: true,
+        }
+    }
+}
+
 fn id(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
@@ -315,9 +344,9 @@ fn id(value: impl Hash) -> u64 {
 }
 
 /// A prefix matches the same requests with and without a final slash.
-fn as_compared(path: &str, is_prefix: bool) -> &str {
+fn without_final_slash(path: &str) -> &str {
     path.strip_suffix('/')
-        .filter(|bare| is_prefix && !bare.is_empty())
+        .filter(|bare| !bare.is_empty())
         .unwrap_or(path)
 }
 
@@ -326,30 +355,28 @@ pub(super) fn is_unknown(host: &HostPattern) -> bool {
 }
 
 impl<'a> Place<'a> {
-    /// A stand-in has invalid expressions, with parentheses at the end of paths.
     fn of_match(matched: &'a RuleMatch) -> Self {
-        let text = |value: &'a ValueMatch| {
-            if let ValueMatch::Exact(text) = value {
-                Some(text)
-            } else {
-                None
-            }
+        // A stand-in has invalid regular expressions, so only exact values are compared.
+        let text = |value: &'a ValueMatch| match value {
+            ValueMatch::Exact(text) => Some(text),
+            _ => None,
         };
         let conditions = &matched.conditions;
         let mut hasher = DefaultHasher::new();
         conditions.method.hash(&mut hasher);
-        conditions
-            .headers
-            .iter()
-            .for_each(|(name, value)| (name, text(value)).hash(&mut hasher));
-        conditions
-            .query
-            .iter()
-            .for_each(|(name, value)| (name, text(value)).hash(&mut hasher));
-        let path = as_compared(
-            matched.path.trim_end_matches('('),
-            matched.kind == PathMatch::Prefix,
-        );
+        for (name, value) in &conditions.headers {
+            (name, text(value)).hash(&mut hasher);
+        }
+        for (name, value) in &conditions.query {
+            (name, text(value)).hash(&mut hasher);
+        }
+
+        // The expression of a path is made invalid with parentheses at its end.
+        let mut path = matched.path.trim_end_matches('(');
+        if matched.kind == PathMatch::Prefix {
+            path = without_final_slash(path);
+        }
+
         let is_exact = matched.kind == PathMatch::Exact;
         Self::Path {
             host: None,
@@ -380,25 +407,30 @@ impl<'a> Place<'a> {
 
     /// The shorter prefixes of a path.
     fn prefixes(&self) -> impl Iterator<Item = Self> {
-        let shorter = |place: &Self| {
-            let Self::Path {
-                host,
-                path,
-                conditions,
-                ..
-            } = *place
-            else {
-                return None;
-            };
-            let (parent, _) = path.rsplit_once('/').filter(|_| path != "/")?;
-            Some(Self::Path {
-                host,
-                path: if parent.is_empty() { "/" } else { parent },
-                is_exact: false,
-                conditions,
-            })
+        successors(self.parent_prefix(), Self::parent_prefix).take(MAX_SEGMENTS)
+    }
+
+    fn parent_prefix(&self) -> Option<Self> {
+        let Self::Path {
+            host,
+            path,
+            conditions,
+            ..
+        } = *self
+        else {
+            return None;
         };
-        successors(shorter(self), shorter).take(MAX_SEGMENTS)
+        if path == "/" {
+            return None;
+        }
+
+        let (parent, _) = path.rsplit_once('/')?;
+        Some(Self::Path {
+            host,
+            path: if parent.is_empty() { "/" } else { parent },
+            is_exact: false,
+            conditions,
+        })
     }
 }
 

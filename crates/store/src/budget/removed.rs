@@ -9,10 +9,10 @@ use crate::Store;
 use crate::objects::{Kind, ObjectName};
 use crate::routes::gateway::ObjectKey;
 
-/// In seconds.
+/// How long a warning lasts, in seconds.
 const DURATION: i64 = 24 * 3600;
 
-/// For one object.
+/// Removed guards that are remembered for one object.
 const MAX_REMEMBERED: usize = 16;
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -35,11 +35,11 @@ pub struct SavedRemovals {
 impl Store {
     /// The warning about the guard that an object lost last.
     pub fn removed_guard(&self, key: &ObjectKey) -> Option<Diagnostic> {
-        let guards = self
-            .ledger
-            .removed_guards
-            .get(key)
-            .filter(|_| self.ledger.refusal(key).is_none())?;
+        if self.ledger.refusal(key).is_some() {
+            return None;
+        }
+
+        let guards = self.ledger.removed_guards.get(key)?;
         let message = format!(
             "An earlier version had {}, and this one does not, so these requests may be served without it. If that is \
              not intended, restore it. Otherwise the warning ends after 24 hours.",
@@ -59,12 +59,19 @@ impl Store {
         let mut changed = Vec::new();
         self.ledger.removed_guards.retain(|key, guards| {
             let count = guards.len();
-            guards
-                .retain_mut(|guard| now.saturating_sub(*guard.since.get_or_insert(now)) < DURATION);
-            changed.extend((guards.len() < count).then(|| key.clone()));
+            guards.retain_mut(|guard| {
+                let since = *guard.since.get_or_insert(now);
+                now.saturating_sub(since) < DURATION
+            });
+            if guards.len() < count {
+                changed.push(key.clone());
+            }
             !guards.is_empty()
         });
-        changed.iter().for_each(|key| self.touch_diagnostics(key));
+
+        for key in &changed {
+            self.touch_diagnostics(key);
+        }
         !changed.is_empty()
     }
 
@@ -78,31 +85,33 @@ impl Store {
         self.ledger.removed_guards.iter().map(save).collect()
     }
 
-    /// Must be called after the objects are listed.
+    /// Takes over the warnings of the previous generation. The objects must be listed first.
     pub fn restore_removed_guards(&mut self, saved: Vec<SavedRemovals>) {
-        for SavedRemovals {
-            kind,
-            namespace,
-            name,
-            mut guards,
-        } in saved
-        {
-            let key = (kind, ObjectName::new(namespace, name));
-            let of_parent = || {
-                self.parent(&key)
-                    .map(|it| super::parents::outline(&it).ids())
+        for removals in saved {
+            let key = (
+                removals.kind,
+                ObjectName::new(removals.namespace, removals.name),
+            );
+            let present = match removals.kind {
+                Kind::Gateway | Kind::ListenerSet => self
+                    .parent(&key)
+                    .map(|parent| super::parents::outline(&parent).ids()),
+                _ => self
+                    .version(&key)
+                    .map(|version| version.restrictions().ids()),
             };
-            let present = match kind {
-                Kind::Gateway | Kind::ListenerSet => of_parent(),
-                _ => self.version(&key).map(|it| it.restrictions().ids()),
-            };
-            guards.retain(|guard| present.as_ref().is_some_and(|ids| !ids.contains(&guard.id)));
+
+            // Meanwhile the object may have been deleted, or a guard restored.
+            let Some(present) = present else { continue };
+            let mut guards = removals.guards;
+            guards.retain(|guard| !present.contains(&guard.id));
             if !guards.is_empty() && !self.ledger.removed_guards.contains_key(&key) {
                 self.set_removed_guards(&key, guards);
             }
         }
     }
 
+    /// Starts a warning for each guard that `new` lacks, and ends those for guards that are back.
     pub(super) fn compare_guards(
         &mut self,
         key: &ObjectKey,
@@ -116,16 +125,21 @@ impl Store {
             .cloned()
             .unwrap_or_default();
         let count = known.len();
-        let mut lost = old.removed_by(new, MAX_REMEMBERED);
         if count > 0 {
             let present = new.ids();
             known.retain(|guard| !present.contains(&guard.id));
         }
-        // The repair of a typo removes the misspelled host or path.
-        lost.retain(|it| !(it.is_place && known.len() < count));
-        let lost = lost.into_iter().map(|it| RemovedGuard {
-            description: it.description,
-            id: it.id,
+        let has_restored = known.len() < count;
+
+        let mut lost = old.removed_by(new, MAX_REMEMBERED);
+        if has_restored {
+            // The repair of a typo removes the misspelled host or path, which is no loss.
+            lost.retain(|difference| !difference.is_place);
+        }
+
+        let lost = lost.into_iter().map(|difference| RemovedGuard {
+            description: difference.description,
+            id: difference.id,
             since: None,
         });
         self.set_removed_guards(key, lost.chain(known).take(MAX_REMEMBERED).collect());

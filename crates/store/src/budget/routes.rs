@@ -38,6 +38,7 @@ impl GatewayRoute {
     }
 }
 
+/// The routes of a rule, plus one for each [`BYTES_PER_ROUTE`] that they copy.
 fn rule_weight(rule: &GatewayRule) -> usize {
     // A split has a route of its own, besides one for each backend.
     let routes = if rule.backends.len() > 1 {
@@ -45,26 +46,26 @@ fn rule_weight(rule: &GatewayRule) -> usize {
     } else {
         1
     };
+
     let of_backends: usize = rule
         .backends
         .iter()
         .map(|backend| copied_size(&backend.filters))
         .sum();
     let bytes = |matched| routes * (match_size(matched) + copied_size(&rule.filters)) + of_backends;
+
     // Header rules are shared, except that each backend with its own has a copy of those of the rule.
     let with_headers = rule
         .backends
         .iter()
         .filter(|backend| backend.filters.headers.is_some())
         .count();
-    let of_matches = rule
-        .matches
+    let of_headers = with_headers * (rule.filters.size / BYTES_PER_ROUTE);
+
+    rule.matches
         .iter()
-        .map(|matched| routes + bytes(matched) / BYTES_PER_ROUTE);
-    of_matches.fold(
-        with_headers * (rule.filters.size / BYTES_PER_ROUTE),
-        usize::saturating_add,
-    )
+        .map(|matched| routes + bytes(matched) / BYTES_PER_ROUTE)
+        .fold(of_headers, usize::saturating_add)
 }
 
 fn copied_size(filters: &Filters) -> usize {
@@ -84,6 +85,7 @@ fn match_size(matched: &RuleMatch) -> usize {
         .query
         .iter()
         .map(|(name, value)| (name.len(), value));
+
     let size = |(name, value): (usize, &ValueMatch)| match value {
         ValueMatch::Exact(text) => BYTES_PER_FIELD + name + text.len(),
         _ => BYTES_PER_FIELD + name,
@@ -97,14 +99,12 @@ pub(super) fn copies_of_ingress(set: &RouteSet) -> usize {
         .named_hosts()
         .next()
         .map_or(&[][..], |host| set.rules_of(host));
+    let routes_per_alias = rules.iter().map(Rule::weight).sum::<usize>().max(1);
     let aliases = set.host_effects.aliases.len();
-    let others = set
-        .hosts
-        .iter()
-        .filter(|host| host.rules.is_empty())
-        .count()
-        + set.host_effects.redirected.len();
-    match charged(aliases * rules.iter().map(Rule::weight).sum::<usize>().max(1) + others) {
+    let without_paths = set.hosts.iter().filter(|host| host.rules.is_empty());
+    let others = without_paths.count() + set.host_effects.redirected.len();
+
+    match charged(aliases * routes_per_alias + others) {
         0 => 0,
         copies => copies + HOST_WEIGHT * (aliases + others),
     }
@@ -112,18 +112,10 @@ pub(super) fn copies_of_ingress(set: &RouteSet) -> usize {
 
 /// The routes beyond one for each match and hostname.
 pub(super) fn copies_of_route(route: &GatewayRoute) -> usize {
-    let written = route.hosts.len()
-        + route
-            .rules
-            .iter()
-            .map(|rule| rule.matches.len())
-            .sum::<usize>();
-    charged(
-        route
-            .weight()
-            .saturating_mul(route.hosts.len().max(1))
-            .saturating_sub(written),
-    )
+    let matches: usize = route.rules.iter().map(|rule| rule.matches.len()).sum();
+    let written = route.hosts.len() + matches;
+    let expanded = route.weight().saturating_mul(route.hosts.len().max(1));
+    charged(expanded.saturating_sub(written))
 }
 
 fn charged(copies: usize) -> usize {

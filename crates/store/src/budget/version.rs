@@ -18,6 +18,10 @@ use crate::routes::gateway::{GatewayRoute, ObjectKey};
 use crate::routes::path_patterns::{PathPatterns, SharedPatterns};
 use crate::routes::{Class, Owner, Role, RouteSet};
 
+/// Paths of a deleted object that are remembered for warnings about its guards.
+const MAX_GUARDED_PATHS: usize = 16;
+
+/// One translated version of an Ingress or of a route of the Gateway API.
 #[derive(Clone, PartialEq)]
 pub(crate) enum Version {
     Ingress(Arc<RouteSet>),
@@ -36,35 +40,39 @@ impl Version {
         (self.owner().kind, self.owner().name.clone())
     }
 
-    /// Also parses the paths of an Ingress. The cost is incomplete if it exceeds the budget of an object.
+    /// Computes the cost, for which it parses the paths of an Ingress. The cost is incomplete if it
+    /// exceeds the budget of an object.
     pub(super) fn measure(&mut self) -> Cost {
         let mut cost = Cost::default();
         let mut add = |regex: &BoundedRegex| {
             cost[Measure::PatternText] += regex.as_str().len();
             cost[Measure::PatternMemory] += regex.size();
         };
+
         match self {
             Self::Ingress(set) => {
                 visit_annotations(set, &mut add);
                 cost[Measure::Routes] = routes::copies_of_ingress(set);
                 cost[Measure::ServicePorts] = routes::ports_per_service(
-                    set.backends().map(|it| (&it.service, it.port.clone())),
+                    set.backends()
+                        .map(|backend| (&backend.service, backend.port.clone())),
                 );
                 parse_paths(Arc::make_mut(set), &mut cost);
             }
             Self::Route(route) => {
-                route
-                    .annotated
-                    .iter()
-                    .for_each(|set| visit_annotations(set, &mut add));
+                if let Some(set) = &route.annotated {
+                    visit_annotations(set, &mut add);
+                }
+                // The decoder has counted the text of the matches, including unparsed ones.
                 visit_matches(route, &mut |regex| {
                     cost[Measure::PatternMemory] += regex.size()
                 });
                 cost[Measure::PatternText] += route.pattern_text;
+
                 cost[Measure::Routes] = routes::copies_of_route(route);
-                let ports = route
-                    .backends()
-                    .filter_map(|it| Some((&it.name, ServicePortRef::Number(it.port?))));
+                let ports = route.backends().filter_map(|backend| {
+                    Some((&backend.name, ServicePortRef::Number(backend.port?)))
+                });
                 cost[Measure::ServicePorts] = routes::ports_per_service(ports);
             }
         }
@@ -82,10 +90,9 @@ impl Version {
                 }
             }
             Self::Route(route) => {
-                route
-                    .annotated
-                    .iter()
-                    .for_each(|set| visit_annotations(set, &mut BoundedRegex::compile));
+                if let Some(set) = &route.annotated {
+                    visit_annotations(set, &mut BoundedRegex::compile);
+                }
                 visit_matches(route, &mut BoundedRegex::compile);
             }
         }
@@ -98,11 +105,11 @@ impl Version {
         }
     }
 
-    /// The first few.
+    /// The first few paths with a guard.
     pub(super) fn guarded_paths(&self) -> Vec<GuardedPath> {
         self.restrictions()
             .paths()
-            .take(16)
+            .take(MAX_GUARDED_PATHS)
             .map(|(host, path)| (host.clone(), path.into()))
             .collect()
     }
@@ -175,6 +182,7 @@ impl Version {
             Self::Ingress(set) => Some(set),
             Self::Route(route) => route.annotated.as_ref(),
         };
+
         // Most snippets only set header fields.
         let is_passive = |name: &str| {
             let snippet = match name {
@@ -184,11 +192,14 @@ impl Version {
             };
             snippet.is_some_and(|snippet| snippet.is_passive())
         };
+
         let outline = self
             .protection()
             .outline(|name| guard_annotations::named(name).is_some() && !is_passive(name));
-        set.iter()
-            .fold(outline, |outline, set| outline.with_claims(&set.effects))
+        match set {
+            Some(set) => outline.with_claims(&set.effects),
+            None => outline,
+        }
     }
 
     fn protection(&self) -> Protection<'_> {
@@ -199,18 +210,21 @@ impl Version {
     }
 }
 
-/// Each text counts once, on however many hosts it is.
+/// Parses paths as regular expressions until the budget of the object is used up. Each text counts
+/// once, on however many hosts it is.
 fn parse_paths(set: &mut RouteSet, cost: &mut Cost) {
     let texts = set.automaton_paths();
     cost[Measure::PatternText] += texts
         .iter()
         .map(|text| PathPattern::parsed_length(text))
         .sum::<usize>();
+
     let mut patterns = Vec::new();
     for text in texts {
         if cost.check_object().is_err() {
             return;
         }
+
         let parsed = PathPattern::new(text).map(Arc::new);
         let regex = parsed.as_ref().ok().and_then(|pattern| pattern.regex());
         cost[Measure::PatternMemory] += regex.map_or(0, BoundedRegex::size);
@@ -219,21 +233,22 @@ fn parse_paths(set: &mut RouteSet, cost: &mut Cost) {
     set.patterns = PathPatterns(patterns.into());
 }
 
+/// Calls `visit` with each regular expression in the annotations of an object.
 fn visit_annotations<'a>(set: &'a RouteSet, visit: &mut impl FnMut(&'a BoundedRegex)) {
     let effects = &set.effects;
     let host = &set.host_effects;
     let of_login = effects.login.iter().flat_map(|login| &login.snippet);
-    effects
-        .snippet
-        .iter()
-        .chain(&host.snippet)
-        .chain(of_login)
-        .for_each(|snippet| snippet.visit_patterns(visit));
-    effects
-        .replacements
-        .iter()
-        .filter_map(|(_, it)| it.as_ref()?.pattern())
-        .for_each(&mut *visit);
+    for snippet in effects.snippet.iter().chain(&host.snippet).chain(of_login) {
+        snippet.visit_patterns(visit);
+    }
+    for (_, replacement) in &effects.replacements {
+        if let Some(replacement) = replacement
+            && let Some(pattern) = replacement.pattern()
+        {
+            visit(pattern);
+        }
+    }
+
     if let Some(Ok(subject)) = &host.client_certificates.subject {
         visit(subject);
     }
@@ -245,19 +260,16 @@ fn visit_annotations<'a>(set: &'a RouteSet, visit: &mut impl FnMut(&'a BoundedRe
     }
 }
 
+/// Calls `visit` with each regular expression in the matches of a route.
 fn visit_matches(route: &GatewayRoute, visit: &mut impl FnMut(&BoundedRegex)) {
     for matched in route.rules.iter().flat_map(|rule| &rule.matches) {
-        matched
-            .pattern
-            .iter()
-            .filter_map(|pattern| pattern.regex())
-            .for_each(&mut *visit);
-        let headers = matched.conditions.headers.iter();
-        let query = matched.conditions.query.iter();
-        for value in headers
-            .map(|(_, value)| value)
-            .chain(query.map(|(_, value)| value))
-        {
+        if let Some(regex) = matched.pattern.as_deref().and_then(PathPattern::regex) {
+            visit(regex);
+        }
+
+        let headers = matched.conditions.headers.iter().map(|(_, value)| value);
+        let query = matched.conditions.query.iter().map(|(_, value)| value);
+        for value in headers.chain(query) {
             if let ValueMatch::Pattern(pattern) = value {
                 visit(pattern);
             }

@@ -55,19 +55,22 @@ fn with_grants(
     owner: &ObjectName,
     targets: impl Iterator<Item = ObjectKey>,
 ) -> BTreeSet<ObjectKey> {
-    let grants =
-        |target: &ObjectName| (target.namespace != owner.namespace).then(|| grants_beside(target));
-    targets
-        .flat_map(|target| grants(&target.1).into_iter().chain([target]))
-        .collect()
+    let mut all = BTreeSet::new();
+    for (kind, name) in targets {
+        if name.namespace != owner.namespace {
+            all.insert(grants_beside(&name));
+        }
+        all.insert((kind, name));
+    }
+    all
 }
 
 fn targets_of(listeners: &[Arc<ListenerSpec>]) -> impl Iterator<Item = ObjectKey> {
     let secrets = listeners
         .iter()
-        .flat_map(|it| it.certificates())
-        .map(|it| (Kind::Secret, it.name.clone()));
-    let filters = listeners.iter().flat_map(|it| &it.filters);
+        .flat_map(|listener| listener.certificates())
+        .map(|secret| (Kind::Secret, secret.name.clone()));
+    let filters = listeners.iter().flat_map(|listener| &listener.filters);
     secrets.chain(filters.map(|filter| (Kind::Service, filter.backend.name.clone())))
 }
 
@@ -75,7 +78,7 @@ fn targets_of(listeners: &[Arc<ListenerSpec>]) -> impl Iterator<Item = ObjectKey
 pub(super) fn clusters_of_listeners(listeners: &[Arc<ListenerSpec>]) -> BTreeSet<ClusterKey> {
     listeners
         .iter()
-        .flat_map(|it| &it.filters)
+        .flat_map(|listener| &listener.filters)
         .filter_map(|filter| filter.backend.cluster(false))
         .collect()
 }
@@ -84,18 +87,15 @@ pub(super) fn references_of(annotated: Option<&Arc<RouteSet>>) -> impl Iterator<
     annotated
         .into_iter()
         .flat_map(|set| &set.references)
-        .map(|it| (it.kind, it.name.clone()))
+        .map(|reference| (reference.kind, reference.name.clone()))
 }
 
-/// Those of its listeners and of its annotations.
+/// The backends of its listeners and of its annotations.
 pub(super) fn clusters_of_gateway(gateway: &Gateway) -> BTreeSet<ClusterKey> {
     let mut all = clusters_of_listeners(&gateway.listeners);
-    all.extend(
-        gateway
-            .annotated()
-            .into_iter()
-            .flat_map(|set| clusters_of_annotations(&set.effects)),
-    );
+    if let Some(set) = gateway.annotated() {
+        all.extend(clusters_of_annotations(&set.effects));
+    }
     all
 }
 
@@ -122,7 +122,8 @@ impl Dependent for Gateway {
             .frontend
             .all()
             .flat_map(|validation| &validation.authorities);
-        let authorities = authorities.map(|it| (it.authority_kind(), it.name.clone()));
+        let authorities = authorities.map(|ca| (ca.authority_kind(), ca.name.clone()));
+
         let mut all = with_grants(
             &self.metadata.name,
             targets_of(&self.listeners).chain(client).chain(authorities),
@@ -152,7 +153,7 @@ impl Dependent for BackendTlsPolicy {
             .chain(
                 self.authorities
                     .iter()
-                    .map(|it| (it.authority_kind(), it.name.clone())),
+                    .map(|ca| (ca.authority_kind(), ca.name.clone())),
             )
             .collect()
     }
@@ -169,6 +170,7 @@ impl Dependent for GatewayRoute {
             // UDP endpoints are compiled with the route. The key stands for all slices of the Service.
             all.extend(backends(Kind::EndpointSlice));
         }
+
         all.extend(references_of(self.annotated.as_ref()));
         all.extend(
             self.parents

@@ -8,7 +8,8 @@ use serde_saphyr::Options;
 const MAX_VALUES: usize = 250_000;
 const MAX_BYTES: usize = 4 << 20;
 const MAX_DEPTH: usize = 64;
-/// In one document. The parser keeps a copy for each enclosing anchor, and several during a merge.
+/// Values within the anchors of one document. The parser keeps a copy for each enclosing anchor,
+/// and several during a merge.
 const MAX_ANCHORED: usize = 50_000;
 /// Manifests without aliases have more text for each value.
 pub(super) const BYTES_PER_VALUE: usize = 4;
@@ -39,6 +40,8 @@ impl Expansion {
         };
         let total = self.0.clone();
         let before = self.0.get();
+
+        // The document may have its written size, plus the growth that the file has left.
         let mut options = portcullis_settings::yaml::options();
         let budget = options.budget.get_or_insert_default();
         budget.max_nodes = written.values + MAX_VALUES.saturating_sub(before.values);
@@ -46,14 +49,15 @@ impl Expansion {
         budget.max_depth = MAX_DEPTH;
         budget.max_recorded_anchor_events = MAX_ANCHORED;
         budget.max_recorded_anchor_bytes = budget.max_total_scalar_bytes;
+
         // The number of values limits these.
-        (budget.max_events, budget.max_documents) = (usize::MAX, usize::MAX);
-        (
-            budget.max_aliases,
-            budget.max_anchors,
-            budget.max_merge_keys,
-        ) = (usize::MAX, usize::MAX, usize::MAX);
+        budget.max_events = usize::MAX;
+        budget.max_documents = usize::MAX;
+        budget.max_aliases = usize::MAX;
+        budget.max_anchors = usize::MAX;
+        budget.max_merge_keys = usize::MAX;
         options.alias_limits.max_total_replayed_events = usize::MAX;
+
         options.with_budget_report(move |report| {
             let values = report.nodes.max(report.recorded_anchor_events / 2);
             let bytes = report.total_scalar_bytes.max(report.recorded_anchor_bytes);

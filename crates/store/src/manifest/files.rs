@@ -32,18 +32,22 @@ impl Listing {
     pub fn of<'a>(roots: impl IntoIterator<Item = &'a Path>) -> Self {
         let mut listing = Self::default();
         let mut seen = HashSet::new();
+
         for root in roots {
             let start = listing.files.len();
             let mut pending = VecDeque::from([(root.to_owned(), 0)]);
             while let Some((path, depth)) = pending.pop_front() {
                 match listing.visit(&path, depth, &mut seen) {
-                    Ok(below) => below.into_iter().for_each(|path| {
-                        if path.is_symlink() {
-                            pending.push_back((path, depth + 1))
-                        } else {
-                            pending.push_front((path, depth + 1))
+                    // Links come last, so that a folder is found by its real path first.
+                    Ok(below) => {
+                        for path in below {
+                            if path.is_symlink() {
+                                pending.push_back((path, depth + 1));
+                            } else {
+                                pending.push_front((path, depth + 1));
+                            }
                         }
-                    }),
+                    }
                     // It was deleted meanwhile, or is a link to nothing.
                     Err(error) if error.kind() == io::ErrorKind::NotFound && depth > 0 => {}
                     Err(error) => listing.unreadable.push((path, error)),
@@ -60,7 +64,7 @@ impl Listing {
             .filter(|path| has_manifest_extension(path))
     }
 
-    /// Returns the entries of a folder.
+    /// Records a file, or returns the entries of a folder. `seen` has devices and inodes.
     fn visit(
         &mut self,
         path: &Path,
@@ -79,6 +83,7 @@ impl Listing {
                 "the folder is more than {MAX_DEPTH} levels below the root"
             )));
         }
+
         let mut entries = fs::read_dir(path)?
             .map(|entry| Ok(entry?.path()))
             .collect::<io::Result<Vec<_>>>()?;

@@ -14,6 +14,7 @@ pub fn mistake_near(chunk: &str, reported: u64) -> Option<(u64, &'static str)> {
         .next()
 }
 
+/// Mistakes that are certain, but hard to see.
 fn invisible(line: &str) -> Option<&'static str> {
     match line.trim_start_matches(' ') {
         line if line.starts_with('\t') => {
@@ -27,18 +28,20 @@ fn invisible(line: &str) -> Option<&'static str> {
     }
 }
 
+/// Lines that look wrong, but can be valid, for example within a block scalar.
 fn doubtful(line: &str) -> Option<&'static str> {
     let text = line.trim();
-    let is_rule = text
+    let is_dashes = text
         .chars()
-        .all(|it| matches!(it, '-' | '\u{2013}' | '\u{2014}'))
+        .all(|char| matches!(char, '-' | '\u{2013}' | '\u{2014}'))
         && text.len() > 1;
     let lacks_space = |(key, value): (&str, &str)| {
         key.starts_with(char::is_alphabetic)
             && !key.contains(' ')
-            && value.starts_with(|it: char| it.is_alphanumeric() || it == '"')
+            && value.starts_with(|first: char| first.is_alphanumeric() || first == '"')
     };
-    if is_rule && line.trim_end() != "---" {
+
+    if is_dashes && line.trim_end() != "---" {
         Some("documents are separated by exactly --- at the start of a line: correct the line")
     } else if text.starts_with("{{") || text.contains(": {{") {
         Some("the line is part of a template: render it first, for example with helm template")
@@ -61,9 +64,7 @@ pub fn missing_separator(chunk: &str) -> Option<(u64, &'static str)> {
             .filter(|(_, line)| line.starts_with(key))
             .nth(1)
     };
-    let (line, _) = repeated("apiVersion:")
-        .zip(repeated("kind:"))
-        .map(|(one, other)| one.min(other))?;
+    let (line, _) = repeated("apiVersion:")?.min(repeated("kind:")?);
     Some((
         line,
         "another object starts here: put a line with --- before it",

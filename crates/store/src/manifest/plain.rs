@@ -13,7 +13,7 @@ use portcullis_base::document::Element;
 use super::expansion::BYTES_PER_VALUE;
 
 const MAX_DEPTH: usize = 24;
-/// Of one mapping, because the search for duplicate keys is quadratic.
+/// Entries of one mapping. The search for duplicate keys is quadratic.
 const MAX_ENTRIES: usize = 64;
 /// YAML limits keys to 1,024 characters.
 const MAX_KEY: usize = 512;
@@ -27,11 +27,13 @@ type Entries<'a> = Vec<(Cow<'a, str>, Element<'a>)>;
 /// `text` is one document.
 pub(super) fn parse(text: &str) -> Option<Element<'_>> {
     // Without an early exit, the loop is vectorized.
-    if !text.bytes().fold(true, |is_plain, byte| {
+    let is_printable = text.bytes().fold(true, |is_plain, byte| {
         is_plain & matches!(byte, b' '..=b'~' | b'\n')
-    }) {
+    });
+    if !is_printable {
         return None;
     }
+
     let start = if text.starts_with("---\n") { 4 } else { 0 };
     let mut parser = Parser {
         text,
@@ -41,6 +43,7 @@ pub(super) fn parse(text: &str) -> Option<Element<'_>> {
     };
     parser.skip_blank();
     let document = parser.mapping(0)?;
+
     // Denser documents count against the limit for the growth of their file.
     let is_sparse = parser.values <= text.len() / BYTES_PER_VALUE;
     (parser.peek().is_none() && is_sparse).then_some(document)
@@ -103,13 +106,18 @@ impl<'a> Parser<'a> {
     }
 
     fn mapping(&mut self, depth: usize) -> Option<Element<'a>> {
-        let column = Some(self.column().filter(|_| depth < MAX_DEPTH)?);
+        if depth >= MAX_DEPTH {
+            return None;
+        }
+
+        let column = Some(self.column()?);
         let mut entries = Vec::new();
         while self.column() == column {
             let key = self.key(&entries)?;
             let value = if !self.skip_blank() {
                 self.rest_of_line(depth)?
             } else if self.column() >= column && self.is_at_item() {
+                // A sequence may have the same indentation as its key.
                 self.sequence(depth + 1)?
             } else if self.column() > column {
                 self.mapping(depth + 1)?
@@ -128,6 +136,8 @@ impl<'a> Parser<'a> {
             self.values += 1;
             self.at += 1;
             self.skip_spaces();
+
+            // Look ahead: an item that starts with `key:` is a mapping.
             let start = self.at;
             let is_mapping = self.scalar().is_some() && self.peek() == Some(b':');
             self.at = start;
@@ -141,7 +151,9 @@ impl<'a> Parser<'a> {
     }
 
     fn rest_of_line(&mut self, depth: usize) -> Option<Element<'a>> {
-        self.inline(depth + 1).filter(|_| self.skip_blank())
+        let value = self.inline(depth + 1)?;
+        let has_line_ended = self.skip_blank();
+        has_line_ended.then_some(value)
     }
 
     /// A new key for `entries`, with its colon.
@@ -189,7 +201,8 @@ impl<'a> Parser<'a> {
         is_separated.then_some(true)
     }
 
-    /// Without escapes, and without spaces unless it is quoted. The caller declines whatever else follows.
+    /// Reads a scalar without escapes, and without spaces unless it is quoted. The caller declines
+    /// whatever else follows.
     fn scalar(&mut self) -> Option<Element<'a>> {
         let start = self.at;
         let rest = self.rest();
@@ -203,6 +216,7 @@ impl<'a> Parser<'a> {
                 .eat(*quote)
                 .then_some(Element::String(Cow::Borrowed(text)));
         }
+
         let length = rest
             .iter()
             .take_while(|byte| IS_IN_WORD[usize::from(**byte)])
@@ -236,9 +250,9 @@ fn resolve(word: &str) -> Option<Element<'_>> {
         // No number has two dots; addresses and host names do.
         [b'0'..=b'9', ..] if word.matches('.').nth(1).is_some() => true,
         [b'1'..=b'9', ..] => return word.parse().ok().map(Element::Integer),
-        [b'a'..=b'z' | b'A'..=b'Z' | b'/', ..] => {
-            !RESERVED.iter().any(|it| it.eq_ignore_ascii_case(word))
-        }
+        [b'a'..=b'z' | b'A'..=b'Z' | b'/', ..] => !RESERVED
+            .iter()
+            .any(|reserved| reserved.eq_ignore_ascii_case(word)),
         _ => false,
     };
     is_string.then_some(Element::String(Cow::Borrowed(word)))

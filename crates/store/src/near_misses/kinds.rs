@@ -30,6 +30,7 @@ pub fn intended_kind(api_version: &str, kind: &str) -> Option<String> {
             quoted(api_version)
         )
     };
+
     if OF_OTHERS
         .iter()
         .any(|(group, start)| api_version.starts_with(group) && kind.starts_with(start))
@@ -42,11 +43,13 @@ pub fn intended_kind(api_version: &str, kind: &str) -> Option<String> {
     if !kind.is_ascii() {
         return Some(format!("{}: retype the kind with ASCII letters", ignored()));
     }
+
     let of_plural = Kind::with_api()
-        .find(|it| it.plural().eq_ignore_ascii_case(kind))
+        .find(|known| known.plural().eq_ignore_ascii_case(kind))
         .map(Kind::as_str);
     let meant = of_plural.or_else(|| nearest(kind, kinds().map(|(name, _)| name)))?;
     let (_, version) = kinds().find(|(name, _)| *name == meant)?;
+
     // Other projects have kinds with the same names, in groups of their own domains.
     let given = group(api_version);
     let is_ours = !given.contains('.')
@@ -79,12 +82,14 @@ pub fn untyped(document: &Element<'_>) -> String {
                 );
             }
         }
+
         if !entries.is_empty() && entries.iter().all(|(key, _)| schema::field(key).is_some()) {
             return "the document has settings, not an object: move the file out of the folder, and name it with \
                     --settings FILE"
                 .into();
         }
     }
+
     match (document.get_str("apiVersion"), document.get_str("kind")) {
         (Some(_), _) => "the document has no kind: add one, such as kind: Ingress".into(),
         (None, Some(kind)) => match kinds().find(|(name, _)| *name == kind) {

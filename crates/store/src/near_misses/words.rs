@@ -4,8 +4,13 @@ use portcullis_base::diagnostics::quoted;
 
 /// The word of `known` that `given` probably misspells. Case is ignored, and one edit in four characters allowed.
 pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    // Limits the time for very long words.
-    let given = (given.len() <= 64).then(|| given.to_ascii_lowercase())?;
+    /// Limits the time for very long words.
+    const MAX_LENGTH: usize = 64;
+    if given.len() > MAX_LENGTH {
+        return None;
+    }
+
+    let given = given.to_ascii_lowercase();
     let rated = known
         .into_iter()
         .filter(|word| word.len().abs_diff(given.len()) <= word.len() / 4);
@@ -26,6 +31,7 @@ pub fn field_advice(key: &str, known: &[&str]) -> Option<String> {
     if let Some(meant) = nearest(key, known.iter().copied()) {
         return Some(format!("did you mean {meant}?"));
     }
+
     let place = match key {
         "serviceName" | "servicePort" => {
             return Some("write service: { name: NAME, port: { number: PORT } } instead".into());
@@ -58,6 +64,7 @@ pub fn literal_path(path: &str, regex: &str) -> Option<String> {
         "" => "/",
         prefix => prefix,
     };
+
     Some(format!(
         "{} is compared as plain text, not as a pattern. The prefix {} matches all paths below it; for a regular \
          expression, {regex}.",

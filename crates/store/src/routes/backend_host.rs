@@ -30,6 +30,7 @@ const VARIABLES: [(&str, Variable); 3] = [
     ("service_port", Variable::Port),
 ];
 
+/// Why a text is not a valid [`BackendHost`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackendHostError {
     Malformed,
@@ -39,11 +40,7 @@ pub enum BackendHostError {
 impl BackendHost {
     pub fn parse(text: &str) -> Result<Self, BackendHostError> {
         let mut parts = text.split('$');
-        let mut pieces: Vec<_> = parts
-            .next()
-            .into_iter()
-            .map(|text| Piece::Text(text.into()))
-            .collect();
+        let mut pieces = vec![Piece::Text(parts.next().unwrap_or_default().into())];
         for part in parts {
             let end = part.find(|char: char| !char.is_ascii_alphanumeric() && char != '_');
             let (name, rest) = part.split_at(end.unwrap_or(part.len()));
@@ -51,14 +48,15 @@ impl BackendHost {
             let (_, variable) = known.ok_or(BackendHostError::UnknownVariable)?;
             pieces.extend([Piece::Variable(*variable), Piece::Text(rest.into())]);
         }
+
+        // The literal parts are checked by filling in an example.
         let host = Self(pieces.into());
         let example = ServiceBackend {
             service: ObjectName::new("b", "a"),
             port: ServicePortRef::Number(1),
         };
-        host.fill(&example)
-            .map(|_| host)
-            .ok_or(BackendHostError::Malformed)
+        host.fill(&example).ok_or(BackendHostError::Malformed)?;
+        Ok(host)
     }
 
     /// Returns `None` if the result is not a valid host, or if the template needs a port number but the port is set
@@ -77,9 +75,9 @@ impl BackendHost {
                 Piece::Variable(Variable::Port) => host.push_str(&port?.to_string()),
             }
         }
-        canonical_host(&host)
-            .ok()
-            .and_then(|_| HeaderValue::from_str(&host).ok())
+
+        canonical_host(&host).ok()?;
+        HeaderValue::from_str(&host).ok()
     }
 
     pub fn of(&self, answer: &RuleAction) -> Option<HeaderValue> {

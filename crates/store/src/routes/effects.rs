@@ -68,7 +68,7 @@ pub struct Effects {
     pub limits: Option<Arc<Limits>>,
     /// `global-rate-limit` is set without `global-rate-limit-window`.
     pub lacks_rate_window: bool,
-    /// The reverse.
+    /// `global-rate-limit-window` is set without `global-rate-limit`.
     pub lacks_global_rate: bool,
     pub downloads: DownloadEffects,
     /// `configuration-snippet`.
@@ -79,7 +79,7 @@ pub struct Effects {
     pub passed: Vec<PassedService>,
     /// The zones that its snippets name, each with the annotation.
     pub zones: Vec<(&'static str, Box<str>)>,
-    /// The named locations that they expect in the setting `server-snippet`.
+    /// The named locations that its snippets expect in the setting `server-snippet`.
     pub pages: Vec<(&'static str, Box<str>)>,
     pub cors: Option<Arc<Cors>>,
     pub affinity: Option<Arc<Affinity>>,
@@ -90,7 +90,7 @@ pub struct Effects {
     pub traces: TraceOptions,
 }
 
-/// Named by `proxy_pass` or `$proxy_upstream_name`.
+/// A Service that a snippet names with `proxy_pass` or `$proxy_upstream_name`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PassedService {
     pub annotation: &'static str,
@@ -131,6 +131,7 @@ pub struct Rewriting {
     pub variable_host: Option<RequestText>,
 }
 
+/// The allowlist and the denylist of client addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sources {
     pub allowed: Option<Box<[IpNet]>>,
@@ -184,6 +185,7 @@ pub struct Login {
     pub cache: Option<AuthCache>,
 }
 
+/// How the gateway connects to the backends of a rule.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BackendEffects {
     pub protocol: Option<BackendProtocol>,
@@ -208,6 +210,7 @@ pub struct DownloadEffects {
     pub after: Option<u32>,
 }
 
+/// The annotations `proxy-ssl-*`, for TLS to backends.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatedTls {
     /// Secret with the client certificate and the CA certificates.
@@ -289,12 +292,14 @@ pub struct HostEffects {
     pub prefers_gateway_api: bool,
 }
 
+/// The options of `ssl-passthrough`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StatedPassthrough {
     /// PROXY protocol header that is sent to the backend.
     pub proxy_header: Option<ProxyVersion>,
 }
 
+/// Whether the paths of a host are regular expressions (`use-regex`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PathSyntax {
     #[default]
@@ -305,6 +310,7 @@ pub enum PathSyntax {
     Unreadable,
 }
 
+/// The annotations `auth-tls-*`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClientCertificates {
     /// Secret with the CA certificates.
@@ -326,15 +332,15 @@ impl ClientCertificates {
 
     /// Returns an annotation that restricts access but has no effect without the Secret.
     pub fn protection(&self) -> Option<&'static str> {
-        match self {
-            Self {
-                subject: Some(_), ..
-            } => Some("auth-tls-match-cn"),
-            Self {
-                verify: Some(verify),
-                ..
-            } if *verify != VerifyClient::Off => Some("auth-tls-verify-client"),
-            _ => None,
+        if self.subject.is_some() {
+            Some("auth-tls-match-cn")
+        } else if self
+            .verify
+            .is_some_and(|verify| verify != VerifyClient::Off)
+        {
+            Some("auth-tls-verify-client")
+        } else {
+            None
         }
     }
 }
@@ -458,32 +464,33 @@ impl Effects {
             gateway: Some(gateway.clone()),
             ..self.clone()
         };
+
         // The Gateway's `satisfy` is about its own guards.
         all.policy = StatedPolicy {
             satisfy: self.policy.satisfy,
             ..self.policy.or(&gateway.policy)
         };
+
+        // These options belong together, so each group is inherited whole or not at all.
         if self.https == HttpsEffects::default() {
             all.https = gateway.https.clone();
         }
         if !own.contains(&"enable-cors") {
             all.cors = gateway.cors.clone();
         }
-        if !["affinity", "load-balance", "upstream-hash-by"]
-            .iter()
-            .any(|name| own.contains(name))
-        {
-            (all.affinity, all.hash_by) = (gateway.affinity.clone(), gateway.hash_by.clone());
+        let balancing = ["affinity", "load-balance", "upstream-hash-by"];
+        if !balancing.iter().any(|name| own.contains(name)) {
+            all.affinity = gateway.affinity.clone();
+            all.hash_by = gateway.hash_by.clone();
         }
+
         all.downloads.rate = self.downloads.rate.or(gateway.downloads.rate);
         all.downloads.after = self.downloads.after.or(gateway.downloads.after);
         if let Some(defaults) = &gateway.backend.retries {
             let retries = all.backend.retries();
             retries.causes = retries.causes.take().or_else(|| defaults.causes.clone());
-            (retries.tries, retries.timeout) = (
-                retries.tries.or(defaults.tries),
-                retries.timeout.or(defaults.timeout),
-            );
+            retries.tries = retries.tries.or(defaults.tries);
+            retries.timeout = retries.timeout.or(defaults.timeout);
         }
         all
     }
@@ -502,6 +509,7 @@ impl Effects {
             .as_ref()
             .unwrap_or(&defaults.allowed_sources);
         let denied = sources.denied.as_ref().unwrap_or(&defaults.denied_sources);
+
         RoutePolicy {
             redirect: self.https.over(defaults),
             protocol: backend.protocol(),
@@ -530,43 +538,41 @@ impl Effects {
 
 /// Returns the default rules, followed by those of the snippet.
 fn header_rules(defaults: &RouteDefaults, effects: &Effects) -> Option<Arc<HeaderRules>> {
-    let is_grpc = matches!(
-        effects.backend.protocol(),
-        BackendProtocol::H2c | BackendProtocol::Grpcs
-    );
+    let is_grpc = effects.backend.protocol().is_http2();
     let mut rules = defaults.headers.clone();
-    rules.request.extend(
-        effects
-            .rewriting
-            .variable_host
-            .clone()
-            .map(|host| (HOST, host)),
-    );
+    if let Some(host) = &effects.rewriting.variable_host {
+        rules.request.push((HOST, host.clone()));
+    }
+
     for snippet in [&defaults.snippet, &effects.snippet].into_iter().flatten() {
         rules.extend(&snippet.headers);
-        rules
-            .request
-            .extend(snippet.grpc_fields.iter().filter(|_| is_grpc).cloned());
+        if is_grpc {
+            rules.request.extend(snippet.grpc_fields.iter().cloned());
+        }
     }
+
+    // An annotation replaces the earlier rules for its part of the response, or turns them off.
     for (part, replacement) in &effects.replacements {
         rules.replacements.retain(|default| default.part != *part);
         rules.replacements.extend(replacement.clone());
     }
+
     (!rules.is_empty()).then(|| Arc::new(rules))
 }
 
 /// The snippets of a route, if they do more than set header fields, or need the groups of its path.
 fn active_snippet(defaults: &RouteDefaults, own: Option<&Arc<Snippet>>) -> Option<Arc<Snippet>> {
-    match [defaults.snippet.as_ref(), own]
-        .map(|it| it.filter(|it| !it.is_passive() || it.reads_groups))
-    {
-        [Some(setting), Some(own)] => {
+    let is_active = |snippet: &&Arc<Snippet>| !snippet.is_passive() || snippet.reads_groups;
+    let setting = defaults.snippet.as_ref().filter(is_active);
+
+    match (setting, own.filter(is_active)) {
+        (Some(setting), Some(own)) => {
             let mut all = Snippet::clone(setting);
             all.extend(own);
             all.defer(setting, &defaults.deferring_variables);
             Some(all.into())
         }
-        [setting, own] => setting.or(own).cloned(),
+        (setting, own) => setting.or(own).cloned(),
     }
 }
 
@@ -592,11 +598,13 @@ impl ErrorEffects {
         defaults: &RouteDefaults,
         own_backend: Option<&ObjectName>,
     ) -> Option<Arc<ErrorPages>> {
-        let statuses = self.statuses.as_ref().unwrap_or(&defaults.error_statuses);
+        let (statuses, own_backend) = match &self.statuses {
+            Some(own) => (own, own_backend),
+            None => (&defaults.error_statuses, None),
+        };
         if statuses.is_empty() {
             return None;
         }
-        let own_backend = own_backend.filter(|_| self.statuses.is_some());
         let service = own_backend.or(defaults.default_backend.as_ref());
         Some(Arc::new(ErrorPages {
             statuses: statuses.clone(),

@@ -27,8 +27,10 @@ use crate::guard_annotations;
 /// The API group of the Gateway API.
 pub const GROUP: &str = "gateway.networking.k8s.io";
 
+/// Identifies an object among those of all kinds.
 pub type ObjectKey = (Kind, ObjectName);
 
+/// An HTTPRoute, GRPCRoute, TLSRoute, TCPRoute or UDPRoute.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GatewayRoute {
     pub owner: Owner,
@@ -86,7 +88,7 @@ impl GatewayRoute {
             .annotated
             .as_ref()
             .map(|set| &set.host_effects.client_certificates);
-        certificates.is_some_and(|it| it.secret.is_some() || it.protection().is_some())
+        certificates.is_some_and(|stated| stated.secret.is_some() || stated.protection().is_some())
     }
 
     /// The names of its annotations.
@@ -174,6 +176,7 @@ pub struct ParentRef {
     pub port: Option<u16>,
 }
 
+/// An entry of `spec.rules`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GatewayRule {
     /// At least one.
@@ -188,6 +191,7 @@ pub struct GatewayRule {
     pub unsupported: Option<Box<str>>,
 }
 
+/// An entry of the `matches` of a rule.
 #[derive(Clone, Debug)]
 pub struct RuleMatch {
     pub kind: PathMatch,
@@ -274,18 +278,21 @@ impl Filters {
     }
 }
 
+/// An `ExternalAuth` filter, before its backend is resolved.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AuthFilterRef {
     pub backend: BackendRef,
     pub filter: Arc<AuthFilter>,
 }
 
+/// A `RequestMirror` filter.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MirrorFilter {
     pub backend: BackendRef,
     pub fraction: Fraction,
 }
 
+/// A `RequestRedirect` filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RedirectFilter {
     /// `scheme`; `None` keeps that of the request.
@@ -296,6 +303,7 @@ pub struct RedirectFilter {
     pub status: StatusCode,
 }
 
+/// The `path` of a redirect or rewrite, before it is applied to a match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PathFilter {
     Full(Box<str>),
@@ -312,6 +320,7 @@ impl PathFilter {
     }
 }
 
+/// An entry of `backendRefs`, or the `backendRef` of a filter.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BackendRef {
     pub group: Box<str>,
@@ -331,7 +340,11 @@ impl BackendRef {
 
     /// `None` if it is not a port of a Service.
     pub fn cluster(&self, by_service: bool) -> Option<ClusterKey> {
-        let port = ServicePortRef::Number(self.port.filter(|_| self.is_service())?);
+        if !self.is_service() {
+            return None;
+        }
+
+        let port = ServicePortRef::Number(self.port?);
         Some(ClusterKey {
             service: self.name.clone(),
             port,

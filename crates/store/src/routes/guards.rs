@@ -6,7 +6,7 @@ use portcullis_snapshot::backends::clusters::hash;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct NamedGuard {
     pub name: &'static str,
-    /// Of its value.
+    /// The digest of its value.
     pub digest: u64,
 }
 
@@ -17,7 +17,7 @@ impl NamedGuard {
         self.kind() == other.kind() && self.digest == other.digest
     }
 
-    /// The allowlist has two names.
+    /// The name by which guards are compared. The allowlist has two.
     pub(crate) fn kind(&self) -> &'static str {
         if self.name == "whitelist-source-range" {
             "allowlist-source-range"

@@ -3,6 +3,7 @@
 use super::{HostRules, Rule, RuleAction, ServiceBackend};
 use portcullis_base::few::Few;
 
+/// Lookups into the rules of a route set, computed once.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RuleIndex {
     /// The first rule of each backend, sorted by backend.
@@ -21,14 +22,16 @@ impl RuleIndex {
         let positions = hosts
             .iter()
             .enumerate()
-            .flat_map(|(host, it)| (0..it.rules.len()).map(move |rule| (host, rule)));
+            .flat_map(|(host, entry)| (0..entry.rules.len()).map(move |rule| (host, rule)));
         let mut by_backend: Vec<_> = positions
             .filter(|at| backend_at(hosts, *at).is_some())
             .collect();
         by_backend.sort_by_key(|at| backend_at(hosts, *at));
         by_backend.dedup_by_key(|at| backend_at(hosts, *at));
+
         let mut written: Vec<_> = (0..hosts.len()).collect();
         written.sort_by_key(|at| hosts.get(*at).map(|host| host.written_at));
+
         let rules = hosts.iter().flat_map(|host| &host.rules).chain(default);
         Self {
             by_backend: by_backend.into(),

@@ -9,6 +9,7 @@ use portcullis_tokens::rules::ClaimRules;
 
 use super::references::SecretNameError;
 
+/// The annotations `oidc-*`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StatedOidc {
     /// With the namespace of the object.

@@ -9,6 +9,7 @@ use portcullis_snapshot::routing::paths::patterns::{PathPattern, PatternError};
 /// Bytes of all regular expressions of an object.
 pub(crate) const MAX_PATTERN_TEXT: usize = 512 << 10;
 
+/// A path as a regular expression, or why it is none.
 pub type Parsed = Result<Arc<PathPattern>, PatternError>;
 
 /// The paths that [need an automaton](PathPattern::needs_automaton), sorted by their text.
@@ -25,7 +26,7 @@ impl PathPatterns {
     }
 }
 
-/// They follow from the rules of the set.
+/// Always equal: the patterns follow from the rules of the set, which are compared.
 impl PartialEq for PathPatterns {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -46,6 +47,7 @@ impl SharedPatterns {
             self.by_text.retain(|_, pattern| pattern.strong_count() > 0);
             self.sweep_at = 2 * self.by_text.len();
         }
+
         for (text, parsed) in &mut patterns.0 {
             let Ok(own) = parsed else { continue };
             match self.by_text.get(text).and_then(Weak::upgrade) {

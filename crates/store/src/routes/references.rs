@@ -5,6 +5,7 @@ use std::sync::Arc;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::{ObjectName, is_subdomain};
 
+/// An object that a route set depends on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
     pub kind: Kind,
@@ -20,6 +21,7 @@ pub enum Use {
     Routes,
 }
 
+/// Why an annotation cannot refer to an object. The message follows the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretNameError {
     #[error("is not a valid name")]
@@ -40,10 +42,15 @@ pub fn named_object(
     if !is_subdomain(name) {
         return Err(SecretNameError::Malformed);
     }
-    match other {
-        _ if *other == **namespace => Ok(ObjectName::new(namespace.clone(), name)),
-        _ if !allows_others => Err(SecretNameError::OtherNamespace),
-        _ if !is_subdomain(other) => Err(SecretNameError::Malformed),
-        _ => Ok(ObjectName::new(other, name)),
+    if *other == **namespace {
+        return Ok(ObjectName::new(namespace.clone(), name));
     }
+
+    if !allows_others {
+        return Err(SecretNameError::OtherNamespace);
+    }
+    if !is_subdomain(other) {
+        return Err(SecretNameError::Malformed);
+    }
+    Ok(ObjectName::new(other, name))
 }

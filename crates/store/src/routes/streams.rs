@@ -44,7 +44,7 @@ enum LineError {
     Service,
 }
 
-/// `data` is that of the ConfigMap `name`.
+/// Parses the `data` of the ConfigMap `name`. Invalid entries are reported and ignored.
 pub fn translate(
     name: &ObjectName,
     data: &BTreeMap<String, String>,
@@ -52,6 +52,7 @@ pub fn translate(
 ) -> StreamServices {
     let mut services = Vec::new();
     let mut diagnostics = Vec::new();
+
     for (port, service) in data {
         let about = |severity, reason, message: &str| {
             Diagnostic::new(
@@ -62,6 +63,7 @@ pub fn translate(
                 message,
             )
         };
+
         match StreamService::parse(port, service) {
             Ok(service) => {
                 if protocol == PortProtocol::Udp && (service.reads_header || service.sends_header) {
@@ -82,6 +84,7 @@ pub fn translate(
             }
         }
     }
+
     services.sort_by_key(|service| service.port);
     let mut by_backend: Box<[_]> = (0..services.len()).collect();
     by_backend.sort_by_key(|at| services.get(*at).map(|service| &service.backend));
@@ -139,38 +142,50 @@ impl StreamServices {
     }
 }
 
+fn port_number(text: &str) -> Option<u16> {
+    text.trim().parse().ok().filter(|port| *port > 0)
+}
+
+fn proxy_flag(text: Option<&str>) -> Result<bool, LineError> {
+    match text {
+        None | Some("") => Ok(false),
+        Some(text) if text.eq_ignore_ascii_case("PROXY") => Ok(true),
+        Some(_) => Err(LineError::Service),
+    }
+}
+
 impl StreamService {
     fn parse(port: &str, service: &str) -> Result<Self, LineError> {
-        let number = |text: &str| text.trim().parse::<u16>().ok().filter(|port| *port > 0);
         let mut parts = service.trim().split(':');
         let name = parts.next();
-        let to = parts.next();
+        let target_port = parts.next();
         let inwards = parts.next();
         let outwards = parts.next();
-        let flag = |text: Option<&str>| match text {
-            None | Some("") => Ok(false),
-            Some(text) if text.eq_ignore_ascii_case("PROXY") => Ok(true),
-            Some(_) => Err(LineError::Service),
-        };
+
         let (namespace, name) = name
             .and_then(|name| name.split_once('/'))
             .ok_or(LineError::Service)?;
-        let to = to.filter(|to| is_subdomain(to)).ok_or(LineError::Service)?;
+        let target_port = target_port
+            .filter(|target_port| is_subdomain(target_port))
+            .ok_or(LineError::Service)?;
         if !is_subdomain(namespace) || !is_subdomain(name) || parts.next().is_some() {
             return Err(LineError::Service);
         }
+
         Ok(Self {
             // Rejects leading zeros, because `022` would be a duplicate of `22`.
-            port: number(port)
+            port: port_number(port)
                 .filter(|number| number.to_string() == port)
                 .ok_or(LineError::Port)?,
             backend: ServiceBackend {
                 service: ObjectName::new(namespace, name),
-                port: number(to)
-                    .map_or_else(|| ServicePortRef::Name(to.into()), ServicePortRef::Number),
+                port: port_number(target_port).map_or_else(
+                    || ServicePortRef::Name(target_port.into()),
+                    ServicePortRef::Number,
+                ),
             },
-            reads_header: flag(inwards)?,
-            sends_header: flag(outwards)?,
+            reads_header: proxy_flag(inwards)?,
+            sends_header: proxy_flag(outwards)?,
         })
     }
 

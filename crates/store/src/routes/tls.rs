@@ -6,6 +6,7 @@ use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 
+/// All entries of `spec.tls`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsBindings {
     entries: Few<TlsBinding>,
@@ -30,13 +31,11 @@ impl FromIterator<TlsBinding> for TlsBindings {
         let mut by_host = Vec::with_capacity(entries.iter().map(|entry| entry.hosts.len()).sum());
         for (position, entry) in entries.iter().enumerate() {
             by_host.extend(entry.hosts.iter().map(|host| (host.clone(), position)));
-            by_host.extend(
-                entry
-                    .hosts
-                    .is_empty()
-                    .then_some((HostPattern::Any, position)),
-            );
+            if entry.hosts.is_empty() {
+                by_host.push((HostPattern::Any, position));
+            }
         }
+
         by_host.sort_unstable();
         by_host.dedup();
         Self {
@@ -54,6 +53,7 @@ impl Deref for TlsBindings {
     }
 }
 
+/// One entry of `spec.tls`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsBinding {
     /// Index in `spec.tls`.
@@ -77,6 +77,7 @@ impl TlsBinding {
     }
 }
 
+/// The certificate that an entry of `spec.tls` names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TlsSecret {
     /// The entry has no `secretName`: it requests the default certificate.

@@ -29,31 +29,34 @@ pub struct StatedToken {
 }
 
 impl StatedToken {
-    /// Each with whether it is an entry of `jwt-issuers`.
+    /// All issuers, each with whether it is an entry of `jwt-issuers`.
     pub fn issuers(&self) -> impl Iterator<Item = (&StatedIssuer, bool)> {
         let has_single = self.listed.is_empty() || self.single != StatedIssuer::default();
         has_single
             .then_some((&self.single, false))
             .into_iter()
-            .chain(self.listed.iter().map(|it| (it, true)))
+            .chain(self.listed.iter().map(|issuer| (issuer, true)))
     }
 }
 
+/// One issuer, with what its tokens must contain.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StatedIssuer {
     pub provider: StatedProvider,
-    /// Replace those of `provider`. More than one is a mistake.
+    /// These replace the keys of `provider`. More than one is a mistake.
     pub stored_keys: Vec<StoredKeys>,
     pub audiences: Option<Audiences>,
     pub required: ClaimRules,
 }
 
+/// An object that holds a key set.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StoredKeys {
     Secret(ObjectName),
     ConfigMap(ObjectName),
 }
 
+/// An identity provider, before its Secrets are read.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StatedProvider {
     /// Empty if it is not set.
