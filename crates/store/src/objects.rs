@@ -74,13 +74,14 @@ pub use secret::{
 };
 pub use service::{Service, ServiceKind, ServicePort};
 
+/// The parts of `metadata` that the gateway reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metadata {
     pub name: ObjectName,
     /// `metadata.creationTimestamp` in seconds since the Unix epoch. Objects without one sort as the youngest.
     pub created: Option<i64>,
     pub labels: BTreeMap<String, String>,
-    /// Empty for Secrets.
+    /// A Secret keeps only the few annotations that the gateway reads.
     pub annotations: BTreeMap<String, String>,
 }
 

@@ -1,3 +1,5 @@
+//! Decoding of Istio's AuthorizationPolicy. `compile` converts it into the form that is evaluated.
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -31,6 +33,7 @@ pub struct AuthorizationPolicy {
     pub refused: bool,
 }
 
+/// `spec.action`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum PolicyAction {
     #[default]
@@ -73,6 +76,7 @@ pub enum ClauseValues {
     Http(String, HttpValues),
 }
 
+/// An attribute of an HTTP request, and its values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HttpValues {
     Hosts(Vec<String>),
@@ -82,7 +86,7 @@ pub enum HttpValues {
     RemoteIps(Vec<IpNet>),
     /// `ISSUER/SUBJECT`.
     TokenPrincipals(Vec<String>),
-    /// With the path of the claim.
+    /// The path of a claim, and its values.
     Claim(Vec<Box<str>>, Vec<String>),
     /// SNI and the metadata of Envoy.
     Unsupported,
@@ -112,9 +116,11 @@ enum Attribute {
 struct Side {
     list: &'static str,
     term: &'static str,
-    /// With their negated names.
-    fields: &'static [(&'static str, &'static str, Attribute)],
+    fields: &'static [SideField],
 }
+
+/// The name of a field, the name of its negation, and the attribute that both compare.
+type SideField = (&'static str, &'static str, Attribute);
 
 const FROM: Side = Side {
     list: "from",
@@ -191,14 +197,11 @@ impl Decode for AuthorizationPolicy {
             ],
             diagnostics,
         );
-        let targets = decode_targets(
-            &spec,
-            &metadata.name.namespace,
-            !selector.is_empty(),
-            diagnostics,
-        );
-        let action = PolicyAction::decode(&spec, diagnostics);
+
         let namespace = &metadata.name.namespace;
+        let has_selector = !selector.is_empty();
+        let targets = decode_targets(&spec, namespace, has_selector, diagnostics);
+        let action = PolicyAction::decode(&spec, diagnostics);
         let mut rules = spec.list_of("rules", diagnostics, |rule, diagnostics| {
             Some(PolicyRule::decode(rule, namespace, diagnostics))
         });
@@ -206,7 +209,9 @@ impl Decode for AuthorizationPolicy {
             let message = "a DENY policy without rules has no effect";
             diagnostics.warning(&spec.member("rules"), Reason::NoRules, message);
         }
+
         let dry_run = is_dry_run(object, diagnostics);
+        // Without its invalid parts, a rule could match more or less than was meant, so none is kept.
         let refused = diagnostics.is_refused();
         if refused {
             rules.clear();
@@ -223,10 +228,11 @@ impl Decode for AuthorizationPolicy {
     }
 }
 
+/// Decodes `targetRef` or `targetRefs`. `None` if the policy has neither.
 pub(super) fn decode_targets(
     spec: &Field<'_>,
     namespace: &str,
-    is_selected: bool,
+    has_selector: bool,
     diagnostics: &mut Diagnostics,
 ) -> Option<Vec<Referent>> {
     let one = spec.get("targetRef");
@@ -235,24 +241,20 @@ pub(super) fn decode_targets(
     let has_several = several
         .as_ref()
         .is_some_and(|list| list.items(diagnostics).len() > 0);
-    if [is_selected, has_one, has_several]
-        .into_iter()
-        .filter(|is_given| *is_given)
-        .count()
-        > 1
-    {
+    let given = u8::from(has_selector) + u8::from(has_one) + u8::from(has_several);
+    if given > 1 {
         let message = "only one of selector, targetRef and targetRefs is allowed";
         diagnostics.error(spec, Reason::ConflictingTargets, message);
     }
+
     let decode = |item: &Field<'_>, diagnostics: &mut Diagnostics| {
         item.only(&["group", "kind", "name", "namespace"], diagnostics);
         decode_referent(item, "", namespace, diagnostics)
     };
-    match one {
-        Some(one) => Some(decode(&one, diagnostics).into_iter().collect()),
-        None => several
-            .filter(|_| has_several)
-            .map(|list| list.list(diagnostics, decode)),
+    match (one, several) {
+        (Some(one), _) => Some(decode(&one, diagnostics).into_iter().collect()),
+        (None, Some(list)) if has_several => Some(list.list(diagnostics, decode)),
+        (None, _) => None,
     }
 }
 
@@ -279,6 +281,7 @@ impl PolicyAction {
                 Self::Deny
             }
         };
+
         if spec.get("provider").is_some() != (action == Self::Custom) {
             let message = "provider is required for the action CUSTOM and not allowed for others";
             diagnostics.error(&spec.member("provider"), Reason::InvalidProvider, message);
@@ -287,7 +290,7 @@ impl PolicyAction {
     }
 }
 
-/// Manifests may have the value without quotes.
+/// Reads `istio.io/dry-run` from the document, because manifests may have it without quotes.
 fn is_dry_run(object: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
     let metadata = object.member("metadata");
     let annotations = metadata.member("annotations");
@@ -303,6 +306,7 @@ fn is_dry_run(object: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
         },
         other => other.shape().to_owned(),
     };
+
     let message = format!("expected true or false, found {found}: the policy is enforced");
     diagnostics.warning(&field, Reason::InvalidValue, message);
     false
@@ -331,6 +335,7 @@ impl Side {
         let Some(field) = rule.get(self.list) else {
             return Vec::new();
         };
+
         let terms = field.list(diagnostics, |entry, diagnostics| {
             Some(self.decode_term(entry, namespace, diagnostics))
         });
@@ -341,6 +346,7 @@ impl Side {
         terms
     }
 
+    /// Decodes one `source` or `operation` into a clause for each of its fields.
     fn decode_term(
         &self,
         entry: &Field<'_>,
@@ -355,19 +361,23 @@ impl Side {
             .flat_map(|(name, not_name, _)| [*name, *not_name])
             .collect();
         field.only(&names, diagnostics);
+
         let mut term = Term::new();
         for &(positive, negative, attribute) in self.fields {
             for (negated, name) in [(false, positive), (true, negative)] {
-                let values = field
-                    .get(name)
-                    .and_then(|it| attribute.decode(&it, name, namespace, diagnostics));
-                term.extend(values.map(|values| Clause { negated, values }));
+                if let Some(list) = field.get(name)
+                    && let Some(values) = attribute.decode(&list, name, namespace, diagnostics)
+                {
+                    term.push(Clause { negated, values });
+                }
             }
         }
+
         if term.is_empty() {
             let message = format!("the {} must have at least one field", self.term);
             diagnostics.error(&field, Reason::EmptyMatch, message);
         }
+
         let is_named = |clause: &Clause| {
             matches!(
                 clause.values,
@@ -384,6 +394,7 @@ impl Side {
     }
 }
 
+/// Decodes one entry of `when`.
 fn decode_when(entry: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Term {
     entry.only(&["key", "values", "notValues"], diagnostics);
     let field = entry.member("key");
@@ -394,32 +405,29 @@ fn decode_when(entry: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics
     };
     let key = key.unwrap_or_default();
     let Some(attribute) = attribute_of_key(key) else {
-        diagnostics.error(
-            &field,
-            Reason::UnknownKey,
-            format!("unknown condition {}", quoted(key)),
-        );
+        let message = format!("unknown condition {}", quoted(key));
+        diagnostics.error(&field, Reason::UnknownKey, message);
         return Term::new();
     };
+
     let mut term = Term::new();
     for (negated, name) in [(false, "values"), (true, "notValues")] {
-        let values = entry
-            .get(name)
-            .and_then(|it| attribute.decode(&it, key, namespace, diagnostics));
-        term.extend(values.map(|values| Clause { negated, values }));
+        if let Some(list) = entry.get(name)
+            && let Some(values) = attribute.decode(&list, key, namespace, diagnostics)
+        {
+            term.push(Clause { negated, values });
+        }
     }
+
     if term.is_empty() {
-        diagnostics.error(
-            &field,
-            Reason::EmptyMatch,
-            format!("{} needs values or notValues", quoted(key)),
-        );
+        let message = format!("{} needs values or notValues", quoted(key));
+        diagnostics.error(&field, Reason::EmptyMatch, message);
     }
     term
 }
 
 impl Attribute {
-    /// `name` is the name of the field. `None` if it has no values.
+    /// Parses the values in `field`, whose name or key is `name`. `None` if it has no values.
     fn decode(
         self,
         field: &Field<'_>,
@@ -430,39 +438,32 @@ impl Attribute {
         if field.items(diagnostics).len() == 0 {
             return None;
         }
+
         let text = |text: &str| Ok(text.to_owned());
         let account = |text: &str| service_account(text, namespace);
         Some(match self {
             Self::SourceIp => {
                 ClauseValues::SourceIps(values(field, diagnostics, Reason::InvalidAddress, network))
             }
-            Self::DestinationIp => ClauseValues::DestinationIps(values(
-                field,
-                diagnostics,
-                Reason::InvalidAddress,
-                network,
-            )),
-            Self::DestinationPort => ClauseValues::DestinationPorts(values(
-                field,
-                diagnostics,
-                Reason::InvalidPort,
-                port,
-            )),
+            Self::DestinationIp => {
+                let networks = values(field, diagnostics, Reason::InvalidAddress, network);
+                ClauseValues::DestinationIps(networks)
+            }
+            Self::DestinationPort => {
+                let ports = values(field, diagnostics, Reason::InvalidPort, port);
+                ClauseValues::DestinationPorts(ports)
+            }
             Self::Namespace => {
                 ClauseValues::Namespaces(values(field, diagnostics, Reason::InvalidValue, text))
             }
-            Self::Principal => ClauseValues::Principals(values(
-                field,
-                diagnostics,
-                Reason::InvalidPrincipal,
-                principal,
-            )),
-            Self::ServiceAccount => ClauseValues::ServiceAccounts(values(
-                field,
-                diagnostics,
-                Reason::InvalidServiceAccount,
-                account,
-            )),
+            Self::Principal => {
+                let principals = values(field, diagnostics, Reason::InvalidPrincipal, principal);
+                ClauseValues::Principals(principals)
+            }
+            Self::ServiceAccount => {
+                let accounts = values(field, diagnostics, Reason::InvalidServiceAccount, account);
+                ClauseValues::ServiceAccounts(accounts)
+            }
             Self::TrustDomain => {
                 ClauseValues::TrustDomains(values(field, diagnostics, Reason::InvalidValue, text))
             }
@@ -475,11 +476,8 @@ impl Attribute {
             | Self::Claim
             | Self::Unsupported => {
                 let texts = values(field, diagnostics, Reason::InvalidValue, text);
-                ClauseValues::Http(
-                    name.into(),
-                    self.http_values(name, texts)
-                        .unwrap_or(HttpValues::Unsupported),
-                )
+                let values = self.http_values(name, texts);
+                ClauseValues::Http(name.into(), values.unwrap_or(HttpValues::Unsupported))
             }
         })
     }
@@ -510,6 +508,7 @@ impl Attribute {
     }
 }
 
+/// Splits a key such as `request.auth.claims[realm][roles]` into the path of the claim.
 fn claim_path(key: &str) -> Option<Vec<Box<str>>> {
     let path = match key {
         "request.auth.audiences" => "aud",
@@ -530,8 +529,13 @@ fn values<T>(
 ) -> Vec<T> {
     list.list(diagnostics, |item, diagnostics| {
         let text = item.some_text(diagnostics)?;
-        let refuse = |why| diagnostics.error(item, reason, format!("{} {why}", quoted(text)));
-        parse(text).map_err(refuse).ok()
+        match parse(text) {
+            Ok(value) => Some(value),
+            Err(why) => {
+                diagnostics.error(item, reason, format!("{} {why}", quoted(text)));
+                None
+            }
+        }
     })
 }
 

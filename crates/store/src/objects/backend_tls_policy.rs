@@ -22,6 +22,7 @@ pub struct BackendTlsPolicy {
     pub not_understood: Option<Box<str>>,
 }
 
+/// An entry of `targetRefs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PolicyTarget {
     pub object: Referent,
@@ -41,6 +42,12 @@ impl BackendTlsPolicy {
     }
 }
 
+fn decode_alt_name(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<ExpectedName> {
+    Some(match item.text_of("type", diagnostics) {
+        Some("URI") => ExpectedName::Uri(item.member("uri").some_text(diagnostics)?.into()),
+        _ => ExpectedName::Host(item.member("hostname").some_text(diagnostics)?.into()),
+    })
+}
 impl Decode for BackendTlsPolicy {
     fn decode(
         metadata: Metadata,
@@ -57,23 +64,15 @@ impl Decode for BackendTlsPolicy {
                 section: section.map(str::to_owned),
             })
         });
+
         let validation = spec.member("validation");
         let authorities =
             validation.list_of("caCertificateRefs", diagnostics, |item, diagnostics| {
                 decode_authority(item, &namespace, diagnostics)
             });
-        let names = validation.list_of("subjectAltNames", diagnostics, |item, diagnostics| {
-            let is_uri = item.text_of("type", diagnostics) == Some("URI");
-            let value = item
-                .member(if is_uri { "uri" } else { "hostname" })
-                .some_text(diagnostics)?;
-            Some(if is_uri {
-                ExpectedName::Uri(value.into())
-            } else {
-                ExpectedName::Host(value.into())
-            })
-        });
+        let names = validation.list_of("subjectAltNames", diagnostics, decode_alt_name);
         let known = validation.text_of("wellKnownCACertificates", diagnostics);
+
         Some(Self {
             generation: super::gateway::generation(object),
             metadata,

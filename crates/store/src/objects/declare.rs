@@ -10,6 +10,7 @@ macro_rules! objects {
             $(, route $traffic:ident)? $(, stored $module:ident)?;
         )+
     ) => {
+        /// A decoded object of any kind.
         #[derive(Clone, Debug)]
         pub enum Object {
             $($indexed($indexed_type),)+
@@ -23,10 +24,10 @@ macro_rules! objects {
         impl Object {
             fn identity(&self) -> (Kind, &Metadata) {
                 match self {
-                    $(Self::$indexed(it) => (Kind::$indexed, &it.metadata),)+
+                    $(Self::$indexed(object) => (Kind::$indexed, &object.metadata),)+
                     $($(Self::$kind($module) => (Kind::$kind, &$module.metadata),)?)+
-                    Self::GatewayRoute(it) => (it.route.owner.kind, &it.metadata),
-                    Self::ReadyPolicy(it) => (Kind::Authorization, &it.metadata),
+                    Self::GatewayRoute(object) => (object.route.owner.kind, &object.metadata),
+                    Self::ReadyPolicy(object) => (Kind::Authorization, &object.metadata),
                     Self::UnreadablePolicy(kind, metadata) => (*kind, metadata),
                 }
             }

@@ -13,6 +13,7 @@ pub struct EndpointSlice {
     pub endpoints: Vec<SliceEndpoint>,
 }
 
+/// An entry of `ports`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndpointPort {
     /// Name of the Service port; `None` if the Service has a single port without a name.
@@ -23,6 +24,7 @@ pub struct EndpointPort {
     pub app_protocol: Option<String>,
 }
 
+/// An entry of `endpoints`, usually one pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SliceEndpoint {
     pub addresses: Vec<IpAddr>,
@@ -49,11 +51,13 @@ impl Decode for EndpointSlice {
             diagnostics.error(&field, Reason::UnsupportedAddressType, message);
             return None;
         }
+
         let service = metadata.labels.get(SERVICE_NAME).cloned();
         if service.is_none() {
             let message = format!("the EndpointSlice has no label {SERVICE_NAME} and is ignored");
             diagnostics.warning(object, Reason::NoService, message);
         }
+
         let ports = object.list_of("ports", diagnostics, EndpointPort::decode);
         let endpoints = object.list_of("endpoints", diagnostics, SliceEndpoint::decode);
         Some(Self {
@@ -68,7 +72,7 @@ impl Decode for EndpointSlice {
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 impl EndpointPort {
-    /// `None` for protocols other than TCP.
+    /// `None` for an invalid port, or a protocol other than TCP and UDP.
     fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
         let protocol = decode_protocol(item, diagnostics)?;
         let port = match item.get("port") {
@@ -97,15 +101,18 @@ impl SliceEndpoint {
             );
             return None;
         }
+
         let conditions = item.get("conditions");
         let condition =
             |key, diagnostics: &mut Diagnostics| conditions.as_ref()?.get(key)?.bool(diagnostics);
         let ready = condition("ready", diagnostics).unwrap_or(true);
+
         let hints = item.member("hints");
         let zone = |hint: &Field<'_>, diagnostics: &mut Diagnostics| {
             hint.text_of("name", diagnostics).map(str::to_owned)
         };
         let zones = hints.list_of("forZones", diagnostics, zone);
+
         Some(Self {
             zones,
             addresses,

@@ -10,16 +10,22 @@ pub const MAX_PARENTS: usize = 256;
 
 /// The message about an object whose lists are too long to be decoded.
 pub fn excess(kind: Kind, object: &Element<'_>) -> Option<String> {
-    let spec = object
-        .get("spec")
-        .filter(|_| kind == Kind::Ingress || kind.is_route())?;
+    if kind != Kind::Ingress && !kind.is_route() {
+        return None;
+    }
+
+    let spec = object.get("spec")?;
     if spec.items_at(["parentRefs"]).len() > MAX_PARENTS {
         return Some(format!(
             "the route exceeds the limit of {MAX_PARENTS} parentRefs: split it"
         ));
     }
+
     let entries = entries(spec);
-    let limit = (entries > MAX_ENTRIES).then(|| MAX_ENTRIES * spec.size().div_ceil(BYTES))?;
+    if entries <= MAX_ENTRIES {
+        return None;
+    }
+    let limit = MAX_ENTRIES * spec.size().div_ceil(BYTES);
     (entries > limit)
         .then(|| format!("the object exceeds the limit of {limit} entries in its lists: split it"))
 }

@@ -37,13 +37,17 @@ impl<'a> Field<'a> {
         }
     }
 
+    fn child(&'a self, step: Step<'a>, element: &'a Element<'a>) -> Self {
+        Self {
+            element,
+            step,
+            parent: Some(self),
+        }
+    }
+
     /// `None` if the value is missing or null.
     pub fn get(&'a self, key: &'a str) -> Option<Field<'a>> {
-        self.element.get(key).map(|element| Field {
-            element,
-            step: Step::Key(key),
-            parent: Some(self),
-        })
+        Some(self.child(Step::Key(key), self.element.get(key)?))
     }
 
     /// As [`get`](Self::get), and reports a missing value with `message`.
@@ -63,11 +67,7 @@ impl<'a> Field<'a> {
     /// Null if the value is missing. For diagnostics about a missing field.
     pub fn member(&'a self, key: &'a str) -> Field<'a> {
         const MISSING: &Element<'static> = &Element::Null;
-        Field {
-            element: self.element.get(key).unwrap_or(MISSING),
-            step: Step::Key(key),
-            parent: Some(self),
-        }
+        self.child(Step::Key(key), self.element.get(key).unwrap_or(MISSING))
     }
 
     /// For fields with several allowed types.
@@ -89,18 +89,10 @@ impl<'a> Field<'a> {
                 &[]
             }
         };
+
         entries
             .iter()
-            .map(|(key, element)| {
-                (
-                    &**key,
-                    Field {
-                        element,
-                        step: Step::Key(key),
-                        parent: Some(self),
-                    },
-                )
-            })
+            .map(|(key, element)| (&**key, self.child(Step::Key(key), element)))
             .filter(move |(_, field)| with_null || *field.element != Element::Null)
     }
 
@@ -116,11 +108,10 @@ impl<'a> Field<'a> {
                 &[]
             }
         };
-        items.iter().enumerate().map(|(at, element)| Field {
-            element,
-            step: Step::Item(at),
-            parent: Some(self),
-        })
+        items
+            .iter()
+            .enumerate()
+            .map(|(at, element)| self.child(Step::Item(at), element))
     }
 
     /// Decodes the items of a list, without those that `decode` rejects. In strict mode, null items are errors: an
@@ -178,8 +169,9 @@ impl<'a> Field<'a> {
         let text = self.text(diagnostics)?;
         if text.is_empty() {
             diagnostics.error(self, Reason::InvalidValue, "the value must not be empty");
+            return None;
         }
-        Some(text).filter(|text| !text.is_empty())
+        Some(text)
     }
 
     pub fn bool(&self, diagnostics: &mut Diagnostics) -> Option<bool> {
@@ -194,17 +186,15 @@ impl<'a> Field<'a> {
 
     pub fn address(&self, diagnostics: &mut Diagnostics) -> Option<IpAddr> {
         let text = self.text(diagnostics)?;
-        let report = |_| {
-            diagnostics.error(
-                self,
-                Reason::InvalidAddress,
-                format!("{} is not an IP address", quoted(text)),
-            )
-        };
-        text.parse().map_err(report).ok()
+        let address = text.parse().ok();
+        if address.is_none() {
+            let message = format!("{} is not an IP address", quoted(text));
+            diagnostics.error(self, Reason::InvalidAddress, message);
+        }
+        address
     }
 
-    /// From 1 to 65535.
+    /// A port number from 1 to 65535.
     pub fn port(&self, diagnostics: &mut Diagnostics) -> Option<u16> {
         match self.element {
             Element::Integer(number) => {
@@ -230,7 +220,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Also `true` if the value is missing.
+    /// Whether the value is null or missing.
     pub fn is_null(&self) -> bool {
         *self.element == Element::Null
     }
@@ -255,20 +245,18 @@ impl<'a> Field<'a> {
     /// Reports unknown keys, which are mostly typing errors.
     pub fn only(&'a self, known: &[&str], diagnostics: &mut Diagnostics) {
         for (key, field) in self.entries(diagnostics) {
-            if !known.contains(&key) {
-                let advice = (!diagnostics.is_strict && diagnostics.has_room())
-                    .then(|| field_advice(key, known));
-                let known = known.join(", ");
-                if diagnostics.is_strict {
-                    let message = format!("unknown field; expected one of {known}");
-                    diagnostics.error(&field, Reason::UnknownField, message)
-                } else {
-                    let advice = advice
-                        .flatten()
-                        .unwrap_or_else(|| format!("expected one of {known}"));
-                    let message = format!("unknown field, which is ignored; {advice}");
-                    diagnostics.warning(&field, Reason::UnknownField, message)
-                }
+            if known.contains(&key) {
+                continue;
+            }
+
+            let expected = || format!("expected one of {}", known.join(", "));
+            if diagnostics.is_strict {
+                let message = format!("unknown field; {}", expected());
+                diagnostics.error(&field, Reason::UnknownField, message);
+            } else if diagnostics.has_room() {
+                let advice = field_advice(key, known).unwrap_or_else(expected);
+                let message = format!("unknown field, which is ignored; {advice}");
+                diagnostics.warning(&field, Reason::UnknownField, message);
             }
         }
     }
@@ -317,7 +305,9 @@ impl Diagnostics {
 
     /// Further problems belong to no object.
     pub fn leave(&mut self) {
-        (self.object, self.is_strict, self.is_refused) = (None, false, false);
+        self.object = None;
+        self.is_strict = false;
+        self.is_refused = false;
     }
 
     /// From now on, an error in any field makes the object invalid.
@@ -340,21 +330,24 @@ impl Diagnostics {
     }
 
     /// Adds to the last error that the whole object is unusable.
-    pub(super) fn object_stays(&mut self) {
-        let about = self.object.as_ref();
-        let last = self
-            .list
-            .last_mut()
-            .filter(|it| it.severity == Severity::Error && it.object.as_ref() == about);
-        if let Some(last) = last {
+    pub(super) fn explain_unusable_object(&mut self) {
+        let Some(last) = self.list.last_mut() else {
+            return;
+        };
+        if last.severity != Severity::Error || last.object != self.object {
+            return;
+        }
+
+        last.message
+            .push_str("; the last valid version of the object stays in use, if there is one");
+        if let Some(object) = &self.object
+            && matches!(
+                object.kind,
+                Kind::Ingress | Kind::HttpRoute | Kind::GrpcRoute
+            )
+        {
             last.message
-                .push_str("; the last valid version of the object stays in use, if there is one");
-            if about.is_some_and(|it| {
-                matches!(it.kind, Kind::Ingress | Kind::HttpRoute | Kind::GrpcRoute)
-            }) {
-                last.message
-                    .push_str(". Otherwise the paths that it names get 503");
-            }
+                .push_str(". Otherwise the paths that it names get 503");
         }
     }
 
@@ -372,6 +365,7 @@ impl Diagnostics {
             (Element::List(_), "a mapping") => ": remove the dashes in front of its entries",
             _ => "",
         };
+
         let message = format!(
             "expected {expected}, found {}{advice}",
             field.element.shape()

@@ -1,3 +1,5 @@
+//! Decoding of GatewayClasses, Gateways and ListenerSets.
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -57,11 +59,12 @@ pub struct Gateway {
     pub for_routes: Option<ForRoutes>,
 }
 
+/// The annotations that a Gateway passes on to its routes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ForRoutes {
     /// The annotations, as a route set without rules.
     pub annotated: Arc<RouteSet>,
-    /// Those that a route can override, with their values.
+    /// The annotations that a route can override, with their values.
     pub defaults: Box<[(&'static str, Box<str>)]>,
 }
 
@@ -77,16 +80,15 @@ impl ForRoutes {
             annotations: selected.annotations,
             ..metadata.clone()
         };
+
         let mut set = annotated::read_all(&owner, &metadata);
         if let Some(name) = selected.refusal {
             Arc::make_mut(&mut set.effects).refusal = Some(Cause::Annotation(name));
-            set.guards = set
-                .guards
-                .iter()
-                .copied()
-                .chain([NamedGuard { name, digest: 0 }])
-                .collect();
+            // What closes the routes counts as a guard when versions are compared.
+            let guard = NamedGuard { name, digest: 0 };
+            set.guards = set.guards.iter().copied().chain([guard]).collect();
         }
+
         set.diagnostics = selected
             .diagnostics
             .into_iter()
@@ -106,6 +108,7 @@ pub struct FrontendTls {
     per_port: BTreeMap<u16, Option<ClientValidation>>,
 }
 
+/// The CAs whose client certificates a port accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientValidation {
     pub authorities: Vec<Referent>,
@@ -130,6 +133,18 @@ pub struct RequestedAddress {
     pub value: Option<String>,
 }
 
+impl RequestedAddress {
+    fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
+        let kind = item.text_of("type", diagnostics).unwrap_or("IPAddress");
+        let value = item.text_of("value", diagnostics);
+        Some(Self {
+            kind: kind.to_owned(),
+            value: value.filter(|value| !value.is_empty()).map(str::to_owned),
+        })
+    }
+}
+
+/// An entry of `spec.listeners`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListenerSpec {
     pub name: String,
@@ -146,6 +161,7 @@ pub struct ListenerSpec {
     pub not_understood: Option<Box<str>>,
 }
 
+/// The `tls` section of a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerTls {
     pub is_passthrough: bool,
@@ -195,7 +211,9 @@ impl Decode for GatewayClass {
 impl Gateway {
     /// The annotations that apply to its routes.
     pub fn annotated(&self) -> Option<&Arc<RouteSet>> {
-        self.for_routes.as_ref().map(|it| &it.annotated)
+        self.for_routes
+            .as_ref()
+            .map(|for_routes| &for_routes.annotated)
     }
 
     pub fn requested_addresses(&self) -> impl Iterator<Item = &str> {
@@ -218,28 +236,23 @@ impl Decode for Gateway {
             .to_owned();
         let namespace = metadata.name.namespace.clone();
         let listeners = decode_listeners(&spec, &namespace, None, diagnostics);
-        let requested = spec.list_of("addresses", diagnostics, |item, diagnostics| {
-            let kind = item.text_of("type", diagnostics).unwrap_or("IPAddress");
-            let value = item.text_of("value", diagnostics);
-            let value = value.filter(|value| !value.is_empty()).map(str::to_owned);
-            Some(RequestedAddress {
-                kind: kind.to_owned(),
-                value,
-            })
-        });
+
+        let requested = spec.list_of("addresses", diagnostics, RequestedAddress::decode);
         let status = object.member("status");
         let assigned = status.list_of("addresses", diagnostics, |item, _| {
             item.element().text_at(["value"])?.parse().ok()
         });
+
         let infrastructure = spec.member("infrastructure");
         let has_parameters = infrastructure.get("parametersRef").is_some();
-        let sets = spec.get("allowedListeners");
-        let sets = sets.map_or(AllowedNamespaces::None, |sets| {
-            decode_namespaces(&sets, "None", diagnostics)
-        });
+        let sets = match spec.get("allowedListeners") {
+            Some(allowed) => decode_namespaces(&allowed, "None", diagnostics),
+            None => AllowedNamespaces::None,
+        };
         let tls = spec.member("tls");
         let backend = tls.member("backend");
         let client_certificate = backend.get("clientCertificateRef");
+
         Some(Self {
             for_routes: ForRoutes::read(&metadata),
             metadata,
@@ -301,13 +314,14 @@ impl ListenerSpec {
         let name = item.member("name").some_text(diagnostics)?.to_owned();
         let port = item.member("port").port(diagnostics)?;
         let protocol = item.member("protocol").some_text(diagnostics)?.to_owned();
-        let host = match item
-            .get("hostname")
-            .filter(|_| !matches!(&*protocol, "TCP" | "UDP"))
-        {
-            Some(field) => decode_host(&field, diagnostics)?,
-            None => HostPattern::Any,
+        // TCP and UDP carry no name, so their hostname is ignored.
+        let host = match item.get("hostname") {
+            Some(field) if !matches!(&*protocol, "TCP" | "UDP") => {
+                decode_host(&field, diagnostics)?
+            }
+            _ => HostPattern::Any,
         };
+
         let tls = item.get("tls").map(|tls| ListenerTls {
             is_passthrough: tls.text_of("mode", diagnostics) == Some("Passthrough"),
             certificates: tls.list_of("certificateRefs", diagnostics, |item, diagnostics| {
@@ -316,6 +330,7 @@ impl ListenerSpec {
             allows_default: tls.member("options").element().get_str(DEFAULT_CERTIFICATE)
                 == Some("true"),
         });
+
         let allowed = item.member("allowedRoutes");
         let kinds = allowed.list_of("kinds", diagnostics, |item, diagnostics| {
             let group = item.text_of("group", diagnostics).unwrap_or(GROUP);
@@ -325,13 +340,14 @@ impl ListenerSpec {
             ))
         });
         let namespaces = decode_namespaces(&allowed, "Same", diagnostics);
-        let (filters, phases) = (
-            auth_filter::of_listener(item, namespace),
-            item.member("filters"),
-        );
+
+        // An invalid filter closes the listener, like an unknown field.
+        let filters = auth_filter::of_listener(item, namespace);
+        let phases = item.member("filters");
         for filter in phases.member("requests").items(&mut Diagnostics::new()) {
             auth_filter::check_size(&filter, diagnostics);
         }
+
         Some(Self {
             name,
             host,
@@ -346,7 +362,7 @@ impl ListenerSpec {
     }
 }
 
-/// `not_understood` closes all of them.
+/// Decodes `spec.listeners`. `not_understood` closes all of them.
 fn decode_listeners(
     spec: &Field<'_>,
     namespace: &str,
@@ -356,19 +372,23 @@ fn decode_listeners(
     let Some(list) = spec.get("listeners") else {
         return Box::default();
     };
+
+    let mut listeners = Vec::new();
     let mut names = BTreeSet::new();
-    list.items(diagnostics)
-        .filter_map(|item| {
-            let mut listener = ListenerSpec::decode(&item, namespace, diagnostics)?;
-            listener.not_understood = listener.not_understood.or(not_understood.map(Into::into));
-            if !names.insert(listener.name.clone()) {
-                let message = "another listener has the same name: rename this one";
-                diagnostics.error(&item, Reason::InvalidName, message);
-                return None;
-            }
-            Some(Arc::new(listener))
-        })
-        .collect()
+    for item in list.items(diagnostics) {
+        let Some(mut listener) = ListenerSpec::decode(&item, namespace, diagnostics) else {
+            continue;
+        };
+        if !names.insert(listener.name.clone()) {
+            let message = "another listener has the same name: rename this one";
+            diagnostics.error(&item, Reason::InvalidName, message);
+            continue;
+        }
+
+        listener.not_understood = listener.not_understood.or(not_understood.map(Into::into));
+        listeners.push(Arc::new(listener));
+    }
+    listeners.into()
 }
 
 impl FrontendTls {
@@ -386,35 +406,37 @@ impl FrontendTls {
         namespace: &str,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
-        let validation = |tls: Field<'_>, diagnostics: &mut Diagnostics| {
-            let validation = tls.get("validation")?;
-            let authorities =
-                validation.list_of("caCertificateRefs", diagnostics, |item, diagnostics| {
-                    decode_authority(item, namespace, diagnostics)
-                });
-            let is_optional =
-                validation.element().text_at(["mode"]) == Some("AllowInsecureFallback");
-            Some(ClientValidation {
-                authorities,
-                is_optional,
-            })
-        };
         let mut per_port = BTreeMap::new();
         if let Some(list) = frontend.get("perPort") {
             for item in list.items(diagnostics) {
-                per_port.insert(
-                    item.member("port").port(diagnostics)?,
-                    validation(item.member("tls"), diagnostics),
-                );
+                let port = item.member("port").port(diagnostics)?;
+                let tls = item.member("tls");
+                per_port.insert(port, ClientValidation::decode(&tls, namespace, diagnostics));
             }
         }
+
         Some(Self {
-            default: validation(frontend.member("default"), diagnostics),
+            default: ClientValidation::decode(&frontend.member("default"), namespace, diagnostics),
             per_port,
         })
     }
 }
 
+impl ClientValidation {
+    fn decode(tls: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Option<Self> {
+        let validation = tls.get("validation")?;
+        let authorities =
+            validation.list_of("caCertificateRefs", diagnostics, |item, diagnostics| {
+                decode_authority(item, namespace, diagnostics)
+            });
+        Some(Self {
+            authorities,
+            is_optional: validation.element().text_at(["mode"]) == Some("AllowInsecureFallback"),
+        })
+    }
+}
+
+/// An unknown value or an invalid selector allows no namespace.
 fn decode_namespaces(
     allowed: &Field<'_>,
     default: &str,

@@ -6,6 +6,7 @@
 use super::{Diagnostics, Element, Field, Kind};
 use Shape::{Bool, Elsewhere, Harmless, Labels, List, Map, Number, OneOf, Only, Text, Unsupported};
 
+/// The expected type of a field.
 pub(super) enum Shape {
     Text,
     Number,
@@ -61,25 +62,38 @@ fn message(problems: &[String]) -> Option<Box<str>> {
     (!all.is_empty()).then(|| all.join(", ").into())
 }
 
+/// Adds a message for each deviation of `field` from `shape`. It stops one past [`MAX_NAMED`],
+/// which is enough to say "and more".
 fn collect(field: &Field<'_>, shape: &Shape, problems: &mut Vec<String>) {
     if problems.len() > MAX_NAMED {
         return;
     }
+
     let unused = &mut Diagnostics::new();
     match (shape, field.element()) {
+        // These values are accepted.
         (Harmless, _) | (_, Element::Null) | (Elsewhere, Element::List(_)) => {}
         (Text, Element::String(_)) | (Number, Element::Integer(_)) | (Bool, Element::Bool(_)) => {}
         (OneOf(values), Element::String(value)) if values.contains(&&**value) => {}
         (Unsupported | Only(_), element) if is_empty(element) => {}
         (Only(key), element @ Element::Map(entries))
             if entries.len() == 1 && matches!(element.get_str(key), Some("true" | "false")) => {}
-        (List(item), Element::List(_)) => field.items(unused).for_each(|it| match it.is_null() {
-            true if problems.len() <= MAX_NAMED => problems.push(format!("{it} is null")),
-            _ => collect(&it, item, problems),
-        }),
-        (Labels, Element::Map(_)) => field
-            .entries(unused)
-            .for_each(|(_, it)| collect(&it, &Text, problems)),
+
+        // Collections are checked member by member.
+        (List(item_shape), Element::List(_)) => {
+            for item in field.items(unused) {
+                if item.is_null() && problems.len() <= MAX_NAMED {
+                    problems.push(format!("{item} is null"));
+                } else {
+                    collect(&item, item_shape, problems);
+                }
+            }
+        }
+        (Labels, Element::Map(_)) => {
+            for (_, value) in field.entries(unused) {
+                collect(&value, &Text, problems);
+            }
+        }
         (Map(known), Element::Map(_)) => {
             for (key, member) in field.entries(unused) {
                 match known.iter().find(|(name, _)| *name == key) {
@@ -91,6 +105,7 @@ fn collect(field: &Field<'_>, shape: &Shape, problems: &mut Vec<String>) {
                 }
             }
         }
+
         (Unsupported | Only(_), _) => problems.push(format!("{field} is not supported")),
         (OneOf(values), _) => problems.push(format!("{field} is not one of {}", values.join("/"))),
         (Text, _) => problems.push(format!("{field} is not a string")),
@@ -101,7 +116,7 @@ fn collect(field: &Field<'_>, shape: &Shape, problems: &mut Vec<String>) {
     }
 }
 
-/// Also `true` for a mapping of empty lists.
+/// Whether a value has no content. That includes a mapping of empty lists.
 fn is_empty(element: &Element<'_>) -> bool {
     let is_nothing =
         |element: &Element<'_>| *element == Element::Null || *element == Element::List(Vec::new());

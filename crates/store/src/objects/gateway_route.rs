@@ -16,6 +16,7 @@ mod values;
 use filters::{FilterContext, decode_backend, decode_filters};
 use matches::PatternText;
 use portcullis_base::diagnostics::Reason;
+use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::paths::PathMatch;
 use values::list;
 
@@ -26,6 +27,7 @@ use crate::near_misses::words::literal_path;
 use crate::routes::Owner;
 use crate::routes::gateway::{Filters, GatewayRoute, GatewayRule, ParentRef, RuleMatch};
 
+/// A decoded route of any kind.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RouteObject {
     pub metadata: Metadata,
@@ -44,13 +46,8 @@ impl RouteObject {
             diagnostics.error(object, Reason::MissingField, message);
             return None;
         };
-        let mut hosts = items(&spec, "hostnames", diagnostics, decode_host);
-        let mut seen = ahash::HashSet::default();
-        hosts.retain(|host| seen.insert(host.clone()));
-        let has_hosts = spec.get("hostnames").is_some_and(|list| !is_empty(&list));
-        if has_hosts && hosts.is_empty() {
-            return None;
-        }
+
+        let hosts = decode_hostnames(&spec, diagnostics)?;
         let parents = items(&spec, "parentRefs", diagnostics, decode_parent);
         let patterns = PatternText::default();
         let rule = |item: &Field<'_>, diagnostics: &mut Diagnostics| {
@@ -63,6 +60,7 @@ impl RouteObject {
             ))
         };
         let mut rules = spec.list_of("rules", diagnostics, rule);
+
         let owner = Owner {
             kind,
             name: metadata.name.clone(),
@@ -70,6 +68,7 @@ impl RouteObject {
         };
         let annotated = annotated::read(&owner, &metadata);
         let has_guard = annotated.as_ref().is_some_and(|set| !set.guards.is_empty());
+
         if let Some(problems) = check_object(object, fields::route(kind)) {
             // The unknown field may be its misspelled `spec`, `parentRefs` or `rules`. It would then close too little.
             let is_guarded = has_guard || rules.iter().any(|rule| rule.filters.guard.is_some());
@@ -77,37 +76,22 @@ impl RouteObject {
                 diagnostics.error(&spec, Reason::UnsupportedValue, problems);
                 return None;
             }
+
             let message = format!("{problems}; all requests of the route get 500");
             diagnostics.error(&spec, Reason::UnsupportedValue, message);
-            // The requests would otherwise go to a route with a wider hostname.
-            if rules.is_empty() {
-                rules.push(GatewayRule {
-                    matches: all_paths(),
-                    ..GatewayRule::default()
-                });
-            }
-            rules
-                .iter_mut()
-                .for_each(|rule| rule.unsupported = Some(problems.clone()));
+            close_all_rules(&mut rules, &problems);
         }
+
+        // A closed rule with a guard must get all requests that it could have matched. Otherwise
+        // an open rule would serve them.
         let covered = PatternText::default();
         for (rule, written) in rules.iter_mut().zip(spec.element().items_at(["rules"])) {
             if rule.unsupported.is_some() && (has_guard || rule.filters.guard.is_some()) {
-                let matches = covering::of_rule(kind, written, &covered);
-                rule.matches = if matches.is_empty() {
-                    all_paths()
-                } else {
-                    matches.into()
-                };
+                rule.matches = or_all_paths(covering::of_rule(kind, written, &covered));
             }
         }
-        if let Some(field) = spec
-            .get("useDefaultGateways")
-            .filter(|_| spec.element().get_str("useDefaultGateways") != Some("None"))
-        {
-            let message = "useDefaultGateways has no effect: use parentRefs";
-            diagnostics.warning(&field, Reason::UnsupportedValue, message);
-        }
+        warn_about_default_gateways(&spec, diagnostics);
+
         let route = GatewayRoute {
             annotated,
             owner,
@@ -118,6 +102,42 @@ impl RouteObject {
             pattern_text: patterns.length().max(covered.length()),
         };
         Some(Self { metadata, route })
+    }
+}
+
+/// Decodes `spec.hostnames` without duplicates. `None` if all are invalid, because an empty list
+/// would mean every host.
+fn decode_hostnames(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Vec<HostPattern>> {
+    let mut hosts = items(spec, "hostnames", diagnostics, decode_host);
+    let mut seen = ahash::HashSet::default();
+    hosts.retain(|host| seen.insert(host.clone()));
+
+    let has_hosts = spec.get("hostnames").is_some_and(|list| !is_empty(&list));
+    if has_hosts && hosts.is_empty() {
+        return None;
+    }
+    Some(hosts)
+}
+
+fn close_all_rules(rules: &mut Vec<GatewayRule>, problems: &str) {
+    // Without a rule, the requests would go to a route with a wider hostname.
+    if rules.is_empty() {
+        rules.push(GatewayRule {
+            matches: all_paths(),
+            ..GatewayRule::default()
+        });
+    }
+    for rule in rules {
+        rule.unsupported = Some(problems.into());
+    }
+}
+
+fn warn_about_default_gateways(spec: &Field<'_>, diagnostics: &mut Diagnostics) {
+    if let Some(field) = spec.get("useDefaultGateways")
+        && spec.element().get_str("useDefaultGateways") != Some("None")
+    {
+        let message = "useDefaultGateways has no effect: use parentRefs";
+        diagnostics.warning(&field, Reason::UnsupportedValue, message);
     }
 }
 
@@ -141,6 +161,15 @@ fn all_paths() -> Box<[RuleMatch]> {
     [RuleMatch::new(PathMatch::Prefix, "/")].into()
 }
 
+/// A rule without matches applies to all paths.
+fn or_all_paths(matches: Vec<RuleMatch>) -> Box<[RuleMatch]> {
+    if matches.is_empty() {
+        all_paths()
+    } else {
+        matches.into()
+    }
+}
+
 fn is_empty(list: &Field<'_>) -> bool {
     matches!(list.element(), Element::List(items) if items.is_empty())
 }
@@ -159,6 +188,20 @@ fn decode_parent(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Pare
     })
 }
 
+/// Warns about paths that look like patterns, but are compared as text.
+fn warn_about_literal_paths(matches: &Field<'_>, diagnostics: &mut Diagnostics) {
+    for matched in list(matches) {
+        let path = matched.member("path");
+        if let Some(text) = path.element().get_str("value")
+            && path.element().get_str("type") != Some("RegularExpression")
+            && let Some(message) = literal_path(text, "use the type RegularExpression")
+        {
+            diagnostics.warning(&path, Reason::LiteralPath, message);
+        }
+    }
+}
+
+/// Always returns a rule. An invalid one has `unsupported` set, and answers its requests with 500.
 fn decode_rule(
     kind: Kind,
     item: &Field<'_>,
@@ -168,24 +211,18 @@ fn decode_rule(
 ) -> GatewayRule {
     let mut rule = GatewayRule::default();
     let listed = item.member("matches");
-    rule.matches = list(&listed)
-        .map(|item| matches::decode(kind, &item, patterns, &mut rule.unsupported))
-        .collect();
-    for matched in list(&listed) {
-        let path = matched.member("path");
-        let text = path
-            .element()
-            .get_str("value")
-            .filter(|_| path.element().get_str("type") != Some("RegularExpression"));
-        if let Some(message) =
-            text.and_then(|text| literal_path(text, "use the type RegularExpression"))
-        {
-            diagnostics.warning(&path, Reason::LiteralPath, message);
-        }
+    let mut decoded = Vec::new();
+    for item in list(&listed) {
+        decoded.push(matches::decode(
+            kind,
+            &item,
+            patterns,
+            &mut rule.unsupported,
+        ));
     }
-    if rule.matches.is_empty() {
-        rule.matches = all_paths();
-    }
+    rule.matches = or_all_paths(decoded);
+    warn_about_literal_paths(&listed, diagnostics);
+
     let has_pattern = rule
         .matches
         .iter()
@@ -201,6 +238,8 @@ fn decode_rule(
             })
             .into();
     }
+
+    // The guard is read separately, so that it is known even if the filters are invalid.
     let mut filters = Filters {
         guard: filters::guard_of(item.element()),
         ..Filters::default()
@@ -210,16 +249,15 @@ fn decode_rule(
         Err(unsupported) => rule.unsupported = Some(unsupported),
     }
     rule.filters = filters.shared();
+
     rule.unsupported = rule.unsupported.or_else(|| check(item, fields::rule(kind)));
     if let Some(unsupported) = &rule.unsupported {
-        diagnostics.error(
-            item,
-            Reason::UnsupportedValue,
-            format!("{unsupported}; its requests get 500"),
-        );
+        let message = format!("{unsupported}; its requests get 500");
+        diagnostics.error(item, Reason::UnsupportedValue, message);
     } else {
         ineffective::report(item, diagnostics);
     }
+
     rule.sessions = sessions::decode(item, route, diagnostics);
     rule
 }

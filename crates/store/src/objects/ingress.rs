@@ -1,3 +1,5 @@
+//! Decoding of an Ingress, as it is written. The module `ingress` of the crate translates it.
+
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::is_subdomain;
@@ -17,6 +19,7 @@ pub struct Ingress {
     pub rules: Vec<IngressRule>,
 }
 
+/// An entry of `spec.tls`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IngressTls {
     /// Index in the list as written, for diagnostics.
@@ -25,6 +28,7 @@ pub struct IngressTls {
     pub secret: TlsSecretName,
 }
 
+/// An entry of `spec.tls[].hosts`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsHost {
     pub index: usize,
@@ -52,6 +56,7 @@ impl TlsSecretName {
     }
 }
 
+/// An entry of `spec.rules`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IngressRule {
     pub index: usize,
@@ -60,6 +65,7 @@ pub struct IngressRule {
     pub paths: Vec<IngressPath>,
 }
 
+/// An entry of `http.paths`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IngressPath {
     pub index: usize,
@@ -69,6 +75,7 @@ pub struct IngressPath {
     pub backend: IngressBackend,
 }
 
+/// The backend of a path, or the default backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IngressBackend {
     Service {
@@ -97,6 +104,7 @@ impl Ingress {
             &root.member("spec"),
             &mut Diagnostics::new(),
         );
+
         for (entry, written) in ingress
             .tls
             .iter_mut()
@@ -141,6 +149,7 @@ impl Ingress {
         let default_backend = spec
             .get("defaultBackend")
             .and_then(|field| IngressBackend::decode(&field, diagnostics));
+
         let mut tls = Vec::new();
         if let Some(list) = spec.get("tls") {
             tls = list.list(diagnostics, |item, diagnostics| {
@@ -150,6 +159,7 @@ impl Ingress {
                 tls.push(IngressTls::unusable(0));
             }
         }
+
         let rules = spec.list_of("rules", diagnostics, IngressRule::decode);
         Self {
             metadata,
@@ -173,10 +183,12 @@ impl Decode for Ingress {
             &["ingressClassName", "defaultBackend", "tls", "rules"],
             diagnostics,
         );
+
         let class = match spec.get("ingressClassName") {
             Some(field) => Some(field.text(diagnostics)?.to_owned()),
             None => None,
         };
+
         let ingress = Self::decode_spec(metadata, class, &spec, diagnostics);
         // An Ingress without rules would match all hosts.
         if let Some(list) = spec.get("rules")
@@ -186,6 +198,7 @@ impl Decode for Ingress {
             diagnostics.error(&list, Reason::NoUsableRule, "the Ingress has no valid rule");
             return None;
         }
+
         // The API server rejects this too. A file that is still being written can look like this.
         if ingress.rules.is_empty() && ingress.default_backend.is_none() {
             let message = "the Ingress has neither a rule nor a valid default backend";
@@ -302,6 +315,7 @@ impl IngressPath {
             return None;
         }
         item.only(&["path", "pathType", "backend"], diagnostics);
+
         let declared = PathType::decode(item, diagnostics);
         let kind = declared.unwrap_or(PathType::ImplementationSpecific);
         let mut is_valid = declared.is_some();
@@ -309,24 +323,24 @@ impl IngressPath {
             Some(field) => {
                 let path = field.text(diagnostics)?;
                 if let Err(problem) = check_path(path, kind) {
-                    diagnostics.error(
-                        &field,
-                        Reason::InvalidPath,
-                        format!("{}: {problem}", quoted(path)),
-                    );
+                    let message = format!("{}: {problem}", quoted(path));
+                    diagnostics.error(&field, Reason::InvalidPath, message);
                     is_valid = false;
                 }
                 path
             }
             None => "",
         };
+
         let backend = match item.get("backend") {
             Some(backend) => IngressBackend::decode(&backend, diagnostics),
             None => Some(IngressBackend::Missing),
         };
-        let backend = backend
-            .filter(|_| is_valid)
-            .unwrap_or(IngressBackend::Invalid);
+        // An invalid path is kept, so that it can reject its requests.
+        let backend = match backend {
+            Some(backend) if is_valid => backend,
+            _ => IngressBackend::Invalid,
+        };
         Some(Self {
             index: item.index(),
             path: path.to_owned(),
@@ -374,6 +388,8 @@ fn check_path(path: &str, kind: PathType) -> Result<(), &'static str> {
     if path.bytes().any(|byte| byte.is_ascii_control()) {
         return Err("the path contains a control character");
     }
+
+    // Such a path can be a regular expression, to which the remaining rules do not apply.
     if kind == PathType::ImplementationSpecific {
         return Ok(());
     }
@@ -404,6 +420,7 @@ impl IngressBackend {
             diagnostics.error(field, Reason::MissingField, message);
             return None;
         };
+
         service.only(&["name", "port"], diagnostics);
         let field = service.require("name", "the backend service has no name", diagnostics)?;
         let name = field.text(diagnostics)?;
@@ -415,6 +432,7 @@ impl IngressBackend {
             diagnostics.error(&field, Reason::InvalidName, message);
             return None;
         }
+
         let port = decode_backend_port(&service, diagnostics)?;
         Some(Self::Service {
             name: name.to_owned(),
@@ -435,6 +453,7 @@ fn decode_backend_port(
         diagnostics.error(&port, Reason::WrongType, message);
         return None;
     }
+
     port.only(&["name", "number"], diagnostics);
     if let Some(number) = port.get("number") {
         return number.port(diagnostics).map(ServicePortRef::Number);

@@ -47,31 +47,26 @@ impl Object {
                 kind: kind.into(),
             });
         };
+
         let versions = kind.api_versions();
         let known = versions.first().copied().unwrap_or_default();
         if !versions.contains(&api_version) {
-            return if group(known) == group(api_version) || kind == Kind::Ingress {
-                // In an unsupported version, only the name is read.
-                let name = Metadata::decode(kind, namespace, &root, &mut Diagnostics::new())
-                    .map(|it| it.name);
-                if let Some(name) = &name {
-                    diagnostics.enter(kind, name);
-                }
-                let message = format!(
-                    "unsupported API version {} of {kind}: use {known}",
-                    quoted(api_version)
-                );
-                let field = root.get("apiVersion").unwrap_or(root);
-                diagnostics.error(&field, Reason::UnsupportedVersion, message);
-                unusable(kind, name, diagnostics)
-            } else {
-                // Another API with a kind of the same name, such as Knative's Service.
-                Decoded::Unknown(Unknown {
+            // Another API can have a kind of the same name, such as Knative's Service. An Ingress
+            // once belonged to the group `extensions`.
+            if group(known) != group(api_version) && kind != Kind::Ingress {
+                return Decoded::Unknown(Unknown {
                     api_version: api_version.into(),
                     kind: kind.to_string(),
-                })
-            };
+                });
+            }
+
+            let message = format!(
+                "unsupported API version {} of {kind}: use {known}",
+                quoted(api_version)
+            );
+            return unsupported_version(kind, namespace, &root, message, diagnostics);
         }
+
         let Some(metadata) = Metadata::decode(kind, namespace, &root, diagnostics) else {
             return unusable(kind, None, diagnostics);
         };
@@ -85,6 +80,7 @@ impl Object {
             diagnostics.error(&root.member("spec"), Reason::OverBudget, message);
             return unusable(kind, Some(name), diagnostics);
         }
+
         // Without a valid selector, a policy must still be known: otherwise its last good version would count as
         // deleted.
         let is_policy = matches!(kind, Kind::AuthorizationPolicy | Kind::PeerAuthentication);
@@ -100,9 +96,28 @@ impl Object {
     }
 }
 
+/// Reports an object in an API version that is not supported. Only its name is read.
+fn unsupported_version(
+    kind: Kind,
+    namespace: &str,
+    root: &Field<'_>,
+    message: String,
+    diagnostics: &mut Diagnostics,
+) -> Decoded {
+    let metadata = Metadata::decode(kind, namespace, root, &mut Diagnostics::new());
+    let name = metadata.map(|metadata| metadata.name);
+    if let Some(name) = &name {
+        diagnostics.enter(kind, name);
+    }
+
+    let field = root.get("apiVersion").unwrap_or(*root);
+    diagnostics.error(&field, Reason::UnsupportedVersion, message);
+    unusable(kind, name, diagnostics)
+}
+
 fn unusable(kind: Kind, name: Option<ObjectName>, diagnostics: &mut Diagnostics) -> Decoded {
     if name.is_some() {
-        diagnostics.object_stays();
+        diagnostics.explain_unusable_object();
     }
     diagnostics.leave();
     Decoded::Unusable(kind, name)

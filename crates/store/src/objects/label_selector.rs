@@ -6,6 +6,7 @@ use super::metadata::decode_map;
 use super::{Diagnostics, Field};
 use portcullis_base::diagnostics::Reason;
 
+/// Selects the objects that have all labels and meet all expressions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabelSelector {
     labels: BTreeMap<String, String>,

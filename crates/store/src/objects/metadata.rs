@@ -1,3 +1,5 @@
+//! Decoding of `metadata`, and the search for guards that a typo has displaced from it.
+
 use std::collections::BTreeMap;
 
 use portcullis_base::diagnostics::Reason;
@@ -53,6 +55,7 @@ impl Metadata {
         };
         let name = decode_name(kind, default_namespace, &metadata, diagnostics)?;
         diagnostics.enter(kind, &name);
+
         Some(Self {
             name,
             created: metadata
@@ -79,26 +82,25 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
     let Some(all) = metadata.get("annotations") else {
         return read;
     };
+
     for (key, field) in all.entries(&mut Diagnostics::new()) {
         if crl_urls::is_meant(key) {
             read.insert(
                 key.to_owned(),
                 field.text(diagnostics).unwrap_or_default().to_owned(),
             );
-        } else if key != ACCEPT {
-            if nearest(key, [ACCEPT]).is_some() {
-                let message = format!("unknown annotation: did you mean {ACCEPT}?");
-                diagnostics.warning(&field, Reason::UnknownAnnotation, message);
-            }
-        } else if let Some(serial) = field.text(diagnostics) {
+        } else if key == ACCEPT {
+            let Some(serial) = field.text(diagnostics) else {
+                continue;
+            };
             if Serial::parse(serial).is_none() {
-                diagnostics.warning(
-                    &field,
-                    Reason::InvalidValue,
-                    format!("expected {}", Serial::EXPECTED),
-                );
+                let message = format!("expected {}", Serial::EXPECTED);
+                diagnostics.warning(&field, Reason::InvalidValue, message);
             }
             read.insert(key.to_owned(), serial.to_owned());
+        } else if nearest(key, [ACCEPT]).is_some() {
+            let message = format!("unknown annotation: did you mean {ACCEPT}?");
+            diagnostics.warning(&field, Reason::UnknownAnnotation, message);
         }
     }
     read
@@ -118,6 +120,7 @@ fn decode_name(
         );
         return None;
     };
+
     let name = field.text(diagnostics)?;
     let is_name = if kind == Kind::ClusterTrustBundle {
         super::cluster_trust_bundle::is_name
@@ -132,6 +135,7 @@ fn decode_name(
         diagnostics.error(&field, Reason::InvalidName, message);
         return None;
     }
+
     if kind.is_cluster_scoped() {
         return Some(ObjectName::new("", name));
     }
@@ -162,24 +166,27 @@ pub(super) fn has_unreadable_annotations(
     if has_stray_guard(object, diagnostics) || has_stray_guard(&metadata, diagnostics) {
         return true;
     }
+
     let annotations = metadata.member("annotations");
     let entries = match annotations.element() {
         Element::Map(entries) => entries,
         // `decode_map` has reported the type.
         other => return *other != Element::Null,
     };
+
+    // In a flow mapping, YAML reads `name:value` as one key without a value.
     let joined = entries
         .iter()
         .find(|(key, value)| *value == Element::Null && key.contains(':'));
-    joined
-        .inspect(|(key, _)| {
-            let message = format!(
-                "{} is a name without a value: put a space after its colon",
-                quoted(key)
-            );
-            diagnostics.error(&annotations, Reason::InvalidName, message);
-        })
-        .is_some()
+    let Some((key, _)) = joined else {
+        return false;
+    };
+    let message = format!(
+        "{} is a name without a value: put a space after its colon",
+        quoted(key)
+    );
+    diagnostics.error(&annotations, Reason::InvalidName, message);
+    true
 }
 
 /// Whether a guard is outside of `metadata.annotations` because of a typo or a wrong indentation. Reports that.
@@ -191,22 +198,25 @@ fn has_stray_guard(parent: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
     let is_top = parent.get("metadata").is_some();
     let mut entries = parent.entries(&mut Diagnostics::new());
     let stray = entries.find(|(key, field)| match field.element() {
+        // The whole mapping is misspelled, or is at the top level.
         Element::Map(inner) => {
             (is_top || *key != "annotations")
                 && inner.iter().any(|(key, _)| is_guard(key))
                 && nearest(key, ["annotations"]).is_some()
         }
+        // A single annotation is not indented enough.
         _ => is_guard(key),
     });
+
+    let Some((_, field)) = stray else {
+        return false;
+    };
     let message = "access rules are only read in metadata.annotations: correct the spelling or the indentation";
-    stray
-        .inspect(|(_, field)| diagnostics.error(field, Reason::UnknownField, message))
-        .is_some()
+    diagnostics.error(&field, Reason::UnknownField, message);
+    true
 }
 
-/// Values that are no strings. Lists and mappings become JSON text, which is an invalid value: a restriction then closes
-/// what it covers. A restriction or status without quotes is kept, because ignoring it would expose the backend. Null is
-/// empty, as for the API server.
+/// The annotations whose values are not strings, as text.
 fn structured_annotations<'a>(
     metadata: &Field<'a>,
 ) -> impl Iterator<Item = (String, String)> + use<'a> {
@@ -217,11 +227,13 @@ fn structured_annotations<'a>(
     entries.iter().filter_map(move |(key, value)| {
         let text = match value {
             Element::String(_) => return None,
+            // The API server treats null as empty too.
             Element::Null => String::new(),
+            // JSON text is an invalid value, so a restriction closes what it covers.
             Element::List(_) | Element::Map(_) => serde_json::to_string(value).ok()?,
-            _ => serde_json::to_string(value)
-                .ok()
-                .filter(|_| may_restrict(key))?,
+            // Ignoring a restriction or a status without quotes would expose the backend.
+            _ if may_restrict(key) => serde_json::to_string(value).ok()?,
+            _ => return None,
         };
         Some((key.to_string(), text))
     })

@@ -14,15 +14,17 @@ const SERVICE_SPEC: &str = "type externalName ports selector allocateLoadBalance
     loadBalancerClass loadBalancerIP loadBalancerSourceRanges publishNotReadyAddresses sessionAffinity \
     sessionAffinityConfig trafficDistribution";
 
-/// `object` was decoded from `document`.
+/// The warnings about `document`, from which `object` was decoded.
 pub(super) fn of_object(object: &Object, document: &Element<'_>) -> Vec<Diagnostic> {
     let root = Field::root(document);
     let mut found = Diagnostics::new();
     found.enter(object.kind(), &object.metadata().name);
     match object.kind() {
-        Kind::ConfigMap => outline(&root, &["data", "binaryData", "immutable"], &mut found),
-        Kind::EndpointSlice => outline(&root, &["addressType", "endpoints", "ports"], &mut found),
-        Kind::Ingress => outline(&root, &["spec", "status"], &mut found),
+        Kind::ConfigMap => check_top_level(&root, &["data", "binaryData", "immutable"], &mut found),
+        Kind::EndpointSlice => {
+            check_top_level(&root, &["addressType", "endpoints", "ports"], &mut found)
+        }
+        Kind::Ingress => check_top_level(&root, &["spec", "status"], &mut found),
         Kind::Secret => secret(&root, &mut found),
         Kind::Service => service(&root, &mut found),
         kind if kind.is_route() => route(&root, &mut found),
@@ -39,7 +41,7 @@ fn misspelled<'a>(
 ) {
     let entries = mapping.entries(&mut Diagnostics::new());
     for (key, field) in entries
-        .filter(|(key, _)| known.clone().all(|it| it != *key))
+        .filter(|(key, _)| known.clone().all(|name| name != *key))
         .take(MAX_UNKNOWN)
     {
         if let Some(advice) = field_advice(key, &known.clone().collect::<Vec<_>>()) {
@@ -55,8 +57,8 @@ fn misspelled<'a>(
 /// Limit for the entries of one mapping that are compared with all known names.
 const MAX_UNKNOWN: usize = 20;
 
-/// The top level, which has the fields `own`, and the metadata.
-fn outline(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
+/// Checks the top level, which has the fields `own`, and the metadata.
+fn check_top_level(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
     misspelled(
         root,
         ["apiVersion", "kind", "metadata"]
@@ -69,7 +71,7 @@ fn outline(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
 }
 
 fn route(root: &Field<'_>, found: &mut Diagnostics) {
-    outline(root, &["spec", "status"], found);
+    check_top_level(root, &["spec", "status"], found);
     let spec = root.member("spec");
     if spec.get("parentRefs").is_none() && spec.get("useDefaultGateways").is_none() {
         let message = "the route is not served: name its Gateway in spec.parentRefs";
@@ -79,9 +81,11 @@ fn route(root: &Field<'_>, found: &mut Diagnostics) {
 
 fn service(root: &Field<'_>, found: &mut Diagnostics) {
     const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
-    outline(root, &["spec", "status"], found);
+
+    check_top_level(root, &["spec", "status"], found);
     let spec = root.member("spec");
     misspelled(&spec, SERVICE_SPEC.split(' '), found);
+
     let kind = spec.element().get_str("type").unwrap_or_default();
     if kind != "ExternalName" && spec.get("externalName").is_some() {
         let message = "externalName has no effect without type: ExternalName; set that";
@@ -90,6 +94,7 @@ fn service(root: &Field<'_>, found: &mut Diagnostics) {
         let message = format!("unknown type: did you mean {meant}?");
         found.warning(&spec.member("type"), Reason::InvalidValue, message);
     }
+
     let ports = spec.member("ports");
     for port in ports.items(&mut Diagnostics::new()) {
         misspelled(
@@ -97,10 +102,8 @@ fn service(root: &Field<'_>, found: &mut Diagnostics) {
             "name port targetPort protocol appProtocol nodePort".split(' '),
             found,
         );
-        if let Some(protocol) = port
-            .element()
-            .get_str("protocol")
-            .filter(|it| !["TCP", "UDP", "SCTP"].contains(it))
+        if let Some(protocol) = port.element().get_str("protocol")
+            && !["TCP", "UDP", "SCTP"].contains(&protocol)
         {
             let message = format!(
                 "the port is ignored: the protocol must be TCP or UDP, not {}",
@@ -125,7 +128,8 @@ fn secret(root: &Field<'_>, found: &mut Diagnostics) {
             "the value is PEM that was encoded in base64 twice: decode it once",
         ),
     ];
-    outline(root, &["type", "data", "stringData", "immutable"], found);
+
+    check_top_level(root, &["type", "data", "stringData", "immutable"], found);
     for (map, start, message) in ENCODED {
         let map = root.member(map);
         for field in ["tls.crt", "tls.key", "ca.crt", "ca.crl"]

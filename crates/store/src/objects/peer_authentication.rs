@@ -38,26 +38,25 @@ impl Decode for PeerAuthentication {
         let spec = object.member("spec");
         let selector = selector::decode(&spec, diagnostics)?;
         spec.only(&["selector", "mtls", "portLevelMtls"], diagnostics);
+
         let mode = MtlsMode::decode(&spec.member("mtls"), diagnostics);
         let ports = spec
             .get("portLevelMtls")
             .map(|ports| decode_ports(&ports, !selector.is_empty(), diagnostics));
-        Some(if diagnostics.is_refused() {
-            Self {
-                metadata,
-                selector,
-                mode: MtlsMode::Strict,
-                ports: BTreeMap::new(),
-                refused: true,
-            }
+
+        // An invalid policy must not let clients without an identity in.
+        let refused = diagnostics.is_refused();
+        let (mode, ports) = if refused {
+            (MtlsMode::Strict, BTreeMap::new())
         } else {
-            Self {
-                metadata,
-                selector,
-                mode,
-                ports: ports.unwrap_or_default(),
-                refused: false,
-            }
+            (mode, ports.unwrap_or_default())
+        };
+        Some(Self {
+            metadata,
+            selector,
+            mode,
+            ports,
+            refused,
         })
     }
 }
@@ -88,26 +87,30 @@ impl MtlsMode {
 /// `portLevelMtls`, which requires a selector.
 fn decode_ports(
     field: &Field<'_>,
-    is_selected: bool,
+    has_selector: bool,
     diagnostics: &mut Diagnostics,
 ) -> BTreeMap<u16, MtlsMode> {
-    if !is_selected {
+    if !has_selector {
         let message = "portLevelMtls requires a selector with at least one label";
         diagnostics.error(field, Reason::SelectorRequired, message);
     }
+
     let mut ports = BTreeMap::new();
     let mut is_empty = true;
     for (port, mtls) in field.entries(diagnostics) {
         is_empty = false;
         let mode = MtlsMode::decode(&mtls, diagnostics);
         match port_number(port) {
-            Some(number) if number > 0 => drop(ports.insert(number, mode)),
+            Some(number) if number > 0 => {
+                ports.insert(number, mode);
+            }
             _ => {
                 let message = format!("{} is not a port number from 1 to 65535", quoted(port));
                 diagnostics.error(&mtls, Reason::InvalidPort, message);
             }
         }
     }
+
     if is_empty {
         diagnostics.error(
             field,
@@ -121,5 +124,5 @@ fn decode_ports(
 /// Accepts decimal digits without a sign or leading zeros, so that each port has one notation.
 pub(super) fn port_number(text: &str) -> Option<u16> {
     let plain = text.bytes().all(|b| b.is_ascii_digit()) && (text == "0" || !text.starts_with('0'));
-    text.parse().ok().filter(|_| plain)
+    if plain { text.parse().ok() } else { None }
 }

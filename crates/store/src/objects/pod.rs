@@ -54,6 +54,7 @@ impl Pod {
         else {
             return;
         };
+
         let mut faults = Vec::new();
         let mut seen = BTreeSet::new();
         let entries = match value {
@@ -62,8 +63,10 @@ impl Pod {
                 .map(str::trim)
                 .filter(|key| !key.is_empty())
                 .collect(),
+            // Another type becomes one invalid entry.
             other => vec![other.shape()],
         };
+
         for entry in entries {
             let key = entry
                 .split_once('/')
@@ -100,37 +103,11 @@ impl Decode for Pod {
         object: &Field<'_>,
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
-        let redirected = metadata
-            .annotations
-            .get("ambient.istio.io/redirection")
-            .map(String::as_str);
-        let has_tunnel = |values: &BTreeMap<String, String>| {
-            let protocols = values.get("networking.istio.io/tunnel");
-            protocols.is_some_and(|list| list.split(',').any(|protocol| protocol.trim() == "http"))
-        };
-        let hbone = redirected == Some("enabled")
-            || has_tunnel(&metadata.labels)
-            || has_tunnel(&metadata.annotations);
-        // Not needed any more; clusters have many pods.
+        let hbone = accepts_hbone(&metadata);
+        // Nothing else reads them, and clusters have many pods.
         metadata.annotations.clear();
-        let mut addresses = Vec::new();
-        if let Some(status) = object.get("status")
-            && !matches!(
-                status.text_of("phase", diagnostics),
-                Some("Succeeded" | "Failed")
-            )
-        {
-            addresses.extend(
-                status
-                    .get("podIP")
-                    .and_then(|field| decode_address(&field, diagnostics)),
-            );
-            addresses.extend(status.list_of("podIPs", diagnostics, |item, diagnostics| {
-                decode_address(&item.get("ip")?, diagnostics)
-            }));
-        }
-        let mut seen = BTreeSet::new();
-        addresses.retain(|address| seen.insert(*address));
+        let addresses = decode_addresses(object, diagnostics);
+
         let spec = object.member("spec");
         let account = spec
             .text_of("serviceAccountName", diagnostics)
@@ -140,6 +117,7 @@ impl Decode for Pod {
             .and_then(|field| field.bool(diagnostics))
             .unwrap_or(false);
         let service_account = account.unwrap_or("default").into();
+
         let text = |keys| object.element().text_at::<2>(keys).unwrap_or_default();
         Some(Self {
             metadata,
@@ -155,6 +133,39 @@ impl Decode for Pod {
     }
 }
 
+fn accepts_hbone(metadata: &Metadata) -> bool {
+    let redirection = metadata.annotations.get("ambient.istio.io/redirection");
+    let has_tunnel = |values: &BTreeMap<String, String>| {
+        let protocols = values.get("networking.istio.io/tunnel");
+        protocols.is_some_and(|list| list.split(',').any(|protocol| protocol.trim() == "http"))
+    };
+
+    redirection.is_some_and(|value| value == "enabled")
+        || has_tunnel(&metadata.labels)
+        || has_tunnel(&metadata.annotations)
+}
+
+fn decode_addresses(pod: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IpAddr> {
+    let Some(status) = pod.get("status") else {
+        return Vec::new();
+    };
+    // Another pod may already have the address of a finished one.
+    if let Some("Succeeded" | "Failed") = status.text_of("phase", diagnostics) {
+        return Vec::new();
+    }
+
+    let mut addresses = Vec::new();
+    if let Some(field) = status.get("podIP") {
+        addresses.extend(decode_address(&field, diagnostics));
+    }
+    addresses.extend(status.list_of("podIPs", diagnostics, |item, diagnostics| {
+        decode_address(&item.get("ip")?, diagnostics)
+    }));
+
+    let mut seen = BTreeSet::new();
+    addresses.retain(|address| seen.insert(*address));
+    addresses
+}
 fn decode_address(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<IpAddr> {
     Some(field.address(diagnostics)?.to_canonical())
 }

@@ -101,6 +101,7 @@ impl RawSecret {
         if let Some(first) = found.into_list().first() {
             return Err(format!("{} is not base64", first.field));
         }
+
         let owners = document.items_at(["metadata", "ownerReferences"]).iter();
         let owner = owners
             .filter(|owner| owner.get_str("kind") == Some("ServiceAccount"))
@@ -111,6 +112,7 @@ impl RawSecret {
                     uid,
                 })
             });
+
         Ok(Self {
             name,
             kind: decode_type(&root, &mut Diagnostics::new()),

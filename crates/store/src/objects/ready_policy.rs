@@ -43,6 +43,7 @@ impl ReadyPolicy {
                 return None;
             }
         };
+
         let metadata = Metadata::named(name.clone());
         let error = match policy_document::decode(element) {
             Ok(policy) => {
@@ -55,6 +56,8 @@ impl ReadyPolicy {
             }
             Err(error) => error,
         };
+
+        // An invalid policy denies all connections in its scope, if that can still be read.
         let report = |field: String, reason, message| {
             let object = ObjectRef::new(Kind::Authorization, &name);
             Diagnostic::new(Severity::Error, object, field, reason, message)
@@ -96,6 +99,7 @@ fn name_of(element: &Element<'_>) -> Result<ObjectName, (&'static str, String)> 
             ),
         ));
     }
+
     let namespace = match element.get("namespace") {
         None => "",
         Some(Element::String(text)) => text,

@@ -117,7 +117,9 @@ impl ReferenceGrant {
         let lists = |name: Option<&str>| {
             let wanted = (&*to.group, &*to.kind, name);
             self.to
-                .binary_search_by(|it| (&*it.group, &*it.kind, it.name.as_deref()).cmp(&wanted))
+                .binary_search_by(|target| {
+                    (&*target.group, &*target.kind, target.name.as_deref()).cmp(&wanted)
+                })
                 .is_ok()
         };
         self.metadata.name.namespace == to.name.namespace
@@ -133,6 +135,7 @@ impl Decode for ReferenceGrant {
         diagnostics: &mut Diagnostics,
     ) -> Option<Self> {
         let spec = object.member("spec");
+        // An empty grant replaces the earlier version, so that this permits nothing.
         if understood(&spec, check_object(object, &REFERENCE_GRANT), diagnostics).is_none() {
             return Some(Self {
                 metadata,
@@ -140,6 +143,7 @@ impl Decode for ReferenceGrant {
                 to: Vec::new(),
             });
         }
+
         let mut from = spec.list_of("from", diagnostics, |item, diagnostics| {
             understood(item, check(item, &GRANT_FROM), diagnostics)?;
             let group = item.text_of("group", diagnostics).unwrap_or_default();
@@ -149,6 +153,7 @@ impl Decode for ReferenceGrant {
                 namespace: item.member("namespace").some_text(diagnostics)?.into(),
             })
         });
+
         let mut to = spec.list_of("to", diagnostics, |item, diagnostics| {
             understood(item, check(item, &GRANT_TO), diagnostics)?;
             let group = item.text_of("group", diagnostics).unwrap_or_default();
@@ -165,6 +170,7 @@ impl Decode for ReferenceGrant {
                 name,
             })
         });
+
         from.sort();
         to.sort();
         Some(Self { metadata, from, to })

@@ -40,7 +40,7 @@ const RULE_FIELDS: [&str; 13] = [
 #[derive(Clone, Debug, PartialEq)]
 pub struct RequestAuthentication {
     pub metadata: Metadata,
-    /// Empty if it is for sidecars, which is no matter of a waypoint.
+    /// Empty if the object is for sidecars, which a waypoint ignores.
     pub targets: Vec<Referent>,
     pub rules: Vec<(StatedProvider, TokenUsage)>,
     /// The object is invalid. It has no rules and closes its targets.
@@ -71,16 +71,22 @@ impl Decode for RequestAuthentication {
             &["selector", "targetRef", "targetRefs", "jwtRules"],
             diagnostics,
         );
+
         let rules = list(
             &spec.member("jwtRules"),
             usize::MAX,
             diagnostics,
             |rule, diagnostics| {
+                // The rules for sidecars are neither used nor checked.
                 targets.as_ref()?;
                 rule.only(&RULE_FIELDS, diagnostics);
-                provider(rule, &metadata, diagnostics).zip(Some(usage(rule, diagnostics)))
+                let provider = provider(rule, &metadata, diagnostics);
+                let usage = usage(rule, diagnostics);
+                Some((provider?, usage))
             },
         );
+
+        // With a misspelled annotation, the public roots would verify the servers with the keys.
         for key in metadata
             .annotations
             .keys()
@@ -96,6 +102,7 @@ impl Decode for RequestAuthentication {
                 message,
             );
         }
+
         let refused = diagnostics.is_refused();
         let rules = if refused { Vec::new() } else { rules };
         Some(Self {
@@ -107,6 +114,7 @@ impl Decode for RequestAuthentication {
     }
 }
 
+/// The issuer of a rule, and the source of its keys.
 fn provider(
     rule: &Field<'_>,
     metadata: &Metadata,
@@ -118,6 +126,7 @@ fn provider(
     let url = rule
         .get("jwksUri")
         .unwrap_or_else(|| rule.member("jwks_uri"));
+
     let keys = match (
         optional_text(&inline, diagnostics),
         optional_text(&url, diagnostics),
@@ -133,13 +142,18 @@ fn provider(
         (None, None) => Ok(KeySource::Discovery),
         (None, Some(url)) => Ok(KeySource::Url(url.into())),
         (Some(keys), None) => KeySet::from_json(keys.as_bytes())
-            .map(|it| KeySource::Inline(it.into()))
-            .map_err(|it| it.to_string()),
+            .map(|set| KeySource::Inline(set.into()))
+            .map_err(|error| error.to_string()),
         (Some(_), Some(_)) => Err("only one of jwks and jwksUri is allowed".into()),
     };
-    let keys = keys
-        .map_err(|message| diagnostics.error(&inline, Reason::InvalidValue, message))
-        .ok()?;
+    let keys = match keys {
+        Ok(keys) => keys,
+        Err(message) => {
+            diagnostics.error(&inline, Reason::InvalidValue, message);
+            return None;
+        }
+    };
+
     Some(StatedProvider {
         issuer: issuer.into(),
         keys,
@@ -167,68 +181,73 @@ fn spellings(audience: &str) -> impl Iterator<Item = Box<str>> {
         .flat_map(move |scheme| ["", "/"].map(|end| [scheme, bare, end].concat().into()))
 }
 
+/// An entry of `fromHeaders`.
+fn header_source(entry: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<TokenSource> {
+    entry.only(&["name", "prefix"], diagnostics);
+    let prefix = optional_text(&entry.member("prefix"), diagnostics).unwrap_or_default();
+    let name = header(&entry.member("name"), diagnostics)?;
+    Some(TokenSource::Field(name, prefix.into()))
+}
+
+/// An entry of `outputClaimToHeaders`. Errors in both of its fields are reported.
+fn claim_output(
+    entry: &Field<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Option<(HeaderName, ClaimName)> {
+    entry.only(&["header", "claim"], diagnostics);
+    let field = entry.member("claim");
+    let claim = parsed(&field, "the name of a claim", diagnostics, ClaimName::parse);
+    let name = header(&entry.member("header"), diagnostics);
+    Some((name?, claim?))
+}
+
+/// Where a rule finds its token, and what the backend gets of it.
 fn usage(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> TokenUsage {
     let texts = |name, diagnostics: &mut Diagnostics| {
-        list(&rule.member(name), MAX_ENTRIES, diagnostics, |it, found| {
-            it.some_text(found).map(Box::<str>::from)
-        })
+        list(
+            &rule.member(name),
+            MAX_ENTRIES,
+            diagnostics,
+            |item, found| item.some_text(found).map(Box::<str>::from),
+        )
     };
-    let mut sources = list(
-        &rule.member("fromHeaders"),
-        MAX_ENTRIES,
-        diagnostics,
-        |entry, diagnostics| {
-            entry.only(&["name", "prefix"], diagnostics);
-            let prefix = optional_text(&entry.member("prefix"), diagnostics)
-                .unwrap_or_default()
-                .into();
-            Some(TokenSource::Field(
-                header(&entry.member("name"), diagnostics)?,
-                prefix,
-            ))
-        },
-    );
-    sources.extend(
-        texts("fromCookies", diagnostics)
-            .into_iter()
-            .map(TokenSource::Cookie),
-    );
+
+    let headers = rule.member("fromHeaders");
+    let mut sources = list(&headers, MAX_ENTRIES, diagnostics, header_source);
+    let cookies = texts("fromCookies", diagnostics);
+    sources.extend(cookies.into_iter().map(TokenSource::Cookie));
     let mut parameters = texts("fromParams", diagnostics);
     if sources.is_empty() && parameters.is_empty() {
-        (sources, parameters) = (vec![TokenSource::Bearer], vec![ACCESS_TOKEN.into()]);
+        // The defaults are the header and the query parameter of RFC 6750.
+        sources = vec![TokenSource::Bearer];
+        parameters = vec![ACCESS_TOKEN.into()];
     }
-    let fields = list(
-        &rule.member("outputClaimToHeaders"),
-        MAX_ENTRIES,
-        diagnostics,
-        |entry, diagnostics| {
-            entry.only(&["header", "claim"], diagnostics);
-            let claim = parsed(
-                &entry.member("claim"),
-                "the name of a claim",
-                diagnostics,
-                ClaimName::parse,
-            );
-            header(&entry.member("header"), diagnostics).zip(claim)
-        },
-    );
+
+    let outputs = rule.member("outputClaimToHeaders");
+    let fields = list(&outputs, MAX_ENTRIES, diagnostics, claim_output);
+
     let audiences = texts("audiences", diagnostics);
     let word_lists = texts("spaceDelimitedClaims", diagnostics);
     TokenUsage {
         audiences: if audiences.is_empty() {
             Audiences::Any
         } else {
-            Audiences::OneOf(audiences.iter().flat_map(|it| spellings(it)).collect())
+            Audiences::OneOf(
+                audiences
+                    .iter()
+                    .flat_map(|audience| spellings(audience))
+                    .collect(),
+            )
         },
         sources: sources.into(),
         parameters: parameters.into(),
         is_forwarded: rule
             .get("forwardOriginalToken")
-            .and_then(|it| it.bool(diagnostics))
+            .and_then(|field| field.bool(diagnostics))
             == Some(true),
         payload_field: rule
             .get("outputPayloadToHeader")
-            .and_then(|it| header(&it, diagnostics)),
+            .and_then(|field| header(&field, diagnostics)),
         fields: fields.into(),
         word_lists: word_lists
             .into_iter()
@@ -264,7 +283,7 @@ fn optional_text(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Str
     } else {
         field
             .text(diagnostics)
-            .filter(|it| !it.is_empty())
+            .filter(|text| !text.is_empty())
             .map(Into::into)
     }
 }

@@ -26,6 +26,7 @@ pub(super) fn decode(
             diagnostics.error(&field, Reason::InvalidSelector, message);
         }
     }
+
     if !is_readable || diagnostics.is_refused() {
         let message = "the selector is invalid, so the policy is ignored";
         diagnostics.error(&spec.member("selector"), Reason::LeftOut, message);

@@ -9,6 +9,7 @@ use super::field::quoted;
 use super::ingress::decode_port_ref;
 use super::{Decode, Diagnostics, Field, Metadata, PortProtocol, ServicePortRef};
 
+/// `v1 Service`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
     pub metadata: Metadata,
@@ -20,6 +21,7 @@ pub struct Service {
     pub ports: Vec<ServicePort>,
 }
 
+/// Whether a Service has endpoints or stands for a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceKind {
     /// All other types, including headless Services.
@@ -28,6 +30,7 @@ pub enum ServiceKind {
     ExternalName(String),
 }
 
+/// An entry of `spec.ports`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServicePort {
     pub name: Option<String>,
@@ -49,17 +52,15 @@ impl Decode for Service {
         let Some(spec) = object.get("spec") else {
             let message = "the Service has no spec and therefore no ports";
             diagnostics.warning(object, Reason::MissingField, message);
-            let kind = ServiceKind::Cluster;
-            let addresses = Vec::new();
-            let ports = Vec::new();
             return Some(Self {
                 metadata,
-                kind,
-                addresses,
+                kind: ServiceKind::Cluster,
+                addresses: Vec::new(),
                 external: Vec::new(),
-                ports,
+                ports: Vec::new(),
             });
         };
+
         let kind = match spec.text_of("type", diagnostics) {
             Some("ExternalName") => {
                 ServiceKind::ExternalName(decode_external_name(&spec, diagnostics)?)
@@ -90,6 +91,7 @@ fn decode_addresses(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IpAd
         let address = address.map(|address| address.to_canonical());
         addresses.extend(address.filter(|address| seen.insert(*address)));
     };
+
     if let Some(field) = spec.get("clusterIP") {
         read(&field, diagnostics);
     }
@@ -101,7 +103,7 @@ fn decode_addresses(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IpAd
     addresses
 }
 
-/// Ignores what is no address.
+/// The external IPs and those of the load balancer. Other values are ignored.
 fn decode_external(service: &Field<'_>) -> Vec<IpAddr> {
     let ignored = &mut Diagnostics::new();
     let spec = service.member("spec");
@@ -120,16 +122,16 @@ fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Opti
     let missing = "a Service of type ExternalName requires spec.externalName";
     let field = spec.require("externalName", missing, diagnostics)?;
     let name = field.text(diagnostics)?;
+
     if let Some(path) = socket_path(name) {
-        let report = |error| {
-            diagnostics.error(
-                &field,
-                Reason::InvalidHost,
-                format!("{}: {error}", quoted(name)),
-            )
-        };
-        return path.map_err(report).ok().map(|_| name.to_owned());
+        if let Err(error) = path {
+            let message = format!("{}: {error}", quoted(name));
+            diagnostics.error(&field, Reason::InvalidHost, message);
+            return None;
+        }
+        return Some(name.to_owned());
     }
+
     match canonical_host(name) {
         Ok(host) if !name.contains(':') || name.starts_with('[') => Some(host.into_owned()),
         // An IPv6 address without brackets.

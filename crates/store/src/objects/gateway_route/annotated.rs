@@ -1,5 +1,6 @@
 //! Annotations of routes and Gateways. They are those of Ingresses, under the prefix of Portcullis only.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
@@ -20,21 +21,30 @@ pub(super) fn read(owner: &Owner, metadata: &Metadata) -> Option<Arc<RouteSet>> 
     (!set.own_annotations.is_empty() || !set.diagnostics.is_empty()).then(|| set.into())
 }
 
+/// What to do instead, if an annotation is ignored on objects of the Gateway API.
+fn hint_if_ignored(key: &str) -> Option<&'static str> {
+    let (prefix, name) = key.split_once('/')?;
+    match (prefix, alternative_to(name)) {
+        (OWN_PREFIX | NGINX_PREFIX, Some(alternative)) => Some(alternative),
+        // A guard under the wrong prefix is not ignored: it closes the route.
+        (NGINX_PREFIX, None) if !annotations::closes_route(key) => {
+            Some("use the prefix portcullis.dev")
+        }
+        _ => None,
+    }
+}
+
+/// Reads the annotations of a route or Gateway into a route set without rules.
 pub(in crate::objects) fn read_all(owner: &Owner, metadata: &Metadata) -> RouteSet {
     let object = ObjectRef::new(owner.kind, &owner.name);
     let mut ignored: Vec<_> =
         annotations::misplaced::among_labels(&object, &metadata.labels).collect();
-    let mut supported = metadata.annotations.clone();
-    supported.retain(|key, _| {
-        let hint = match key
-            .split_once('/')
-            .map(|(prefix, name)| (prefix, alternative_to(name)))
-        {
-            Some((OWN_PREFIX | NGINX_PREFIX, Some(alternative))) => alternative,
-            Some((NGINX_PREFIX, None)) if !annotations::closes_route(key) => {
-                "use the prefix portcullis.dev"
-            }
-            _ => return true,
+
+    let mut supported = BTreeMap::new();
+    for (key, value) in &metadata.annotations {
+        let Some(hint) = hint_if_ignored(key) else {
+            supported.insert(key.clone(), value.clone());
+            continue;
         };
         let field = annotations::field_of_key(key);
         let message = format!("The annotation has no effect on {}s: {hint}.", owner.kind);
@@ -45,21 +55,19 @@ pub(in crate::objects) fn read_all(owner: &Owner, metadata: &Metadata) -> RouteS
             Reason::UnsupportedAnnotation,
             message,
         ));
-        false
-    });
-    let mut read = annotations::read(
-        &object,
-        &supported,
-        &AnnotationOptions::with_prefix(OWN_PREFIX),
-        &[],
-    );
-    // Enables `proxy-protocol`.
+    }
+
+    let options = AnnotationOptions::with_prefix(OWN_PREFIX);
+    let mut read = annotations::read(&object, &supported, &options, &[]);
+    // These kinds relay connections as `ssl-passthrough` does, so `proxy-protocol` applies.
     read.stated.is_passed_through = matches!(owner.kind, Kind::TlsRoute | Kind::TcpRoute);
     let (_, mut effects, host_effects) = read.stated.finish(&[]);
+
     // An HTTP listener does not know whether another listener has a certificate for the host.
     if effects.https.redirect == Some(true) {
         effects.https.force_redirect = Some(true);
     }
+
     RouteSet {
         owner: owner.clone(),
         class: Class::None,

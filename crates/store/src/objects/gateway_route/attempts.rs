@@ -30,6 +30,7 @@ pub(super) fn decode(rule: &Field<'_>) -> Result<Option<Arc<AttemptRules>>, Unsu
         backend_timeout: duration(&timeouts, "backendRequest")?.map(limit),
         ..AttemptRules::default()
     };
+
     if let Some(retry) = rule.get("retry") {
         rules.retries = number(&retry.member("attempts"))?
             .unwrap_or(1)
@@ -42,6 +43,7 @@ pub(super) fn decode(rule: &Field<'_>) -> Result<Option<Arc<AttemptRules>>, Unsu
                 .push(status.ok_or("a status code in retry.codes is invalid")?);
         }
     }
+
     Ok((rules != AttemptRules::default()).then(|| rules.into()))
 }
 
@@ -54,6 +56,8 @@ pub(super) fn duration(field: &Field<'_>, key: &str) -> Result<Option<Duration>,
 
 /// Numbers of up to five digits with the units `h`, `m`, `s` and `ms`, such as `1m30s`.
 fn parse_duration(text: &str) -> Option<Duration> {
+    const MAX_DIGITS: usize = 5;
+
     let mut rest = text;
     let mut total = Duration::ZERO;
     while !rest.is_empty() {
@@ -63,7 +67,11 @@ fn parse_duration(text: &str) -> Option<Duration> {
             .find(|char: char| char.is_ascii_digit())
             .unwrap_or(unit.len());
         let (unit, after) = unit.split_at_checked(end)?;
-        let number = number.parse::<u64>().ok().filter(|_| digits <= 5)?;
+        if digits > MAX_DIGITS {
+            return None;
+        }
+
+        let number: u64 = number.parse().ok()?;
         total += match unit {
             "h" => Duration::from_secs(number * 3600),
             "m" => Duration::from_secs(number * 60),

@@ -51,23 +51,25 @@ pub(super) fn add(
             format!("{item} exceeds the limit of {MAX_FILTERS} ExternalAuth filters").into(),
         );
     }
+
     let auth = item.member("externalAuth");
-    let (protocol, options, other) = match text(&auth, "protocol") {
+    let (protocol, own_section, other_section) = match text(&auth, "protocol") {
         Some("HTTP") => (http(&auth.member("http"))?, "http", "grpc"),
         Some("GRPC") => (AuthProtocol::Grpc, "grpc", "http"),
         _ => return Err(format!("{auth} needs the protocol HTTP or GRPC").into()),
     };
-    if let Some(field) = auth.get(other) {
+    if let Some(field) = auth.get(other_section) {
         return Err(format!(
             "{field} requires the protocol {}",
-            other.to_ascii_uppercase()
+            other_section.to_ascii_uppercase()
         )
         .into());
     }
+
     let max_body: u64 = number(&auth.member("forwardBody").member("maxSize"))?.unwrap_or(0);
     let filter = AuthFilter {
         protocol,
-        request_fields: names(&auth.member(options).member("allowedHeaders"))?,
+        request_fields: names(&auth.member(own_section).member("allowedHeaders"))?,
         edits: edits.into(),
         max_body: max_body.min(MAX_FORWARDED_BODY),
     };
@@ -94,6 +96,7 @@ fn http(options: &Field<'_>) -> Result<AuthProtocol, Unsupported> {
     let path = text(options, "path").unwrap_or_default();
     let prefix = configured_path(&format!("/{path}"))
         .map_err(|error| format!("{} is invalid: {error}", options.member("path")))?;
+
     let listed = options.member("allowedResponseHeaders");
     let response_fields = names(&listed)?;
     if let Some(name) = response_fields.iter().find(|name| is_control_field(name)) {
@@ -103,6 +106,7 @@ fn http(options: &Field<'_>) -> Result<AuthProtocol, Unsupported> {
         )
         .into());
     }
+
     Ok(AuthProtocol::Http {
         prefix: prefix.trim_end_matches('/').into(),
         response_fields,
@@ -121,16 +125,14 @@ fn backend(reference: &Field<'_>, namespace: &str) -> Result<BackendRef, Unsuppo
     let unused = &mut Diagnostics::new();
     let to = decode_referent(reference, "Service", namespace, unused);
     let port = reference.get("port").and_then(|port| port.port(unused));
-    let to = to
-        .filter(|_| port.is_some())
-        .ok_or_else(|| format!("{reference} needs a name and a port"))?;
-    let group = to.group;
-    let kind = to.kind;
-    let name = to.name;
+    let (Some(to), Some(_)) = (to, port) else {
+        return Err(format!("{reference} needs a name and a port").into());
+    };
+
     Ok(BackendRef {
-        group,
-        kind,
-        name,
+        group: to.group,
+        kind: to.kind,
+        name: to.name,
         port,
         weight: 1,
         filters: Filters::default().shared(),

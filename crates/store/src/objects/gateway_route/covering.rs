@@ -68,6 +68,7 @@ fn covering(source: &str) -> RuleMatch {
     with_pattern(source, PathPattern::covering(source))
 }
 
+/// The paths that a match of an HTTPRoute may have meant.
 fn http_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
     // With a wrong indentation, the fields of the path are those of the match.
     let path = meant(item, "path").unwrap_or(item);
@@ -76,6 +77,8 @@ fn http_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
         .text_at([])
         .or(text(path, "value"))
         .or(text(item, "value"));
+
+    // Only a match without any unknown field really has no path, and means `/`.
     let is_omitted = match path {
         Element::Map(entries) => entries
             .iter()
@@ -88,6 +91,7 @@ fn http_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
     else {
         return vec![covering(ANY_PATH)];
     };
+
     let literal = |kind| RuleMatch::new(kind, &covering_path(value));
     match (matches::http_path(kind, value, patterns), kind) {
         (Ok(valid), _) => vec![valid],
@@ -99,6 +103,7 @@ fn http_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
     }
 }
 
+/// The paths that a match of a GRPCRoute may have meant.
 fn grpc_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
     let Some(call) = meant(item, "method") else {
         return vec![RuleMatch::new(PathMatch::Prefix, "/")];
@@ -106,6 +111,7 @@ fn grpc_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
     let kind = text(call, "type");
     let service = text(call, "service");
     let method = text(call, "method");
+
     let is_unread = |key, text: Option<&str>| text.is_none() && meant(call, key).is_some();
     if !matches!(call, Element::Map(_))
         || is_unread("service", service)
@@ -113,61 +119,72 @@ fn grpc_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
     {
         return vec![covering(ANY_PATH)];
     }
-    matches::grpc_path(kind, service, method, patterns).map_or_else(
-        |_| {
-            let start = PathPattern::covering(&format!(
-                "/{}",
-                service.unwrap_or_default().trim_start_matches('^')
-            ));
-            let wide = with_pattern(&matches::grpc_expression(service, method), start);
-            // Its type may be a misspelled `Exact`.
-            let exact = matches::grpc_path(None, service, method, patterns).ok();
-            let exact =
-                exact.filter(|it| it.kind == PathMatch::Exact && kind != Some("RegularExpression"));
-            exact.into_iter().chain([wide]).collect()
-        },
-        |valid| vec![valid],
-    )
+    if let Ok(valid) = matches::grpc_path(kind, service, method, patterns) {
+        return vec![valid];
+    }
+
+    // The type may be a misspelled `Exact`, which would take precedence over any expression.
+    let mut paths = Vec::new();
+    if let Ok(exact) = matches::grpc_path(None, service, method, patterns)
+        && exact.kind == PathMatch::Exact
+        && kind != Some("RegularExpression")
+    {
+        paths.push(exact);
+    }
+
+    let start = format!("/{}", service.unwrap_or_default().trim_start_matches('^'));
+    let source = matches::grpc_expression(service, method);
+    paths.push(with_pattern(&source, PathPattern::covering(&start)));
+    paths
 }
 
-/// The conditions that can be read, and the number of all.
+/// The conditions that can be read, and the precedence of all that were written.
 fn conditions(kind: Kind, item: &Element<'_>, patterns: &PatternText) -> (Conditions, Specificity) {
-    let method = meant(item, "method").filter(|_| kind != Kind::GrpcRoute);
-    let [headers, query] = ["headers", "queryParams"].map(|key| {
-        let mut seen = HashSet::new();
-        let key_of = |name: &str| {
-            if key == "headers" {
-                name.to_ascii_lowercase()
-            } else {
-                name.to_owned()
-            }
-        };
-        let named = items(meant(item, key))
-            .iter()
-            .map(|it| (text(it, "name").filter(|it| !it.is_empty()), it));
-        named
-            .filter(|(name, _)| name.is_none_or(|name| seen.insert(key_of(name))))
-            .collect::<Vec<_>>()
+    // In a GRPCRoute, `method` stands for the path.
+    let method = match kind {
+        Kind::GrpcRoute => None,
+        _ => meant(item, "method"),
+    };
+    let headers = distinct_by_name(meant(item, "headers"), str::to_ascii_lowercase);
+    let query = distinct_by_name(meant(item, "queryParams"), str::to_owned);
+    let written = Specificity::new(method.is_some(), headers.len(), query.len());
+
+    let method = method.and_then(|method| method.text_at([]));
+    let headers = headers.into_iter().filter_map(|entry| {
+        let name = header_name(name_of(entry)?).ok()?;
+        Some((name, value_or_any(entry, patterns)))
     });
-    let value = |condition: &Element<'_>| {
-        let decode = |value| matches::value_match(text(condition, "type"), value, patterns).ok();
-        text(condition, "value")
-            .and_then(decode)
-            .unwrap_or(ValueMatch::Any)
-    };
+    let query = query
+        .into_iter()
+        .filter_map(|entry| Some((name_of(entry)?.into(), value_or_any(entry, patterns))));
+
     let conditions = Conditions {
-        method: method.and_then(|it| matches::method(&it.text_at([])?.to_ascii_uppercase()).ok()),
-        headers: headers
-            .iter()
-            .filter_map(|(name, it)| Some((header_name((*name)?).ok()?, value(it))))
-            .collect(),
-        query: query
-            .iter()
-            .filter_map(|(name, it)| Some(((*name)?.into(), value(it))))
-            .collect(),
+        method: method.and_then(|name| matches::method(&name.to_ascii_uppercase()).ok()),
+        headers: headers.collect(),
+        query: query.collect(),
     };
-    (
-        conditions,
-        Specificity::new(method.is_some(), headers.len(), query.len()),
-    )
+    (conditions, written)
+}
+
+/// The first entry for each name, and all entries without one.
+fn distinct_by_name<'a>(
+    list: Option<&'a Element<'a>>,
+    normalize: fn(&str) -> String,
+) -> Vec<&'a Element<'a>> {
+    let mut seen = HashSet::new();
+    items(list)
+        .iter()
+        .filter(|entry| name_of(entry).is_none_or(|name| seen.insert(normalize(name))))
+        .collect()
+}
+
+fn name_of<'a>(condition: &'a Element<'a>) -> Option<&'a str> {
+    text(condition, "name").filter(|name| !name.is_empty())
+}
+
+fn value_or_any(condition: &Element<'_>, patterns: &PatternText) -> ValueMatch {
+    let Some(value) = text(condition, "value") else {
+        return ValueMatch::Any;
+    };
+    matches::value_match(text(condition, "type"), value, patterns).unwrap_or(ValueMatch::Any)
 }

@@ -32,7 +32,7 @@ const FILTER_FIELDS: [(&str, &str); 8] = [
     ("URLRewrite", "urlRewrite"),
 ];
 
-/// The rule of a filter.
+/// What a filter must know about its rule.
 #[derive(Clone, Copy)]
 pub(super) struct FilterContext<'a> {
     pub namespace: &'a str,
@@ -40,6 +40,7 @@ pub(super) struct FilterContext<'a> {
     pub has_pattern: bool,
 }
 
+/// Decodes a `backendRef`. With an invalid filter it is kept, and its share of requests gets 500.
 pub(super) fn decode_backend(
     item: &Field<'_>,
     context: FilterContext<'_>,
@@ -50,22 +51,18 @@ pub(super) fn decode_backend(
         Some(Element::Integer(weight)) => u32::try_from(*weight).unwrap_or(0),
         _ => 1,
     };
+
     let mut filters = Filters::default();
-    let unsupported = decode_filters(item, context, &mut filters)
-        .err()
-        .or_else(|| {
-            let is_misplaced = !filters.auth.is_empty();
-            is_misplaced.then(|| {
-                "ExternalAuth is not supported on a backendRef: move it to the rule".into()
-            })
-        });
-    if let Some(unsupported) = &unsupported {
-        diagnostics.error(
-            item,
-            Reason::UnsupportedValue,
-            format!("{unsupported}; its requests get 500"),
-        );
+    let mut unsupported = decode_filters(item, context, &mut filters).err();
+    if unsupported.is_none() && !filters.auth.is_empty() {
+        let message = "ExternalAuth is not supported on a backendRef: move it to the rule";
+        unsupported = Some(message.into());
     }
+    if let Some(unsupported) = &unsupported {
+        let message = format!("{unsupported}; its requests get 500");
+        diagnostics.error(item, Reason::UnsupportedValue, message);
+    }
+
     let port = item.get("port").and_then(|port| port.port(diagnostics));
     Some(BackendRef {
         group: to.group,
@@ -78,6 +75,7 @@ pub(super) fn decode_backend(
     })
 }
 
+/// Decodes the `filters` of a rule or backend in order, up to the first invalid one.
 pub(super) fn decode_filters(
     item: &Field<'_>,
     context: FilterContext<'_>,
@@ -87,52 +85,20 @@ pub(super) fn decode_filters(
         return Ok(());
     };
     filters.size = listed.element().size();
+
     let mut headers = HeaderRules::default();
+    // An `ExternalAuth` Service sees the request with the edits of the filters before it.
     let mut edits = Vec::new();
     for item in list(&listed) {
         let kind = text(&item, "type").unwrap_or_default();
         match kind {
             "RequestHeaderModifier" => {
                 let modifier = item.member("requestHeaderModifier");
-                let set = named_values(&modifier, "set")?;
-                let added = named_values(&modifier, "add")?;
-                let removed = header_names(&modifier.member("remove"))?;
-                headers.request.extend(
-                    set.iter()
-                        .map(|(name, value)| (name.clone(), literal(value))),
-                );
-                headers.added.extend(added.iter().cloned());
-                headers.request.extend(
-                    removed
-                        .iter()
-                        .map(|name| (name.clone(), RequestText::literal(""))),
-                );
-                edits.extend(
-                    set.into_iter()
-                        .map(|(name, value)| FieldEdit::Set(name, value)),
-                );
-                edits.extend(
-                    added
-                        .into_iter()
-                        .map(|(name, value)| FieldEdit::Add(name, value)),
-                );
-                edits.extend(removed.into_iter().map(FieldEdit::Remove));
+                decode_request_modifier(&modifier, &mut headers, &mut edits)?;
             }
             "ResponseHeaderModifier" => {
                 let modifier = item.member("responseHeaderModifier");
-                let set = named_values(&modifier, "set")?.into_iter();
-                headers
-                    .response
-                    .extend(set.map(|(name, value)| ResponseRule::Set(name, literal(&value))));
-                let added = named_values(&modifier, "add")?.into_iter();
-                headers
-                    .response
-                    .extend(added.map(|(name, value)| ResponseRule::Append(name, literal(&value))));
-                headers.response.extend(
-                    header_names(&modifier.member("remove"))?
-                        .into_iter()
-                        .map(ResponseRule::Remove),
-                );
+                decode_response_modifier(&modifier, &mut headers)?;
             }
             "RequestRedirect" => {
                 filters.redirect =
@@ -156,60 +122,108 @@ pub(super) fn decode_filters(
             }
             other => return Err(format!("filters of type {other} are not supported").into()),
         }
+
+        // The options of another type would be ignored, although they may restrict access.
         for (other, key) in FILTER_FIELDS {
-            if let Some(field) = item.get(key).filter(|_| other != kind) {
+            if other != kind
+                && let Some(field) = item.get(key)
+            {
                 return Err(format!("{field} requires a filter of type {other}").into());
             }
         }
     }
-    filters.late_edits = edits.split_off(
-        filters
-            .auth
-            .last()
-            .map_or(0, |last| last.filter.edits.len()),
-    );
+
+    let early_edits = filters
+        .auth
+        .last()
+        .map_or(0, |last| last.filter.edits.len());
+    filters.late_edits = edits.split_off(early_edits);
     filters.headers = (!headers.is_empty()).then(|| Arc::new(headers));
     Ok(())
 }
 
+fn decode_request_modifier(
+    modifier: &Field<'_>,
+    headers: &mut HeaderRules,
+    edits: &mut Vec<FieldEdit>,
+) -> Result<(), Unsupported> {
+    for (name, value) in named_values(modifier, "set")? {
+        headers.request.push((name.clone(), literal(&value)));
+        edits.push(FieldEdit::Set(name, value));
+    }
+    for (name, value) in named_values(modifier, "add")? {
+        headers.added.push((name.clone(), value.clone()));
+        edits.push(FieldEdit::Add(name, value));
+    }
+    for name in header_names(&modifier.member("remove"))? {
+        // In header rules, an empty value removes the field.
+        headers
+            .request
+            .push((name.clone(), RequestText::literal("")));
+        edits.push(FieldEdit::Remove(name));
+    }
+    Ok(())
+}
+
+fn decode_response_modifier(
+    modifier: &Field<'_>,
+    headers: &mut HeaderRules,
+) -> Result<(), Unsupported> {
+    let rules = &mut headers.response;
+    for (name, value) in named_values(modifier, "set")? {
+        rules.push(ResponseRule::Set(name, literal(&value)));
+    }
+    for (name, value) in named_values(modifier, "add")? {
+        rules.push(ResponseRule::Append(name, literal(&value)));
+    }
+    for name in header_names(&modifier.member("remove"))? {
+        rules.push(ResponseRule::Remove(name));
+    }
+    Ok(())
+}
+
+/// Whether a filter has a known type that cannot deny a request.
+fn is_harmless(filter: &Element<'_>) -> bool {
+    let known = FILTER_FIELDS
+        .iter()
+        .find(|(kind, _)| filter.get_str("type") == Some(kind));
+    known.is_some_and(|(_, key)| !["extensionRef", "externalAuth"].contains(key))
+        && filter.get("externalAuth").is_none()
+}
+
 /// Stands for all filters of a rule and of its backends that may restrict access, also if they are invalid.
 pub(super) fn guard_of(rule: &Element<'_>) -> Option<NamedGuard> {
-    let is_harmless = |filter: &&Element<'_>| {
-        let named = FILTER_FIELDS
-            .iter()
-            .find(|(kind, _)| filter.get_str("type") == Some(kind));
-        named.is_some_and(|(_, key)| !["extensionRef", "externalAuth"].contains(key))
-            && filter.get("externalAuth").is_none()
-    };
     let mut services = Vec::new();
     for owner in [rule].into_iter().chain(rule.items_at(["backendRefs"])) {
         let Element::Map(entries) = owner else {
             continue;
         };
-        for (_, listed) in entries
-            .iter()
-            .filter(|(key, _)| key == "filters" || nearest(key, ["filters"]).is_some())
-        {
+        for (key, listed) in entries {
+            // A misspelled key or a missing dash must not hide a guard.
+            if key != "filters" && nearest(key, ["filters"]).is_none() {
+                continue;
+            }
             let filters = match listed {
                 Element::List(filters) => filters,
                 Element::Null => continue,
                 single => std::slice::from_ref(single),
             };
-            let guards = filters.iter().filter(|filter| !is_harmless(filter));
-            services.extend(guards.map(|it| {
-                it.text_at(["externalAuth", "backendRef", "name"])
-                    .unwrap_or_default()
-            }));
+
+            for filter in filters.iter().filter(|filter| !is_harmless(filter)) {
+                let service = filter.text_at(["externalAuth", "backendRef", "name"]);
+                services.push(service.unwrap_or_default());
+            }
         }
     }
+
     (!services.is_empty()).then(|| NamedGuard::external_auth(&services.join(",")))
 }
 
 fn about_extension(reference: &Field<'_>) -> Unsupported {
-    let named = text(reference, "kind").zip(text(reference, "name"));
-    let named = named
-        .map(|(kind, name)| format!(" {}", quoted(&format!("{kind}/{name}"))))
-        .unwrap_or_default();
+    let named = match (text(reference, "kind"), text(reference, "name")) {
+        (Some(kind), Some(name)) => format!(" {}", quoted(&format!("{kind}/{name}"))),
+        _ => String::new(),
+    };
     format!(
         "the ExtensionRef filter{named} belongs to another implementation: replace it with a standard filter such as ExternalAuth, or \
          with annotations such as portcullis.dev/auth-url, allowlist-source-range or limit-rps"
@@ -230,6 +244,7 @@ fn decode_mirror(
         context,
         &mut Diagnostics::new(),
     );
+
     let fraction = mirror.member("fraction");
     let denominator = number(&fraction.member("denominator"))?.unwrap_or(100);
     let numerator = number(&fraction.member("numerator"))?.unwrap_or(denominator);
@@ -237,6 +252,7 @@ fn decode_mirror(
         numerator,
         denominator: 100,
     });
+
     Ok(MirrorFilter {
         backend: backend.ok_or("the mirror has no valid backendRef")?,
         fraction: percent.unwrap_or(Fraction {
@@ -248,42 +264,38 @@ fn decode_mirror(
 
 /// The defaults are those of the Gateway API.
 fn decode_cors(cors: &Field<'_>) -> Result<Cors, Unsupported> {
-    let texts = |key| -> Vec<String> {
-        let field = cors.member(key);
-        let Element::List(items) = field.element() else {
-            return Vec::new();
-        };
-        let text = |item: &Element<'_>| {
-            if let Element::String(text) = item {
-                Some(text.to_string())
-            } else {
-                None
-            }
-        };
-        items.iter().filter_map(text).collect()
+    /// In seconds.
+    const DEFAULT_MAX_AGE: u64 = 5;
+
+    let texts = |key| -> Vec<&str> {
+        let items = cors.element().items_at([key]);
+        items.iter().filter_map(|item| item.text_at([])).collect()
     };
     let joined = |key| {
         HeaderValue::try_from(texts(key).join(", "))
             .map_err(|_| "a name in the CORS filter is invalid")
     };
+
     let origins = texts("allowOrigins");
-    let origins = if origins.iter().any(|origin| origin == "*") {
+    let origins = if origins.contains(&"*") {
         Origins::Any
     } else {
-        let parse = |text: &String| {
+        let parse = |text: &&str| {
             let origin = OriginPattern::of_gateway_api(text);
             origin.ok_or_else(|| format!("{} is not an origin", quoted(text)))
         };
         Origins::These(origins.iter().map(parse).collect::<Result<_, _>>()?)
     };
+
     let mut methods = joined("allowMethods")?;
     if methods.is_empty() {
         methods = HeaderValue::from_static("GET, HEAD, POST");
     }
     let max_age = match cors.get("maxAge").map(|age| age.element()) {
         Some(Element::Integer(seconds)) => u64::try_from(*seconds).unwrap_or(0),
-        _ => 5,
+        _ => DEFAULT_MAX_AGE,
     };
+
     Ok(Cors {
         origins,
         credentials: cors.element().get("allowCredentials") == Some(&Element::Bool(true)),
@@ -322,6 +334,7 @@ fn decode_redirect(
     let status = status
         .filter(|status| status.is_redirection())
         .ok_or("the status code is invalid")?;
+
     let host = text(redirect, "hostname");
     if host.is_some_and(|host| !matches!(HostPattern::parse(host), Ok(HostPattern::Exact(_)))) {
         return Err("the hostname is invalid".into());
@@ -338,6 +351,7 @@ fn decode_redirect(
     if port == Some(0) {
         return Err("the port of the redirect is 0".into());
     }
+
     Ok(RedirectFilter {
         is_https,
         host: host.map(Into::into),
@@ -347,6 +361,7 @@ fn decode_redirect(
     })
 }
 
+/// Decodes the `path` of a redirect or rewrite. Its `type` must agree with the field that is set.
 fn decode_path(
     field: &Field<'_>,
     context: FilterContext<'_>,
@@ -360,6 +375,7 @@ fn decode_path(
                 .into()),
         }
     };
+
     match (text(&path, "type"), text(&path, "replaceFullPath"), text(&path, "replacePrefixMatch")) {
         (None, None, None) => Ok(None),
         (Some("ReplaceFullPath"), full, None) => Ok(Some(PathFilter::Full(checked(full)?))),

@@ -22,12 +22,21 @@ const PROTOCOL_FIELDS: [&str; 10] = [
     "upgrade",
 ];
 
+/// The message that a header modifier changes.
+#[derive(Clone, Copy, PartialEq)]
+enum Direction {
+    Request,
+    Response,
+}
+
 /// Checks the filters of a rule and of its backends.
 pub(super) fn report(rule: &Field<'_>, diagnostics: &mut Diagnostics) {
     let backends = rule.member("backendRefs");
     let is_redirected = redirects(rule);
-    let all_redirect = list(&backends).next().is_some() && list(&backends).all(|it| redirects(&it));
+    let all_redirect =
+        list(&backends).next().is_some() && list(&backends).all(|backend| redirects(&backend));
     check_filters(rule, is_redirected || all_redirect, diagnostics);
+
     for backend in list(&backends) {
         let filters = backend.member("filters");
         if !is_redirected {
@@ -51,7 +60,7 @@ fn redirects(owner: &Field<'_>) -> bool {
         .element()
         .items_at(["filters"])
         .iter()
-        .any(|it| it.get_str("type") == Some("RequestRedirect"))
+        .any(|filter| filter.get_str("type") == Some("RequestRedirect"))
 }
 
 fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagnostics) {
@@ -60,25 +69,23 @@ fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagn
     for filter in list(&filters) {
         let kind = text(&filter, "type").unwrap_or_default();
         if !matches!(kind, "ExternalAuth" | "RequestMirror") && !seen.insert(kind) {
-            warn(
-                diagnostics,
-                &filter,
-                format!("the filter {kind} is repeated, and can override the first: merge them"),
-            );
+            let message =
+                format!("the filter {kind} is repeated, and can override the first: merge them");
+            warn(diagnostics, &filter, message);
         }
+
         match kind {
             "RequestHeaderModifier" | "RequestMirror" | "URLRewrite" if is_redirected => {
-                warn(
-                    diagnostics,
-                    &filter,
-                    format!("{kind} has no effect with RequestRedirect: remove it"),
-                );
+                let message = format!("{kind} has no effect with RequestRedirect: remove it");
+                warn(diagnostics, &filter, message);
             }
             "RequestHeaderModifier" => {
-                check_headers(&filter.member("requestHeaderModifier"), true, diagnostics)
+                let modifier = filter.member("requestHeaderModifier");
+                check_headers(&modifier, Direction::Request, diagnostics);
             }
             "ResponseHeaderModifier" => {
-                check_headers(&filter.member("responseHeaderModifier"), false, diagnostics)
+                let modifier = filter.member("responseHeaderModifier");
+                check_headers(&modifier, Direction::Response, diagnostics);
             }
             "RequestMirror" => check_mirror(&filter.member("requestMirror"), diagnostics),
             "ExternalAuth" => {
@@ -94,7 +101,7 @@ fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagn
     }
 }
 
-fn check_headers(modifier: &Field<'_>, is_request: bool, diagnostics: &mut Diagnostics) {
+fn check_headers(modifier: &Field<'_>, direction: Direction, diagnostics: &mut Diagnostics) {
     let mut seen = HashSet::new();
     for action in ["set", "add", "remove"] {
         let entries = modifier.member(action);
@@ -103,37 +110,31 @@ fn check_headers(modifier: &Field<'_>, is_request: bool, diagnostics: &mut Diagn
                 Element::String(name) => &**name,
                 _ => text(&entry, "name").unwrap_or_default(),
             };
+            let value = text(&entry, "value").unwrap_or_default();
             let name = written.to_ascii_lowercase();
+
             let is_written = action != "remove";
             let problem = if is_written && PROTOCOL_FIELDS.contains(&&*name) {
                 "belongs to the framing or the connection, and cannot be set: remove the entry"
-            } else if is_request && name == "host" && action != "set" {
+            } else if direction == Direction::Request && name == "host" && action != "set" {
                 "is required exactly once: use URLRewrite to change it"
-            } else if is_written
-                && text(&entry, "value")
-                    .unwrap_or_default()
-                    .trim_ascii()
-                    .is_empty()
-            {
+            } else if is_written && value.trim_ascii().is_empty() {
                 "has an empty value: set one, or use remove"
             } else if !seen.insert(name) {
                 "has several entries, which can override each other: keep one, with the values separated by commas"
             } else {
                 continue;
             };
-            warn(
-                diagnostics,
-                &entry,
-                format!("the header {} {problem}", quoted(written)),
-            );
+
+            let message = format!("the header {} {problem}", quoted(written));
+            warn(diagnostics, &entry, message);
         }
     }
 }
 
 fn check_mirror(mirror: &Field<'_>, diagnostics: &mut Diagnostics) {
-    if let Some(fraction) = mirror
-        .get("fraction")
-        .filter(|_| mirror.get("percent").is_some())
+    if let Some(fraction) = mirror.get("fraction")
+        && mirror.get("percent").is_some()
     {
         warn(
             diagnostics,

@@ -65,20 +65,29 @@ pub(super) fn decode(
     } else {
         http_path(text(&path, "type"), value, patterns)
     };
-    let mut matched = decoded.unwrap_or_else(|message| {
-        *unsupported = Some(message);
-        let pattern = PathPattern::covering(value);
-        // A pattern for `/` would take precedence over all prefixes of the host.
-        if text(&path, "type") == Some("RegularExpression") && pattern.prefix() != "/" {
-            return with_pattern(value, pattern);
+
+    let mut matched = match decoded {
+        Ok(matched) => matched,
+        Err(message) => {
+            *unsupported = Some(message);
+            wider_path(text(&path, "type"), value)
         }
-        RuleMatch::new(PathMatch::Prefix, &covering_path(value))
-    });
+    };
     match decode_conditions(item, patterns) {
         Ok(conditions) => matched.conditions = conditions,
         Err(message) => *unsupported = Some(message),
     }
     matched
+}
+
+/// A match for the valid start of an invalid path.
+fn wider_path(kind: Option<&str>, value: &str) -> RuleMatch {
+    let pattern = PathPattern::covering(value);
+    // A pattern for `/` would take precedence over all prefixes of the host.
+    if kind == Some("RegularExpression") && pattern.prefix() != "/" {
+        return with_pattern(value, pattern);
+    }
+    RuleMatch::new(PathMatch::Prefix, &covering_path(value))
 }
 
 pub(super) fn http_path(
@@ -99,6 +108,7 @@ pub(super) fn http_path(
 
 const ANY: &str = "[^/]+";
 
+/// Converts a method match into one for the path `/SERVICE/METHOD`, which gRPC requests have.
 pub(super) fn grpc_path(
     kind: Option<&str>,
     service: Option<&str>,
@@ -106,6 +116,7 @@ pub(super) fn grpc_path(
     patterns: &PatternText,
 ) -> Result<RuleMatch, Unsupported> {
     let pattern = |source: &str| pattern(source, patterns);
+
     match (kind.unwrap_or("Exact"), service, method) {
         (_, None, None) => Ok(RuleMatch::new(PathMatch::Prefix, "/")),
         ("Exact", Some(service), None) => {
@@ -119,7 +130,8 @@ pub(super) fn grpc_path(
             pattern(&format!("/{ANY}/{}", regex_syntax::escape(method)))
         }
         ("RegularExpression", service, method) => {
-            // Unbalanced parentheses would end the groups of the whole expression.
+            // Each part must be valid alone: unbalanced parentheses would end the groups of the
+            // whole expression.
             pattern(unanchored(service)).and(pattern(unanchored(method)))?;
             pattern(&grpc_expression(service, method))
         }
@@ -141,14 +153,16 @@ fn pattern(source: &str, patterns: &PatternText) -> Result<RuleMatch, Unsupporte
     if !patterns.add(PathPattern::parsed_length(source)) {
         return Ok(with_pattern(source, PathPattern::covering(source)));
     }
+
     match PathPattern::whole(source) {
         Ok(pattern) => Ok(with_pattern(source, pattern)),
-        Err(error) => Err(format!(
-            "{} is not a valid regular expression: {error}",
-            quoted(source)
-        )
-        .into()),
+        Err(error) => Err(invalid_expression(source, &error)),
     }
+}
+
+fn invalid_expression(source: &str, error: &impl std::fmt::Display) -> Unsupported {
+    let source = quoted(source);
+    format!("{source} is not a valid regular expression: {error}").into()
 }
 
 pub(super) fn with_pattern(source: &str, pattern: PathPattern) -> RuleMatch {
@@ -213,22 +227,15 @@ pub(super) fn value_match(
     match kind.unwrap_or("Exact") {
         "Exact" => Ok(ValueMatch::Exact(value.into())),
         "RegularExpression" if !patterns.add(value.len()) => Ok(ValueMatch::Any),
-        "RegularExpression" => BoundedRegex::with(
-            value,
-            Options {
+        "RegularExpression" => {
+            let options = Options {
                 extent: Extent::Whole,
                 ..Options::default()
-            },
-            Bounds::USUAL,
-        )
-        .map(ValueMatch::Pattern)
-        .map_err(|error| {
-            format!(
-                "{} is not a valid regular expression: {error}",
-                quoted(value)
-            )
-            .into()
-        }),
+            };
+            BoundedRegex::with(value, options, Bounds::USUAL)
+                .map(ValueMatch::Pattern)
+                .map_err(|error| invalid_expression(value, &error))
+        }
         other => Err(format!("matches of type {other} are not supported").into()),
     }
 }

@@ -23,22 +23,22 @@ pub(super) fn decode(
         let message = "idleTimeout has no effect: use absoluteTimeout";
         diagnostics.warning(&idle, Reason::UnsupportedValue, message);
     }
+
     // Rules do not share sessions. Without a name, the path of its field identifies the rule.
     let id = text(rule, "name").map_or_else(|| rule.to_string(), str::to_owned);
     let generated = format!("session-{:016x}", hash(&[&route.to_string(), &id]));
-    let warn = |problem: &Unsupported| {
-        diagnostics.warning(
-            &field,
-            Reason::UnsupportedValue,
-            format!("{problem}; the rule has no sessions"),
-        )
-    };
-    affinity(&field, &generated)
-        .inspect_err(warn)
-        .ok()
-        .map(Arc::new)
+
+    match affinity(&field, &generated) {
+        Ok(affinity) => Some(Arc::new(affinity)),
+        Err(problem) => {
+            let message = format!("{problem}; the rule has no sessions");
+            diagnostics.warning(&field, Reason::UnsupportedValue, message);
+            None
+        }
+    }
 }
 
+/// `generated` names the cookie or header if the rule does not.
 fn affinity(field: &Field<'_>, generated: &str) -> Result<Affinity, Unsupported> {
     let seconds = |time: std::time::Duration| {
         u32::try_from(time.as_millis().div_ceil(1000)).unwrap_or(u32::MAX)
@@ -46,6 +46,8 @@ fn affinity(field: &Field<'_>, generated: &str) -> Result<Affinity, Unsupported>
     let lifetime = duration(field, "absoluteTimeout")?
         .map(seconds)
         .filter(|seconds| *seconds > 0);
+
+    // `sessionName` and `cookieConfig` are the names in earlier versions of the API.
     let name = |options: &Field<'_>| {
         text(options, "name")
             .or(text(field, "sessionName"))
@@ -58,6 +60,7 @@ fn affinity(field: &Field<'_>, generated: &str) -> Result<Affinity, Unsupported>
         lifetime,
         ..Affinity::default()
     };
+
     match text(field, "type").unwrap_or("Cookie") {
         "Cookie" => {
             let options = field
@@ -87,6 +90,7 @@ fn cookie(
 ) -> Result<SessionCookie, Unsupported> {
     // The names of cookies and of header fields are both tokens.
     HeaderName::try_from(name).map_err(|_| "the name of the cookie is invalid")?;
+
     let path = text(options, "path").unwrap_or("/");
     if !path.starts_with('/')
         || path
@@ -95,11 +99,13 @@ fn cookie(
     {
         return Err("the path of the cookie is invalid".into());
     }
+
     let max_age = match text(options, "lifetimeType").unwrap_or("Session") {
         "Session" => None,
         "Permanent" => Some(lifetime.ok_or("a Permanent cookie requires absoluteTimeout")?),
         _ => return Err("lifetimeType is not Session or Permanent".into()),
     };
+
     Ok(SessionCookie {
         name: name.into(),
         path: Some(path.into()),

@@ -16,6 +16,7 @@ use portcullis_snapshot::mesh::policies::{
 use crate::objects::field::quoted;
 use crate::objects::{Diagnostics, Element, Field, ObjectName};
 
+/// A problem in an `Authorization` document.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {problem}")]
 pub struct DocumentError {
@@ -55,10 +56,13 @@ pub fn decode(document: &Element<'_>) -> Result<Authorization, DocumentError> {
 /// `scope` may be misspelt.
 pub fn reach(document: &Element<'_>) -> Option<(Scope, bool)> {
     const BESIDE_SCOPE: [&str; 5] = ["name", "namespace", "action", "groups", "dryRun"];
+
+    // An invalid `dryRun` must not hide the scope, so its errors are kept apart.
     let mut diagnostics = Diagnostics::new();
     let mut of_dry_run = Diagnostics::new();
     diagnostics.be_strict();
     of_dry_run.be_strict();
+
     let root = Field::root(document);
     let mut message = Message::open(&root, &mut diagnostics);
     message.leave_out(&ABOUT_DOCUMENT);
@@ -66,6 +70,7 @@ pub fn reach(document: &Element<'_>) -> Option<(Scope, bool)> {
     if !message.fields.contains_key("scope") && !message.fields.keys().all(is_known) {
         return None;
     }
+
     let scope = message.scope(&mut diagnostics);
     let dry_run = message.flag("dryRun", &mut of_dry_run);
     (!diagnostics.is_refused()).then_some((scope, dry_run))
@@ -82,6 +87,7 @@ fn policy(root: &Field<'_>, diagnostics: &mut Diagnostics) -> Authorization {
             "the policy has no name",
         );
     }
+
     let policy = Authorization {
         name: ObjectName::new(message.text("namespace", diagnostics), name),
         scope: message.scope(diagnostics),
@@ -111,6 +117,7 @@ fn rule(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Rule {
     Rule { matches }
 }
 
+/// Each field of a `Match` message is a condition, negated if its name starts with `not`.
 fn match_(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Match {
     let mut conditions = Vec::new();
     for (name, field) in &Message::open(field, diagnostics).fields {
@@ -118,6 +125,7 @@ fn match_(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Match {
             Some(attribute) => (true, attribute),
             None => (false, name.clone()),
         };
+
         let values = match &*attribute {
             "sourceIps" => Values::SourceIps(list(field, diagnostics, network)),
             "destinationIps" => Values::DestinationIps(list(field, diagnostics, network)),
@@ -131,6 +139,8 @@ fn match_(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Match {
                 continue;
             }
         };
+
+        // In protobuf, an empty list is the same as a missing field.
         if field.items(diagnostics).len() > 0 {
             conditions.push(Condition { negated, values });
         }
@@ -143,6 +153,7 @@ fn match_(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Match {
 /// A base64 address of 4 or 16 bytes, and a prefix length.
 fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> IpNet {
     let mut message = Message::open(field, diagnostics);
+    // URL-safe base64 is converted to the standard alphabet.
     let text = message
         .text("address", diagnostics)
         .replace('-', "+")
@@ -161,10 +172,12 @@ fn network(field: &Field<'_>, diagnostics: &mut Diagnostics) -> IpNet {
             return IpNet::default();
         }
     };
+
     let length = message
         .take("length")
         .map_or(0, |length| number(&length, diagnostics));
     message.close(diagnostics);
+
     match u8::try_from(length)
         .ok()
         .and_then(|length| IpNet::new(address, length).ok())
@@ -214,6 +227,7 @@ fn string_match(field: &Field<'_>, diagnostics: &mut Diagnostics) -> StringMatch
             return StringMatch::Presence;
         }
     };
+
     let matched = match &*kind {
         "exact" => StringMatch::Exact(message.text("exact", diagnostics).into()),
         "prefix" => StringMatch::Prefix(message.text("prefix", diagnostics).into()),
@@ -224,6 +238,7 @@ fn string_match(field: &Field<'_>, diagnostics: &mut Diagnostics) -> StringMatch
             }
             StringMatch::Presence
         }
+        // `close` reports the unknown field.
         _ => StringMatch::Presence,
     };
     message.close(diagnostics);
@@ -347,17 +362,13 @@ impl<'a> Message<'a> {
             ),
             other => (None, other.shape().to_owned()),
         };
-        found.map_or_else(
-            || {
-                diagnostics.error(
-                    &field,
-                    Reason::InvalidAuthorization,
-                    format!("unknown value {given}"),
-                );
-                T::default()
-            },
-            |(_, choice)| *choice,
-        )
+
+        let Some((_, choice)) = found else {
+            let message = format!("unknown value {given}");
+            diagnostics.error(&field, Reason::InvalidAuthorization, message);
+            return T::default();
+        };
+        *choice
     }
 }
 

@@ -9,9 +9,11 @@ use portcullis_snapshot::mesh::policies::{
 };
 use serde_json::{Map, Value, json};
 
+/// Encodes a policy. As in the JSON form of protobuf, fields with their default are omitted.
 pub fn to_value(policy: &Authorization) -> Value {
     let mut document = Map::new();
     let mut set = |name: &str, value: Value| drop(document.insert(name.into(), value));
+
     match policy.scope {
         Scope::Global => {}
         Scope::Namespace => set("scope", "NAMESPACE".into()),
@@ -34,6 +36,7 @@ pub fn to_value(policy: &Authorization) -> Value {
     if policy.dry_run {
         set("dryRun", true.into());
     }
+
     Value::Object(document)
 }
 
