@@ -3,6 +3,8 @@
 //!
 //! A row parses a text with one of the `readers` and writes the value to [`Stated`]. [`Stated::finish`] then combines
 //! the values into effects on routes and hosts. `stated` knows neither rows nor the syntax of values.
+//!
+//! Start reading at [`read`].
 
 mod access;
 mod api_keys;
@@ -114,7 +116,7 @@ fn service_rows() -> impl Iterator<Item = &'static ServiceAnnotation> {
 
 #[derive(Clone, Copy)]
 enum Known {
-    /// With its position among all rows.
+    /// An annotation with an effect, and its position among all rows.
     Row(usize, &'static Annotation),
     WithoutEffect(&'static str, Treatment),
 }
@@ -141,6 +143,7 @@ fn row_named(name: &str) -> Option<&'static Annotation> {
 /// Not a valid key in Kubernetes.
 pub const CLOSES_NAMESPACE: &str = "portcullis.dev/<refused>";
 
+/// The result of reading the annotations of one object.
 #[derive(Default)]
 pub struct ReadAnnotations {
     pub stated: Stated,
@@ -165,6 +168,8 @@ pub fn read(
         annotations,
         prefix,
     };
+
+    // A misspelled access annotation is not applied. It closes the routes instead.
     let misses = annotated.near_misses();
     let given = annotations
         .iter()
@@ -179,6 +184,7 @@ pub fn read(
             .refusal
             .get_or_insert(Cause::Annotation(miss.family.pattern));
     }
+
     let is_canary = read.stated.canary.is_enabled;
     let found = &mut read.diagnostics;
     found.extend(annotated.report(&misses, is_canary));
@@ -189,6 +195,8 @@ pub fn read(
     found.extend(misplaced::wrong_prefix(annotated, |key| {
         misses.contains_key(key)
     }));
+
+    // This comes last, because it skips the annotations that are already reported.
     let foreign = foreign::unread(object, annotations, prefix, found);
     found.extend(foreign);
     read
@@ -199,12 +207,9 @@ pub(crate) fn closes_route(key: &str) -> bool {
     spelling::near_miss(key, OWN_PREFIX).is_some()
 }
 
+/// Applies the row of each given annotation, and reports invalid and unknown ones.
 fn apply(
-    Annotated {
-        object,
-        annotations,
-        ..
-    }: Annotated<'_>,
+    annotated: Annotated<'_>,
     mut given: Vec<Given<'_>>,
     options: &AnnotationOptions,
     shared: &[Box<str>],
@@ -213,83 +218,116 @@ fn apply(
     if given.is_empty() {
         return read;
     }
-    if annotations.contains_key(CLOSES_NAMESPACE) {
+    if annotated.annotations.contains_key(CLOSES_NAMESPACE) {
         read.stated.host.refusal = Some(Cause::Object);
     }
-    given.sort_by_key(Given::precedence);
-    let firewall = given.iter().find(|it| it.name == "enable-modsecurity");
-    if firewall.is_some_and(|it| readers::boolean(it.text) == Ok(false)) {
-        given.retain(|it| it.name != "modsecurity-snippet");
-    }
-    given
-        .iter_mut()
-        .filter(|it| it.known.is_none())
-        .take(MAX_SUGGESTIONS)
-        .for_each(|it| it.gets_suggestion = true);
-    let owner = object.id.clone();
+    prepare(&mut given);
+
+    // Any annotation can use the variables of a snippet, so those are collected first.
     let own = given
         .iter()
-        .flat_map(|it| snippets::variables_of(it.name, it.text));
+        .flat_map(|given| snippets::variables_of(given.name, given.text));
     let variables: Vec<_> = own.chain(shared.iter().cloned()).collect();
-    if let Some(snippet) = given.iter().find(|it| it.name == "server-snippet") {
+    if let Some(snippet) = given.iter().find(|given| given.name == "server-snippet") {
         read.stated.host.variables = snippets::variables_of(snippet.name, snippet.text).into();
     }
+
     let mut problems = Vec::new();
     let mut previous = None;
     for given in &given {
-        // An annotation that is overridden is validated too.
-        let is_shadowed = previous.replace(given.name) == Some(given.name);
         let mut value = AnnotationValue {
             variables: &variables,
-            ..AnnotationValue::new(given.text, &owner)
+            allows_other_namespaces: options.allows_other_namespaces,
+            ..AnnotationValue::new(given.text, &annotated.object.id)
         };
-        value.allows_other_namespaces = options.allows_other_namespaces;
-        let mut unused = Stated::default();
-        let stated = if is_shadowed {
-            &mut unused
+
+        // Of one name under both prefixes, the second is only validated.
+        let is_shadowed = previous.replace(given.name) == Some(given.name);
+        let problem = if is_shadowed {
+            given.apply(&mut value, &mut Stated::default())
         } else {
-            &mut read.stated
-        };
-        problems.extend(
-            given
-                .apply(&mut value, stated)
-                .map(|problem| (given, problem)),
-        );
-        if !is_shadowed {
+            let problem = given.apply(&mut value, &mut read.stated);
             read.references.append(&mut value.references);
             read.own.extend(given.own_row());
+            problem
+        };
+        if let Some(problem) = problem {
+            problems.push((given, problem));
         }
     }
-    // For the other annotations of a canary, those of the main Ingress apply.
-    let is_canary = read.stated.canary.is_enabled;
-    let counts = |given: &Given<'_>| {
-        !is_canary || given.known.is_none() || canary::is_about_canaries(given.name)
-    };
-    let report = |(given, (severity, reason, message)): (&Given<'_>, Problem)| {
-        Diagnostic::new(
-            severity,
-            object.clone(),
-            field_of_key(given.key),
-            reason,
-            message,
-        )
-    };
-    read.diagnostics.extend(
+
+    // For most annotations of a canary, those of the main Ingress apply, so errors do not matter.
+    if read.stated.canary.is_enabled {
         problems
-            .into_iter()
-            .filter(|(given, _)| counts(given))
-            .map(report),
-    );
+            .retain(|(given, _)| given.known.is_none() || canary::is_about_canaries(given.name));
+    }
+    for (given, problem) in problems {
+        read.diagnostics
+            .push(problem.about(annotated.object, given.key));
+    }
     read
 }
 
-type Problem = (Severity, Reason, String);
+/// Sorts the annotations into the order in which they are applied, drops rules that are turned
+/// off, and chooses the unknown names that get a suggestion.
+fn prepare(given: &mut Vec<Given<'_>>) {
+    given.sort_by_key(Given::precedence);
 
+    let firewall = given
+        .iter()
+        .find(|given| given.name == "enable-modsecurity");
+    if firewall.is_some_and(|switch| readers::boolean(switch.text) == Ok(false)) {
+        given.retain(|given| given.name != "modsecurity-snippet");
+    }
+
+    let unknown = given.iter_mut().filter(|given| given.known.is_none());
+    for given in unknown.take(MAX_SUGGESTIONS) {
+        given.gets_suggestion = true;
+    }
+}
+
+/// A diagnostic about an annotation, without its object and key.
+struct Problem {
+    severity: Severity,
+    reason: Reason,
+    message: String,
+}
+
+impl Problem {
+    fn error(reason: Reason, message: String) -> Self {
+        Self {
+            severity: Severity::Error,
+            reason,
+            message,
+        }
+    }
+
+    fn warning(reason: Reason, message: String) -> Self {
+        Self {
+            severity: Severity::Warning,
+            reason,
+            message,
+        }
+    }
+
+    fn about(self, object: &ObjectRef, key: &str) -> Diagnostic {
+        Diagnostic::new(
+            self.severity,
+            object.clone(),
+            field_of_key(key),
+            self.reason,
+            self.message,
+        )
+    }
+}
+
+/// An annotation that an object has under one of the two prefixes that are read.
 struct Given<'a> {
     key: &'a str,
     name: &'a str,
-    /// Trimmed.
+    /// The value, trimmed.
     text: &'a str,
+    /// It has [`OWN_PREFIX`].
     is_own: bool,
     known: Option<Known>,
     gets_suggestion: bool,
@@ -304,10 +342,11 @@ impl<'a> Given<'a> {
         if !is_own && given_prefix != prefix {
             return None;
         }
-        let known = KNOWN
-            .get(name)
-            .copied()
-            .filter(|_| is_own || name != ISSUE_CERTIFICATE);
+
+        let known = match name {
+            ISSUE_CERTIFICATE if !is_own => None,
+            _ => KNOWN.get(name).copied(),
+        };
         let is_given = match known {
             Some(Known::Row(_, row)) => row.is_set_by(text),
             Some(_) => !text.trim().is_empty(),
@@ -341,77 +380,91 @@ impl<'a> Given<'a> {
 
     fn apply(&self, value: &mut AnnotationValue<'_>, stated: &mut Stated) -> Option<Problem> {
         match self.known {
-            Some(Known::Row(_, row)) => match (row.apply)(value, stated) {
-                Ok(()) => {
-                    let gaps = Place::of_annotation(row.name)
-                        .map(|it| it.gaps(self.text, value.variables));
-                    value
-                        .without_effect
-                        .extend(gaps.and_then(|gaps| gaps.sentences()));
-                    let message = value.without_effect.join(" ");
-                    (!message.is_empty()).then_some((
-                        Severity::Warning,
-                        Reason::UnsupportedAnnotation,
-                        message,
-                    ))
-                }
-                Err(invalid) => {
-                    row.refuse(&invalid, stated);
-                    let reason = match invalid {
-                        Invalid::Snippet(_) => Reason::SnippetRefused,
-                        Invalid::Value
-                        | Invalid::Unsupported
-                        | Invalid::Refused(_)
-                        | Invalid::Regex(_) => Reason::InvalidAnnotation,
-                    };
-                    Some((Severity::Error, reason, row.complaint(value, &invalid)))
-                }
-            },
+            Some(Known::Row(_, row)) => self.apply_row(row, value, stated),
             Some(Known::WithoutEffect(name, treatment)) => {
                 if treatment.closes_routes(self.text) {
                     stated.route.refusal.get_or_insert(Cause::Annotation(name));
                 }
                 treatment.diagnostic(name, self.text)
             }
+            // Ignoring it would admit clients with revoked certificates.
             None if crl_urls::is_meant(self.key) => {
                 stated
                     .route
                     .refusal
                     .get_or_insert(Cause::Annotation("crl-urls"));
-                Some((
-                    Severity::Error,
-                    Reason::InvalidAnnotation,
-                    format!(
-                        "The annotation is not read here: {}. {}.",
-                        crl_urls::MISPLACED,
-                        row::CLOSES
-                    ),
-                ))
+                let message = format!(
+                    "The annotation is not read here: {}. {}.",
+                    crl_urls::MISPLACED,
+                    row::CLOSES
+                );
+                Some(Problem::error(Reason::InvalidAnnotation, message))
             }
-            None => Some((Severity::Warning, Reason::UnknownAnnotation, self.unknown())),
+            None => Some(Problem::warning(
+                Reason::UnknownAnnotation,
+                self.describe_unknown(),
+            )),
         }
     }
 
-    fn unknown(&self) -> String {
+    fn apply_row(
+        &self,
+        row: &Annotation,
+        value: &mut AnnotationValue<'_>,
+        stated: &mut Stated,
+    ) -> Option<Problem> {
+        if let Err(invalid) = (row.apply)(value, stated) {
+            row.refuse(&invalid, stated);
+            let reason = match invalid {
+                Invalid::Snippet(_) => Reason::SnippetRefused,
+                Invalid::Value | Invalid::Unsupported | Invalid::Refused(_) | Invalid::Regex(_) => {
+                    Reason::InvalidAnnotation
+                }
+            };
+            return Some(Problem::error(reason, row.complaint(value, &invalid)));
+        }
+
+        // A valid value can have parts without effect, such as a variable that is not set there.
+        if let Some(place) = Place::of_annotation(row.name) {
+            let gaps = place.gaps(self.text, value.variables);
+            value.without_effect.extend(gaps.sentences());
+        }
+        let message = value.without_effect.join(" ");
+        (!message.is_empty()).then(|| Problem::warning(Reason::UnsupportedAnnotation, message))
+    }
+
+    /// The message about an annotation that is not known, with the likely mistake.
+    fn describe_unknown(&self) -> String {
         if self.name == ISSUE_CERTIFICATE {
             let prefix = self.key.split_once('/').map_or("", |(prefix, _)| prefix);
             return format!(
                 "unknown annotation {prefix}/{ISSUE_CERTIFICATE}: did you mean {OWN_PREFIX}/{ISSUE_CERTIFICATE}?"
             );
         }
-        let of_service = service_rows().find(|row| row.name == self.name);
-        of_service.map_or_else(
-            || unknown(self.name, self.gets_suggestion),
-            ServiceAnnotation::misplaced,
-        )
+        let name = self.name;
+        if let Some(row) = service_rows().find(|row| row.name == name) {
+            return row.misplaced();
+        }
+        if portcullis_settings::schema::field(name).is_some() {
+            return format!(
+                "{name} is a setting, not an annotation: set it in the ConfigMap or the settings file."
+            );
+        }
+
+        if self.gets_suggestion
+            && let Some(known) = nearest_known(name)
+        {
+            return format!("unknown annotation {}: did you mean {known}?", quoted(name));
+        }
+        format!("unknown annotation {}: it has no effect.", quoted(name))
     }
 }
 
 pub fn requests_certificate(annotations: &BTreeMap<String, String>) -> bool {
-    let is_it = |key: &str| key.split_once('/') == Some((OWN_PREFIX, ISSUE_CERTIFICATE));
+    let is_switch = |key: &str| key.split_once('/') == Some((OWN_PREFIX, ISSUE_CERTIFICATE));
     annotations
         .iter()
-        .any(|(key, value)| is_it(key) && readers::boolean(value.trim()) == Ok(true))
+        .any(|(key, value)| is_switch(key) && readers::boolean(value.trim()) == Ok(true))
 }
 
 /// Returns the field name for diagnostics. `own` are the annotations of the object under [`OWN_PREFIX`].
@@ -433,20 +486,16 @@ pub fn field_in(set: &RouteSet, name: &str, settings: &portcullis_settings::Sett
     field_of(name, &set.own_annotations, &settings.annotations_prefix)
 }
 
-fn unknown(name: &str, gets_suggestion: bool) -> String {
-    if portcullis_settings::schema::field(name).is_some() {
-        return format!(
-            "{name} is a setting, not an annotation: set it in the ConfigMap or the settings file."
-        );
+/// The known name that `name` probably misspells, with at most one edit in four characters.
+fn nearest_known(name: &str) -> Option<&'static str> {
+    if name.len() > spelling::MAX_COMPARED {
+        return None;
     }
-    // Limits the time for very long names.
-    let candidates = KNOWN.keys().filter(|_| gets_suggestion && name.len() <= 64);
+
     let plain = name.to_ascii_lowercase().replace('_', "-");
-    let nearest = candidates
+    let (distance, known) = KNOWN
+        .keys()
         .map(|known| (strsim::levenshtein(&plain, known), *known))
-        .min();
-    match nearest.filter(|(distance, known)| *distance <= known.len().div_ceil(4)) {
-        Some((_, known)) => format!("unknown annotation {}: did you mean {known}?", quoted(name)),
-        None => format!("unknown annotation {}: it has no effect.", quoted(name)),
-    }
+        .min()?;
+    (distance <= known.len().div_ceil(4)).then_some(known)
 }

@@ -55,7 +55,8 @@ impl<T> Table<T> {
             None => self.0.remove(name),
         };
         let old = old.map(|old| (old, IndexUpdate::Remove));
-        old.into_iter().chain(new.map(|new| (new, IndexUpdate::Add)))
+        old.into_iter()
+            .chain(new.map(|new| (new, IndexUpdate::Add)))
     }
 }
 

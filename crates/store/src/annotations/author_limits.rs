@@ -34,6 +34,7 @@ const RISKS: [(Risk, &str); 3] = [
     ),
 ];
 
+/// The settings that restrict what the author of an Ingress may write.
 #[derive(Clone, Debug, Default)]
 pub struct AuthorLimits {
     blocked_words: Vec<String>,
@@ -68,51 +69,61 @@ impl AuthorLimits {
             let (_, name) = key
                 .split_once('/')
                 .filter(|(own, _)| [prefix, OWN_PREFIX].contains(own))?;
-            let word = self.blocked_words.iter().find(|word| value.contains(*word));
-            let word = word
-                .map(|word| format!("annotation-value-word-blocklist forbids {}", quoted(word)));
-            let risk = || {
-                let (own, level) = self
-                    .risk
-                    .map(|level| (risk_of(name), level))
-                    .filter(|(own, level)| own > level)?;
-                Some(format!(
-                    "annotations-risk-level is {level}, and this annotation needs {own}"
-                ))
-            };
-            Some((key.as_str(), word.or_else(risk)?))
+            Some((key.as_str(), self.violation(name, value)?))
         })
+    }
+
+    fn violation(&self, name: &str, value: &str) -> Option<String> {
+        if let Some(word) = self.blocked_words.iter().find(|word| value.contains(*word)) {
+            return Some(format!(
+                "annotation-value-word-blocklist forbids {}",
+                quoted(word)
+            ));
+        }
+
+        let level = self.risk?;
+        let own = risk_of(name);
+        if own <= level {
+            return None;
+        }
+        Some(format!(
+            "annotations-risk-level is {level}, and this annotation needs {own}"
+        ))
     }
 }
 
 fn risk_of(name: &str) -> Risk {
-    let is_it = |known: &str| name_pattern::matches(known, name);
+    let covers_name = |known: &str| name_pattern::matches(known, name);
     RISKS
         .iter()
-        .find(|(_, names)| names.split(' ').any(is_it))
+        .find(|(_, names)| names.split(' ').any(covers_name))
         .map_or(Risk::Low, |(risk, _)| *risk)
 }
 
 /// The annotations that still count for an Ingress that breaks a limit. Without them, other routes would serve its
 /// requests, it would take the paths of its main Ingress, or its hosts would open to clients without a certificate.
 pub(crate) fn remaining(annotations: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    const KEPT: [&str; 9] = [
+        "auth-tls-match-cn",
+        "auth-tls-secret",
+        "auth-tls-verify-client",
+        "auth-tls-verify-depth",
+        "canary",
+        "guard-path-variants",
+        "server-alias",
+        "use-regex",
+        ISSUE_CERTIFICATE,
+    ];
+
     let remaining = |(key, value): (&String, &String)| match key.split_once('/')? {
+        // The rewrite is dropped, but the paths stay regular expressions.
         (prefix, "rewrite-target") if !value.trim().is_empty() => {
             Some((format!("{prefix}/use-regex"), "true".into()))
         }
-        (
-            _,
-            "auth-tls-match-cn"
-            | "auth-tls-secret"
-            | "auth-tls-verify-client"
-            | "auth-tls-verify-depth",
-        )
-        | (
-            _,
-            "canary" | "guard-path-variants" | "server-alias" | "use-regex" | ISSUE_CERTIFICATE,
-        ) => Some((key.clone(), value.clone())),
+        (_, name) if KEPT.contains(&name) => Some((key.clone(), value.clone())),
         _ => None,
     };
+
     // In reverse, so that `rewrite-target` overrides `use-regex`.
     annotations.iter().rev().filter_map(remaining).collect()
 }

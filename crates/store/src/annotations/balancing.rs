@@ -34,24 +34,27 @@ pub fn balancing(
     annotations: &BTreeMap<String, String>,
     settings: &Settings,
 ) -> (Balancing, Vec<Diagnostic>) {
-    let ([ejects, slow_start], mut problems) = (&ROWS, Vec::new());
+    let [eject_row, start_row] = &ROWS;
+    let mut problems = Vec::new();
+    let ejects = read(
+        eject_row,
+        readers::boolean,
+        service,
+        annotations,
+        &mut problems,
+    );
+    let slow_start = read(
+        start_row,
+        readers::seconds,
+        service,
+        annotations,
+        &mut problems,
+    );
+
     let balancing = Balancing {
         shared: None,
-        ejects: read(
-            ejects,
-            readers::boolean,
-            service,
-            annotations,
-            &mut problems,
-        )
-        .unwrap_or(settings.eject_endpoints),
-        slow_start: read(
-            slow_start,
-            readers::seconds,
-            service,
-            annotations,
-            &mut problems,
-        ),
+        ejects: ejects.unwrap_or(settings.eject_endpoints),
+        slow_start,
         hints: None,
     };
     (balancing, problems)
@@ -65,7 +68,8 @@ fn read<T>(
     problems: &mut Vec<Diagnostic>,
 ) -> Option<T> {
     let value = row.find(annotations).filter(|value| !value.is_empty())?;
-    let report = |_: &Invalid| {
+    let parsed = reader(value).ok();
+    if parsed.is_none() {
         let message = row.invalid(value, "It is ignored");
         problems.push(problem(
             service,
@@ -74,6 +78,6 @@ fn read<T>(
             Reason::InvalidAnnotation,
             message,
         ));
-    };
-    reader(value).inspect_err(report).ok()
+    }
+    parsed
 }

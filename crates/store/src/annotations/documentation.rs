@@ -23,10 +23,14 @@ pub fn documentation() -> String {
         names are reported as `UnknownAnnotation`. An access annotation that is misspelled, empty or incomplete \
         [is reported, or closes its routes](troubleshooting.md#a-restriction-has-no-effect).\n"
     );
+
     for (heading, rows) in TOPICS {
         let _ = writeln!(page, "## {heading}\n");
-        rows.iter().for_each(|row| section(&mut page, row));
+        for row in rows {
+            section(&mut page, row);
+        }
     }
+
     let _ = writeln!(
         page,
         "## Annotations of Services\n\nThese annotations exist only under the prefix `{OWN_PREFIX}/`.\n"
@@ -44,6 +48,7 @@ pub fn documentation() -> String {
             "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: \"{example}\"`\n",
         );
     }
+
     page.push_str("## Unsupported annotations of ingress-nginx\n");
     for (is_listed, introduction) in LISTS {
         let _ = writeln!(page, "\n{introduction}\n");
@@ -54,9 +59,11 @@ pub fn documentation() -> String {
             let _ = writeln!(page, "- `{name}`");
         }
     }
+
     wrap_markdown(&page)
 }
 
+/// Selects the annotations of one list, and introduces them.
 type List = (fn(&Treatment) -> bool, &'static str);
 
 const LISTS: [List; 5] = [
@@ -98,6 +105,7 @@ fn section(page: &mut String, annotation: &Annotation) {
         page,
         "### `{name}`\n\n{doc}\n\n- Value: {expects}\n- Default: {default}\n- Example: `{OWN_PREFIX}/{name}: \"{example}\"`"
     );
+
     let consequence = match on_invalid {
         OnInvalid::Ignored => None,
         OnInvalid::Closes => Some(CLOSES),

@@ -20,12 +20,13 @@ use super::stated::{Lifetimes, Stated};
 use crate::routes::ServiceBackend;
 use crate::routes::effects::{Login, LoginServer};
 
-/// Also returns the server, unless the host contains variables.
+/// Reads a URL, and also its server unless the host contains variables.
 pub(super) const AUTH_URL: Reader<(Location, LoginServer)> = Reader {
     expects: "an `http` or `https` URL, with the variables of `permanent-redirect`",
     read: |value| {
         let text = &value.with_own_names();
         let url = location(text, value.variables)?;
+
         let host = text
             .split_once("://")
             .map(|(_, rest)| rest)
@@ -39,6 +40,7 @@ pub(super) const AUTH_URL: Reader<(Location, LoginServer)> = Reader {
         if authority.contains('$') {
             return Ok((url, LoginServer::default()));
         }
+
         let endpoint = endpoint_of(text, authority).ok_or(Invalid::Value)?;
         Ok((
             url,
@@ -75,29 +77,28 @@ fn service_of(endpoint: &Endpoint) -> Option<ServiceBackend> {
         return None;
     };
     let mut labels = host.split('.');
-    let name = labels.next()?;
-    let namespace = labels.next()?;
-    let kind = labels.next()?;
-    let service = || ObjectName::new(namespace, name);
-    (kind == "svc").then(|| ServiceBackend {
-        service: service(),
+    let (Some(name), Some(namespace), Some("svc")) = (labels.next(), labels.next(), labels.next())
+    else {
+        return None;
+    };
+    Some(ServiceBackend {
+        service: ObjectName::new(namespace, name),
         port: ServicePortRef::Number(*port),
     })
 }
 
 /// The Service that the value of `auth-url` names, if any.
 pub fn service_of_url(url: &str) -> Option<ServiceBackend> {
-    // The rest can have variables of snippets.
+    // Only the scheme and the authority are parsed: the rest can have variables of snippets.
     let origin = url
         .trim()
         .splitn(4, ['/', '?'])
         .take(3)
         .collect::<Vec<_>>()
         .join("/");
-    (AUTH_URL.read)(&mut AnnotationValue::new(&origin, &ObjectName::new("", "")))
-        .ok()?
-        .1
-        .service
+    let owner = ObjectName::new("", "");
+    let (_, server) = (AUTH_URL.read)(&mut AnnotationValue::new(&origin, &owner)).ok()?;
+    server.service
 }
 
 /// The variables that a value which is parsed later can use.
@@ -117,6 +118,7 @@ const SIGN_IN: Reader<(Box<str>, Variables)> = Reader {
             ""
         };
         let url = format!("{origin}{}", value.text);
+
         let is_url = [
             "http://",
             "https://",
@@ -179,6 +181,7 @@ const LIFETIMES: Reader<Lifetimes> = Reader {
     },
 };
 
+/// Parses one group such as `200 202 5m`.
 fn lifetimes(group: &str) -> Result<Vec<(StatusCode, Duration)>, Invalid> {
     let (statuses, time) = group.rsplit_once(' ').ok_or(Invalid::Value)?;
     let unit = time
@@ -194,6 +197,7 @@ fn lifetimes(group: &str) -> Result<Vec<(StatusCode, Duration)>, Invalid> {
     };
     let number: u32 = number.parse().map_err(|_| Invalid::Value)?;
     let lifetime = Duration::from_secs(u64::from(number) * seconds);
+
     let status = |status: &str| {
         status
             .parse()
@@ -256,6 +260,8 @@ pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, 
     if settings.global_auth_url.is_none() {
         return Ok(None);
     }
+
+    // Each setting is read by the row of the annotation with the same name.
     let always_set_cookie = settings
         .global_auth_always_set_cookie
         .then(|| "true".to_owned());
@@ -280,6 +286,7 @@ pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, 
         ("auth-cache-duration", &settings.global_auth_cache_duration),
         ("auth-always-set-cookie", &always_set_cookie),
     ];
+
     let owner = ObjectName::new("", "");
     let mut stated = Stated::default();
     let mut variables = snippets::variables_of(
@@ -287,28 +294,43 @@ pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, 
         settings.global_auth_snippet.as_deref().unwrap_or(""),
     );
     variables.extend(settings.snippet_variables());
+
     for row in ROWS.iter().chain(snippets::ROWS) {
         let given = values
             .iter()
             .find(|(name, _)| *name == row.name)
             .and_then(|(_, value)| value.as_ref());
-        if let Some(text) = given {
-            let mut value = AnnotationValue {
-                variables: &variables,
-                ..AnnotationValue::new(text.trim(), &owner)
-            };
-            let applied = (row.apply)(&mut value, &mut stated);
-            let expected = |invalid| match invalid {
-                Invalid::Snippet(error) => format!("{}; {error}", row.expects),
-                _ => match places::unknown(text, &variables) {
-                    unknown if unknown.listed.is_empty() => row.expects.to_owned(),
-                    unknown => format!("{}; {unknown}", row.expects),
-                },
-            };
-            applied.map_err(|invalid| (format!("global-{}", row.name), expected(invalid)))?;
+        let Some(text) = given else { continue };
+
+        let mut value = AnnotationValue {
+            variables: &variables,
+            ..AnnotationValue::new(text.trim(), &owner)
+        };
+        if let Err(invalid) = (row.apply)(&mut value, &mut stated) {
+            let setting = format!("global-{}", row.name);
+            return Err((setting, expected_value(row, &invalid, text, &variables)));
         }
     }
     Ok(stated.login.finish())
+}
+
+/// What `row` expects, followed by any details about the invalid `text`.
+fn expected_value(
+    row: &Annotation,
+    invalid: &Invalid,
+    text: &str,
+    variables: &[Box<str>],
+) -> String {
+    if let Invalid::Snippet(error) = invalid {
+        return format!("{}; {error}", row.expects);
+    }
+
+    let unknown = places::unknown(text, variables);
+    if unknown.listed.is_empty() {
+        row.expects.to_owned()
+    } else {
+        format!("{}; {unknown}", row.expects)
+    }
 }
 
 #[cfg(test)]

@@ -3,10 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
 
 use super::spelling::{is_meant_as_prefix, read_name};
-use super::{MAX_SUGGESTIONS, OWN_PREFIX, field_of_key, row_named};
+use super::{MAX_SUGGESTIONS, OWN_PREFIX, Problem, row_named};
+
+/// Annotations of one object that are examined.
+const MAX_EXAMINED: usize = 5 * MAX_SUGGESTIONS;
 
 /// The starts of keys, with their controller.
 const CONTROLLERS: [(&str, &str); 9] = [
@@ -37,67 +40,60 @@ const COUNTERPARTS: [(&str, &str); 12] = [
     ("timeout-server", "proxy-read-timeout"),
 ];
 
-/// For an Ingress or a route, whose annotations are read under `prefix` and [`OWN_PREFIX`]. Omits the fields that
-/// `reported` has, and annotations whose counterpart is set: charts write those of several controllers.
+/// Warns about the annotations of an Ingress or a route that are under neither `prefix` nor
+/// [`OWN_PREFIX`]. Omits the fields that `reported` has.
 pub(super) fn unread(
     object: &ObjectRef,
     annotations: &BTreeMap<String, String>,
     prefix: &str,
     reported: &[Diagnostic],
 ) -> Vec<Diagnostic> {
-    let is_set = |name| {
-        [prefix, OWN_PREFIX]
-            .iter()
-            .any(|it| annotations.contains_key(&format!("{it}/{name}")))
-    };
-    let report = |key: &String| {
-        let (start, name) = key.rsplit_once(['/', '.']).unwrap_or(("", key.as_str()));
-        let known = row_named(name).map(|row| row.name);
-        let counterpart = || {
-            COUNTERPARTS
-                .iter()
-                .find(|(other, _)| *other == name)
-                .map(|(_, own)| *own)
-        };
-        let controller = CONTROLLERS.iter().find(|(start, _)| key.starts_with(start));
-        let message = match (controller, known.or_else(counterpart)) {
-            (_, Some(own)) if is_set(own) => return None,
-            (Some((_, other)), Some(own)) => {
-                format!(
-                    "The annotation belongs to {other} and has no effect: use {OWN_PREFIX}/{own}."
-                )
-            }
-            (Some((_, other)), None) => format!(
-                "The annotation belongs to {other} and has no effect: remove it, or find its counterpart in \
-                 docs/annotations.md."
-            ),
-            (None, _) => {
-                let own = known.filter(|_| is_meant_as_prefix(start, prefix))?;
-                format!(
-                    "The annotation has no effect without the right prefix: rename it to {OWN_PREFIX}/{own}."
-                )
-            }
-        };
-        let field = field_of_key(key);
-        let is_new = reported.iter().all(|it| it.field != field);
-        is_new.then(|| {
-            Diagnostic::new(
-                Severity::Warning,
-                object.clone(),
-                field,
-                Reason::ForeignAnnotation,
-                message,
-            )
-        })
-    };
-    let given = annotations
+    annotations
         .iter()
-        .filter(|(key, value)| !value.is_empty() && read_name(key, prefix).is_none());
-    given
-        .take(5 * MAX_SUGGESTIONS)
-        .filter_map(|(key, _)| report(key))
+        .filter(|(key, value)| !value.is_empty() && read_name(key, prefix).is_none())
+        .take(MAX_EXAMINED)
+        .filter_map(|(key, _)| {
+            let message = advice(key, annotations, prefix)?;
+            Some(Problem::warning(Reason::ForeignAnnotation, message).about(object, key))
+        })
+        .filter(|new| reported.iter().all(|old| old.field != new.field))
         .take(MAX_SUGGESTIONS)
         .collect()
+}
+
+/// The message about `key`, if it was probably meant to configure the gateway.
+fn advice(key: &str, annotations: &BTreeMap<String, String>, prefix: &str) -> Option<String> {
+    let (start, name) = key.rsplit_once(['/', '.']).unwrap_or(("", key));
+    let known = row_named(name).map(|row| row.name);
+    let counterpart = known.or_else(|| {
+        let (_, own) = COUNTERPARTS.iter().find(|(other, _)| *other == name)?;
+        Some(*own)
+    });
+
+    // Charts write the annotations of several controllers, so one with a counterpart is fine.
+    if let Some(own) = counterpart
+        && [prefix, OWN_PREFIX]
+            .iter()
+            .any(|prefix| annotations.contains_key(&format!("{prefix}/{own}")))
+    {
+        return None;
+    }
+
+    let controller = CONTROLLERS.iter().find(|(start, _)| key.starts_with(start));
+    Some(match (controller, counterpart) {
+        (Some((_, other)), Some(own)) => {
+            format!("The annotation belongs to {other} and has no effect: use {OWN_PREFIX}/{own}.")
+        }
+        (Some((_, other)), None) => format!(
+            "The annotation belongs to {other} and has no effect: remove it, or find its \
+             counterpart in docs/annotations.md."
+        ),
+        (None, Some(own)) if known.is_some() && is_meant_as_prefix(start, prefix) => format!(
+            "The annotation has no effect without the right prefix: rename it to \
+             {OWN_PREFIX}/{own}."
+        ),
+        (None, _) => return None,
+    })
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use super::service_row::{ServiceAnnotation, problem};
 const PATH: &str = "health-check-path";
 const INTERVAL: &str = "health-check-interval";
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(10);
+const MAX_PATH_LENGTH: usize = 1024;
 
 pub(super) const ROWS: [ServiceAnnotation; 2] = [
     ServiceAnnotation {
@@ -40,11 +41,9 @@ pub fn health_check(
 ) -> (Option<(PathAndQuery, Duration)>, Vec<Diagnostic>) {
     let [path_row, interval_row] = &ROWS;
     let mut problems = Vec::new();
-    let mut report = |severity, name: &str, reason, message: String| {
-        problems.push(problem(service, severity, name, reason, message));
-    };
     let path = path_row.find(annotations);
     let interval = interval_row.find(annotations);
+
     if settings.source.capabilities().readiness {
         for (name, _) in [(PATH, path), (INTERVAL, interval)]
             .iter()
@@ -53,63 +52,67 @@ pub fn health_check(
             let message = format!(
                 "{name} has no effect in a cluster: the readiness of the pods applies. Define a readinessProbe instead."
             );
-            report(
-                Severity::Warning,
-                name,
-                Reason::UnsupportedAnnotation,
-                message,
-            );
+            problems.push(without_effect(service, name, message));
         }
         return (None, problems);
     }
-    let checked = path.and_then(|value| {
-        let path = PathAndQuery::try_from(value)
-            .ok()
-            .filter(|_| value.starts_with('/') && value.len() <= 1024);
-        if path.is_none() {
-            report(
-                Severity::Error,
-                PATH,
-                Reason::InvalidAnnotation,
-                path_row.invalid(value, "Health checks are off"),
-            );
+
+    let checked = path.and_then(parse_path);
+    if let Some(value) = path
+        && checked.is_none()
+    {
+        let message = path_row.invalid(value, "Health checks are off");
+        problems.push(invalid(service, PATH, message));
+    }
+
+    let mut every = DEFAULT_INTERVAL;
+    if let Some(value) = interval {
+        match readers::seconds(value) {
+            Ok(seconds) => every = seconds,
+            Err(_) => {
+                let message = interval_row.invalid(value, "Endpoints are checked every 10 seconds");
+                problems.push(invalid(service, INTERVAL, message));
+            }
         }
-        path
-    });
-    let every = interval.map_or(Some(DEFAULT_INTERVAL), |value| readers::seconds(value).ok());
-    if let (Some(value), None) = (interval, every) {
-        let message = interval_row.invalid(value, "Endpoints are checked every 10 seconds");
-        report(
-            Severity::Error,
-            INTERVAL,
-            Reason::InvalidAnnotation,
-            message,
-        );
+        if path.is_none() {
+            let message = format!("{INTERVAL} has no effect without {PATH}.");
+            problems.push(without_effect(service, INTERVAL, message));
+        }
     }
-    if interval.is_some() && path.is_none() {
-        let message = format!("{INTERVAL} has no effect without {PATH}.");
-        report(
-            Severity::Warning,
-            INTERVAL,
-            Reason::UnsupportedAnnotation,
-            message,
-        );
+
+    (checked.map(|path| (path, every)), problems)
+}
+
+fn parse_path(value: &str) -> Option<PathAndQuery> {
+    if !value.starts_with('/') || value.len() > MAX_PATH_LENGTH {
+        return None;
     }
-    (
-        checked.map(|path| (path, every.unwrap_or(DEFAULT_INTERVAL))),
-        problems,
+    PathAndQuery::try_from(value).ok()
+}
+
+fn invalid(service: &ObjectName, name: &str, message: String) -> Diagnostic {
+    problem(
+        service,
+        Severity::Error,
+        name,
+        Reason::InvalidAnnotation,
+        message,
+    )
+}
+
+fn without_effect(service: &ObjectName, name: &str, message: String) -> Diagnostic {
+    problem(
+        service,
+        Severity::Warning,
+        name,
+        Reason::UnsupportedAnnotation,
+        message,
     )
 }
 
 pub fn health_check_of_grpc(service: &ObjectName) -> Diagnostic {
     let message = format!("{PATH} has no effect: health checks do not support gRPC backends.");
-    problem(
-        service,
-        Severity::Warning,
-        PATH,
-        Reason::UnsupportedAnnotation,
-        message,
-    )
+    without_effect(service, PATH, message)
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ const WINDOW: Reader<Duration> = Reader {
     expects: "a duration of at least one second, such as `10s`, `1m` or `24h`",
     read: |value| {
         Duration::read(value.text, Unit::Time)
-            .filter(|it| it.as_secs() > 0)
+            .filter(|window| window.as_secs() > 0)
             .ok_or(Invalid::Value)
     },
 };

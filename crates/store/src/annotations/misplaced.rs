@@ -15,7 +15,7 @@ use crate::near_misses::words::nearest;
 
 type Map = BTreeMap<String, String>;
 
-/// For one object.
+/// Warnings of one kind for one object.
 const MAX_REPORTED: usize = 20;
 
 /// Restrictions of other controllers, with the annotation that does the same.
@@ -42,8 +42,8 @@ const WITHOUT_COUNTERPART: [&str; 3] = [
     "traefik.ingress.kubernetes.io/router.middlewares",
 ];
 
-/// For an Ingress or a route. Omits the keys that `is_reported` accepts, and a restriction that is also set correctly:
-/// charts write the annotations of several controllers.
+/// Warns about the guards of an Ingress or a route that have a prefix which is not read. Omits the
+/// keys that `is_reported` accepts.
 pub(super) fn wrong_prefix(
     annotated: Annotated<'_>,
     is_reported: impl Fn(&str) -> bool,
@@ -53,6 +53,8 @@ pub(super) fn wrong_prefix(
         annotations,
         prefix,
     } = annotated;
+
+    // Charts write the annotations of several controllers, so a guard may also be set correctly.
     let is_unread = |key: &str| spelling::read_name(key, prefix).is_none() && !is_reported(key);
     let unread = guards(annotations, prefix, is_unread).filter(|(_, name)| !annotated.is_set(name));
     let renamed = unread.take(MAX_REPORTED).map(|(key, name)| {
@@ -62,15 +64,17 @@ pub(super) fn wrong_prefix(
             &format!("rename it to {prefix}/{name}"),
         )
     });
+
     let is_open = |key: &&str| annotations.contains_key(*key) && !annotated.has_guard();
     let advice = "if it restricts access, set annotations that do the same";
     let replaced = WITHOUT_COUNTERPART.into_iter().filter(is_open);
+
     renamed
         .chain(replaced.map(|key| warning(object, field_of_key(key), advice)))
         .collect()
 }
 
-/// The API server accepts most annotations as labels too.
+/// Warns about annotations among the labels, where the API server accepts most of them too.
 pub(crate) fn among_labels(object: &ObjectRef, labels: &Map) -> impl Iterator<Item = Diagnostic> {
     let is_annotation = |key: &&String| {
         is_for_routes(key)
@@ -93,10 +97,11 @@ pub(crate) fn among_labels(object: &ObjectRef, labels: &Map) -> impl Iterator<It
         })
 }
 
-/// Also reports annotations that restrict nothing.
+/// Warns about misplaced annotations of a Service, including those that restrict nothing.
 pub fn on_service(service: &ObjectName, annotations: &Map, labels: &Map) -> Vec<Diagnostic> {
     let object = ObjectRef::new(Kind::Service, service);
     let mut found = wrong_object(&object, annotations, labels);
+
     let others = annotations
         .keys()
         .filter(|key| spelling::guard(key, NGINX_PREFIX).is_none());
@@ -114,7 +119,8 @@ pub fn on_service(service: &ObjectName, annotations: &Map, labels: &Map) -> Vec<
     found
 }
 
-/// For `spec.infrastructure.annotations` of a Gateway. Those of other programs are meant for the load balancer.
+/// Warns about guards in `spec.infrastructure.annotations` of a Gateway. The annotations of other
+/// programs there are meant for the load balancer.
 pub(crate) fn in_infrastructure(gateway: &ObjectRef, annotations: &Map) -> Vec<Diagnostic> {
     let is_ours = |key: &str| spelling::read_name(key, NGINX_PREFIX).is_some();
     let field = |key| field_of_key(key).replacen("metadata", "spec.infrastructure", 1);
@@ -124,7 +130,7 @@ pub(crate) fn in_infrastructure(gateway: &ObjectRef, annotations: &Map) -> Vec<D
         .collect()
 }
 
-/// For objects whose annotations never restrict access.
+/// Warns about guards on an object whose annotations never restrict access.
 pub(crate) fn wrong_object(object: &ObjectRef, annotations: &Map, labels: &Map) -> Vec<Diagnostic> {
     let misplaced = guards(annotations, NGINX_PREFIX, |_| true).take(MAX_REPORTED);
     let misplaced = misplaced.map(|(key, name)| belongs_on_route(object, field_of_key(key), name));
@@ -163,7 +169,7 @@ fn other_on_service(key: &str) -> Option<(Reason, String)> {
     })
 }
 
-/// Those of the `selected` keys that look like a guard, each with its name.
+/// The `selected` keys that look like a guard and are not turned off, each with the guard's name.
 fn guards<'a>(
     annotations: &'a Map,
     prefix: &'a str,
@@ -173,20 +179,15 @@ fn guards<'a>(
     let given = annotations
         .iter()
         .filter(move |(key, value)| !is_off(value) && selected(key));
-    given.filter_map(move |(key, _)| {
-        let of_other = || {
-            OF_OTHERS
-                .iter()
-                .find(|(known, _)| known == key)
-                .map(|(_, name)| *name)
-        };
-        Some((
-            key.as_str(),
-            spelling::guard(key, prefix)
-                .map(|row| row.name)
-                .or_else(of_other)?,
-        ))
-    })
+    given.filter_map(move |(key, _)| Some((key.as_str(), guard_name(key, prefix)?)))
+}
+
+fn guard_name(key: &str, prefix: &str) -> Option<&'static str> {
+    if let Some(row) = spelling::guard(key, prefix) {
+        return Some(row.name);
+    }
+    let (_, name) = OF_OTHERS.iter().find(|(known, _)| *known == key)?;
+    Some(name)
 }
 
 fn belongs_on_route(object: &ObjectRef, field: String, name: &str) -> Diagnostic {

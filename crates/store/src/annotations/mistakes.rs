@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, quoted};
 
 use super::row::{Access, Annotation, CLOSES, OnInvalid};
 use super::spelling::{self, NearMiss};
-use super::{MAX_SUGGESTIONS, OWN_PREFIX, field_of_key, row_named};
+use super::{MAX_SUGGESTIONS, OWN_PREFIX, Problem, row_named};
 
 /// The annotations of an object, which are read under `prefix` and [`OWN_PREFIX`].
 #[derive(Clone, Copy)]
@@ -47,29 +47,29 @@ impl<'a> Annotated<'a> {
     }
 
     pub fn warning(self, key: &str, reason: Reason, message: String) -> Diagnostic {
-        Diagnostic::new(
-            Severity::Warning,
-            self.object.clone(),
-            field_of_key(key),
-            reason,
-            message,
-        )
+        Problem::warning(reason, message).about(self.object, key)
     }
 
     /// The keys that close the routes. One with a wrong prefix does not if it is empty or also set correctly: charts
     /// write the annotations of several controllers.
     pub fn near_misses(self) -> BTreeMap<&'a str, NearMiss> {
-        let closing = self.annotations.iter().filter_map(|(key, text)| {
-            let miss = spelling::near_miss(key, self.prefix)?;
-            let is_redundant =
-                || text.is_empty() || miss.meant.is_some_and(|name| self.is_set(name));
-            (spelling::read_name(key, self.prefix).is_some() || !is_redundant())
-                .then_some((key.as_str(), miss))
-        });
-        closing.collect()
+        let mut misses = BTreeMap::new();
+        for (key, text) in self.annotations {
+            let Some(miss) = spelling::near_miss(key, self.prefix) else {
+                continue;
+            };
+            let has_wrong_prefix = spelling::read_name(key, self.prefix).is_none();
+            let is_redundant = has_wrong_prefix
+                && (text.is_empty() || miss.meant.is_some_and(|name| self.is_set(name)));
+            if !is_redundant {
+                misses.insert(key.as_str(), miss);
+            }
+        }
+        misses
     }
 
-    /// A canary has no routes of its own that could be closed.
+    /// Reports the near misses as errors. A canary has no routes of its own that could be closed,
+    /// so it gets warnings.
     pub fn report(self, misses: &BTreeMap<&str, NearMiss>, is_canary: bool) -> Vec<Diagnostic> {
         let report = |(key, miss): (&&str, &NearMiss)| {
             let advice = match miss.meant {
@@ -80,25 +80,20 @@ impl<'a> Annotated<'a> {
                 ),
             };
             let unknown = format!("unknown annotation {}: {advice}", quoted(key));
+
             if is_canary {
                 let message =
                     format!("{unknown} Access rules belong on the main Ingress of a canary.");
                 return self.warning(key, Reason::UnknownAnnotation, message);
             }
-            let error = self.warning(
-                key,
-                Reason::InvalidAnnotation,
-                format!("{unknown} {CLOSES}."),
-            );
-            Diagnostic {
-                severity: Severity::Error,
-                ..error
-            }
+            let message = format!("{unknown} {CLOSES}.");
+            Problem::error(Reason::InvalidAnnotation, message).about(self.object, key)
         };
+
         misses.iter().take(MAX_SUGGESTIONS).map(report).collect()
     }
 
-    /// A chart that lacks a value writes an empty one.
+    /// Warns about access annotations that are empty, as a chart writes them if it lacks a value.
     pub fn empty(self) -> impl Iterator<Item = Diagnostic> {
         let restricts = |row: &Annotation| {
             row.is_guard() || row.access.is_some() && matches!(row.on_invalid, OnInvalid::Closes)

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, quoted};
 
 use super::row::{Annotation, CLOSES, OnInvalid};
-use super::{NGINX_PREFIX, OWN_PREFIX, TOPICS, field_of_key, readers, row_named, spelling};
+use super::{NGINX_PREFIX, OWN_PREFIX, Problem, TOPICS, readers, row_named, spelling};
 use crate::near_misses::words::nearest;
 
 /// Without it, the annotations of a Gateway have no effect.
 pub const APPLY_TO_ROUTES: &str = "portcullis.dev/apply-to-routes";
 
+/// The topics whose annotations guard all routes of a Gateway.
 const GUARDS: [&str; 6] = [
     "Access control",
     "Tokens",
@@ -19,6 +20,7 @@ const GUARDS: [&str; 6] = [
     "External authentication",
     "Rate limits",
 ];
+/// The topics whose annotations are defaults for its routes.
 const DEFAULTS: [&str; 2] = [
     "Cross-origin requests",
     "Load balancing and session affinity",
@@ -42,6 +44,7 @@ const FURTHER_DEFAULTS: [&str; 16] = [
     "ssl-redirect",
 ];
 
+/// What an annotation means on a Gateway.
 #[derive(Clone, Copy, PartialEq)]
 pub enum OnGateway {
     /// It is part of the guards that precede all routes.
@@ -54,7 +57,7 @@ pub enum OnGateway {
 pub fn role(row: &Annotation) -> OnGateway {
     let is_in = |topics: &[&str]| {
         TOPICS.iter().any(|(topic, rows)| {
-            topics.contains(topic) && rows.iter().any(|it| it.name == row.name)
+            topics.contains(topic) && rows.iter().any(|other| other.name == row.name)
         })
     };
     match row.name {
@@ -69,29 +72,64 @@ pub fn role(row: &Annotation) -> OnGateway {
 #[derive(Default)]
 pub struct Selected {
     pub annotations: BTreeMap<String, String>,
-    /// Those that are defaults, with their values.
+    /// The annotations that are defaults, with their values.
     pub defaults: Vec<(&'static str, Box<str>)>,
     /// An annotation that may restrict access and cannot be enforced.
     pub refusal: Option<&'static str>,
     pub diagnostics: Vec<Diagnostic>,
 }
 
-/// `None` unless [`APPLY_TO_ROUTES`] is set, or meant.
+impl Selected {
+    /// Takes one annotation of the Gateway, or returns why it cannot apply.
+    fn add(&mut self, key: &str, text: &str) -> Result<(), Problem> {
+        let row = match key.split_once('/') {
+            Some((OWN_PREFIX, name)) => row_named(name),
+            _ => None,
+        };
+        if row.is_none()
+            && let Some(meant) = mistaken_guard(key, text)
+        {
+            self.refusal.get_or_insert(meant);
+            let message =
+                format!("Unknown annotation: rename it to {OWN_PREFIX}/{meant}. {CLOSES}.");
+            return Err(Problem::error(Reason::InvalidAnnotation, message));
+        }
+
+        if let Some(row) = row
+            && row.is_set_by(text)
+        {
+            match role(row) {
+                OnGateway::Unsupported => return Err(self.reject_unsupported(row)),
+                OnGateway::Default => self.defaults.push((row.name, text.trim().into())),
+                OnGateway::Guard => {}
+            }
+        }
+        self.annotations.insert(key.to_owned(), text.to_owned());
+        Ok(())
+    }
+
+    /// An annotation that a Gateway cannot have closes the routes if it may restrict access.
+    fn reject_unsupported(&mut self, row: &Annotation) -> Problem {
+        let advice = format!("A Gateway cannot have {}: set it on the routes.", row.name);
+        let reason = Reason::UnsupportedAnnotation;
+        if !row.is_guard() && matches!(row.on_invalid, OnInvalid::Ignored) {
+            return Problem::warning(reason, format!("{advice} It has no effect."));
+        }
+
+        self.refusal.get_or_insert(row.name);
+        Problem::error(reason, format!("{advice} {CLOSES}."))
+    }
+}
+
+/// Selects the annotations for the routes. `None` unless [`APPLY_TO_ROUTES`] is set, or meant.
 pub fn select(gateway: &ObjectRef, annotations: &BTreeMap<String, String>) -> Option<Selected> {
     let misspelled = || annotations.iter().find(|(key, _)| resembles_switch(key));
     let (switch, value) = annotations
         .get_key_value(APPLY_TO_ROUTES)
         .or_else(misspelled)?;
     let mut selected = Selected::default();
-    let report = |severity, key: &str, reason, message: String| {
-        Diagnostic::new(
-            severity,
-            gateway.clone(),
-            field_of_key(key),
-            reason,
-            message,
-        )
-    };
+
+    // A switch that is misspelled or invalid closes the routes: their guards may depend on it.
     let mistake = match readers::boolean(value.trim()) {
         Ok(false) => return None,
         _ if switch != APPLY_TO_ROUTES => Some(format!(
@@ -105,61 +143,15 @@ pub fn select(gateway: &ObjectRef, annotations: &BTreeMap<String, String>) -> Op
     };
     if let Some(mistake) = mistake {
         let message = format!("{mistake}. {CLOSES}.");
-        selected.diagnostics.push(report(
-            Severity::Error,
-            switch,
-            Reason::InvalidAnnotation,
-            message,
-        ));
+        let problem = Problem::error(Reason::InvalidAnnotation, message);
+        selected.diagnostics.push(problem.about(gateway, switch));
         selected.refusal = Some("apply-to-routes");
     }
+
     for (key, text) in annotations.iter().filter(|(key, _)| *key != switch) {
-        let row = key
-            .split_once('/')
-            .filter(|(prefix, _)| *prefix == OWN_PREFIX)
-            .and_then(|(_, it)| row_named(it));
-        if let Some(meant) = mistaken_guard(key, text).filter(|_| row.is_none()) {
-            let message =
-                format!("Unknown annotation: rename it to {OWN_PREFIX}/{meant}. {CLOSES}.");
-            selected.diagnostics.push(report(
-                Severity::Error,
-                key,
-                Reason::InvalidAnnotation,
-                message,
-            ));
-            selected.refusal = selected.refusal.or(Some(meant));
-            continue;
+        if let Err(problem) = selected.add(key, text) {
+            selected.diagnostics.push(problem.about(gateway, key));
         }
-        match row
-            .filter(|row| row.is_set_by(text))
-            .map(|row| (row, role(row)))
-        {
-            Some((row, OnGateway::Unsupported)) => {
-                let closes = row.is_guard() || !matches!(row.on_invalid, OnInvalid::Ignored);
-                let (severity, consequence) = if closes {
-                    (Severity::Error, CLOSES)
-                } else {
-                    (Severity::Warning, "It has no effect")
-                };
-                let message = format!(
-                    "A Gateway cannot have {}: set it on the routes. {consequence}.",
-                    row.name
-                );
-                selected.diagnostics.push(report(
-                    severity,
-                    key,
-                    Reason::UnsupportedAnnotation,
-                    message,
-                ));
-                selected.refusal = selected.refusal.or(closes.then_some(row.name));
-                continue;
-            }
-            Some((row, OnGateway::Default)) => {
-                selected.defaults.push((row.name, text.trim().into()))
-            }
-            Some((_, OnGateway::Guard)) | None => {}
-        }
-        selected.annotations.insert(key.clone(), text.clone());
     }
     Some(selected)
 }

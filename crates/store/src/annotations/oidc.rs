@@ -32,7 +32,7 @@ const SCOPES: Reader<Box<str>> = Reader {
         let is_valid = |scope: &str| {
             scope
                 .bytes()
-                .all(|it| it.is_ascii_graphic() && !b"\"\\".contains(&it))
+                .all(|byte| byte.is_ascii_graphic() && !b"\"\\".contains(&byte))
         };
         let mut scopes: Vec<_> = entries(value.text)?.chain(["openid"]).collect();
         if value.text.len() > 1024 || !scopes.iter().copied().all(is_valid) {
@@ -48,7 +48,7 @@ const LIFETIME: Reader<Duration> = Reader {
     expects: "a duration such as `30m`, `12h` or `7d`, from a minute to a year",
     read: |value| {
         Duration::read(value.text, Unit::None)
-            .filter(|it| it.as_secs() >= 60)
+            .filter(|lifetime| lifetime.as_secs() >= 60)
             .ok_or(Invalid::Value)
     },
 };
@@ -57,9 +57,10 @@ const CLAIM: Reader<ClaimName> = Reader {
     expects: "the name of a claim, such as `groups` or `realm_access.roles`",
     // A switch would be taken for the name of a claim that no user has.
     read: |value| {
-        ClaimName::parse(value.text)
-            .filter(|_| boolean(value.text).is_err())
-            .ok_or(Invalid::Value)
+        if boolean(value.text).is_ok() {
+            return Err(Invalid::Value);
+        }
+        ClaimName::parse(value.text).ok_or(Invalid::Value)
     },
 };
 
@@ -67,7 +68,7 @@ const INTERVAL: Reader<Duration> = Reader {
     expects: "a duration such as `5m` or `1h`, of at least two seconds",
     read: |value| {
         Duration::read(value.text, Unit::None)
-            .filter(|it| it.as_secs() >= 2)
+            .filter(|interval| interval.as_secs() >= 2)
             .ok_or(Invalid::Value)
     },
 };
@@ -85,7 +86,7 @@ const TOKEN_FIELD: Reader<HeaderName> = Reader {
     },
 };
 
-/// The security of a login rests on them.
+/// The parameters that only the gateway sets, because the security of a login rests on them.
 const OWN_PARAMETERS: [&str; 11] = [
     "client_id",
     "code_challenge",
@@ -107,14 +108,14 @@ const PARAMETERS: Reader<Box<str>> = Reader {
         let is_name = |name: &str| {
             let is_plain = name
                 .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
+                .all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
             is_plain && !name.is_empty() && !OWN_PARAMETERS.contains(&name)
         };
         let is_valid = value.text.len() <= 1024
             && value
                 .text
                 .bytes()
-                .all(|it| it.is_ascii_graphic() && it != b'#')
+                .all(|byte| byte.is_ascii_graphic() && byte != b'#')
             && value
                 .text
                 .split('&')

@@ -7,6 +7,7 @@ use super::author_limits::AuthorLimits;
 /// Default prefix of ingress-nginx annotations (setting `annotations-prefix`).
 pub const NGINX_PREFIX: &str = "nginx.ingress.kubernetes.io";
 
+/// The prefix under which annotations are read, and the limits on their values.
 #[derive(Clone, Debug)]
 pub struct AnnotationOptions {
     /// Read in addition to the prefix of Portcullis.

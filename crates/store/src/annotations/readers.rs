@@ -23,7 +23,7 @@ pub fn boolean(value: &str) -> Result<bool, Invalid> {
     bool::read(value, Unit::None).ok_or(Invalid::Value)
 }
 
-/// At least 1.
+/// A whole number of seconds, at least 1.
 pub fn seconds(value: &str) -> Result<Duration, Invalid> {
     match digits(value)?.parse::<u32>() {
         Ok(seconds @ 1..) => Ok(Duration::from_secs(seconds.into())),
@@ -31,7 +31,7 @@ pub fn seconds(value: &str) -> Result<Duration, Invalid> {
     }
 }
 
-/// At least 1.
+/// A whole number, at least 1.
 pub fn count(value: &str) -> Result<usize, Invalid> {
     match digits(value)?.parse() {
         Ok(count @ 1..) => Ok(count),
@@ -124,7 +124,7 @@ pub const ON_OFF: Reader<bool> = Reader {
     expects: "`on` or `off`",
     read: |value| {
         OnOff::read(value.text, Unit::None)
-            .map(|it| it.0)
+            .map(|switch| switch.0)
             .ok_or(Invalid::Value)
     },
 };
@@ -204,14 +204,11 @@ fn networks(value: &str) -> Result<Vec<IpNet>, Invalid> {
 }
 
 pub fn origins(value: &str) -> Result<Origins, Invalid> {
-    let mut entries = entries(value)?;
+    let entries = entries(value)?;
     if entries.clone().any(|entry| entry == "*") {
         return Ok(Origins::Any);
     }
-    let patterns: Option<_> = entries
-        .by_ref()
-        .map(OriginPattern::parse)
-        .collect::<Option<Vec<_>>>();
+    let patterns: Option<Vec<_>> = entries.map(OriginPattern::parse).collect();
     Ok(Origins::These(patterns.ok_or(Invalid::Value)?.into()))
 }
 

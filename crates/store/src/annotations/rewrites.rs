@@ -86,6 +86,7 @@ const ALIASES: Reader<Vec<HostPattern>> = Reader {
                 hosts.push(HostPattern::parse(name).map_err(|_| Invalid::Value)?);
             }
         }
+
         hosts.sort_unstable();
         hosts.dedup();
         if hosts.len() > MAX_ALIASES {

@@ -77,6 +77,7 @@ pub enum OnInvalid {
 /// Consequence of an invalid value for [`OnInvalid::Closes`].
 pub(super) const CLOSES: &str = "Requests get 503 until this is corrected";
 
+/// Why the value of an annotation cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     #[error("invalid")]
@@ -98,8 +99,9 @@ impl From<UnknownVariable> for Invalid {
     }
 }
 
+/// The value of an annotation with its context. A reader also leaves its side results here.
 pub struct AnnotationValue<'a> {
-    /// Trimmed.
+    /// The value, trimmed.
     pub text: &'a str,
     pub owner: &'a ObjectName,
     /// The value may name an object outside the namespace of `owner`.
@@ -138,6 +140,7 @@ impl<'a> AnnotationValue<'a> {
     }
 }
 
+/// A parser for one kind of value, with its description for messages and the documentation.
 pub struct Reader<T: 'static> {
     /// Valid values, as continuation of "must be".
     pub expects: &'static str,
@@ -185,6 +188,7 @@ impl Annotation {
                 self.name, self.expects
             );
         }
+
         let name = self.name;
         let text = value.text;
         let complaint = format!(
@@ -192,16 +196,14 @@ impl Annotation {
             self.expects,
             quoted(text)
         );
-        // Only the start of the value is quoted.
-        let variables = matches!(invalid, Invalid::Value | Invalid::Unsupported).then(|| {
-            places::rejected(
-                Place::of_annotation(name),
-                text,
-                value.variables,
-                *invalid == Invalid::Unsupported,
-            )
-        });
-        match variables.and_then(|it| it.sentences()) {
+        if !matches!(invalid, Invalid::Value | Invalid::Unsupported) {
+            return complaint;
+        }
+
+        // Only the start of the value is quoted, so the rejected variables are named too.
+        let is_unsupported = *invalid == Invalid::Unsupported;
+        let place = Place::of_annotation(name);
+        match places::rejected(place, text, value.variables, is_unsupported).sentences() {
             Some(variables) => format!("{complaint} {variables}"),
             None => complaint,
         }

@@ -21,7 +21,7 @@ use crate::routes::effects::PassedService;
 
 const EXPECTS: &str = "a list of supported nginx directives";
 
-/// With the name of its object.
+/// A snippet with the name of its object.
 type Owned = (Snippet, ObjectName);
 
 const OF_SERVER: Reader<Owned> = Reader {
@@ -49,11 +49,10 @@ fn parse(value: &mut AnnotationValue<'_>, context: Context) -> Result<Owned, Inv
         value.without_effect.push(format!(
             "These directives are not supported and have no effect: {names}."
         ));
-        value.without_effect.extend(
-            names
-                .contains("proxy_cache")
-                .then(|| "For a cache, see docs/companions.md#a-cache.".into()),
-        );
+        if names.contains("proxy_cache") {
+            let advice = "For a cache, see docs/companions.md#a-cache.";
+            value.without_effect.push(advice.into());
+        }
     }
     Ok((snippet, value.owner.clone()))
 }
@@ -71,13 +70,13 @@ pub(super) fn variables_of(name: &str, text: &str) -> Vec<Box<str>> {
 pub(crate) struct ForeignVariables {
     /// In lower case.
     pub names: BTreeSet<Box<str>>,
-    /// Those that they assign, in lower case.
+    /// The variables that the annotations assign, in lower case.
     pub own: BTreeSet<Box<str>>,
     /// A ConfigMap can have further ones.
     pub has_field_map: bool,
 }
 
-/// `None` if there are none. Returns at most `limit` names.
+/// Finds at most `limit` variables that the annotations read and do not assign, if there are any.
 pub(crate) fn foreign_variables(
     annotations: &BTreeMap<String, String>,
     limit: usize,
@@ -88,6 +87,7 @@ pub(crate) fn foreign_variables(
     let has_field_map = all
         .clone()
         .any(|(name, _)| name == "auth-proxy-set-headers");
+
     let takes_variables =
         |name| Place::of_annotation(name).is_some() || ROWS.iter().any(|row| row.name == name);
     let texts = all.filter(|(name, text)| text.contains('$') && takes_variables(*name));
@@ -97,12 +97,14 @@ pub(crate) fn foreign_variables(
     let read: BTreeSet<Box<str>> = unknown
         .map(|name| name.to_ascii_lowercase().into())
         .collect();
-    let assigned = texts
-        .take_while(|_| !read.is_empty())
-        .flat_map(|(name, text)| variables_of(name, text));
-    let own: BTreeSet<Box<str>> = assigned
-        .map(|name| name.to_ascii_lowercase().into())
-        .collect();
+
+    // Snippets are only searched for assignments if an unknown variable is read at all.
+    let mut own = BTreeSet::<Box<str>>::new();
+    if !read.is_empty() {
+        let assigned = texts.flat_map(|(name, text)| variables_of(name, text));
+        own.extend(assigned.map(|name| name.to_ascii_lowercase().into()));
+    }
+
     let names: BTreeSet<_> = read.difference(&own).take(limit).cloned().collect();
     (has_field_map || !names.is_empty()).then_some(ForeignVariables {
         names,
@@ -121,21 +123,21 @@ const CLOSES_HOSTS: OnInvalid = OnInvalid::Narrows {
 };
 
 /// Applies the directives that stand for annotations. As there, an invalid list of versions or suites is ignored.
-fn apply_annotations((snippet, owner): &Owned, has_grpc: bool, stated: &mut Stated) {
-    for (name, text) in snippet
-        .annotations
-        .iter()
-        .chain(snippet.grpc_annotations.iter().filter(|_| has_grpc))
-    {
-        let row = backend_tls::ROWS
-            .iter()
-            .chain(client_certificates::ROWS)
-            .find(|row| row.name == *name);
-        _ = row.map(|row| (row.apply)(&mut AnnotationValue::new(text, owner), stated));
+fn apply_directives(
+    directives: &[(&str, impl AsRef<str>)],
+    owner: &ObjectName,
+    stated: &mut Stated,
+) {
+    for (name, text) in directives {
+        let mut rows = backend_tls::ROWS.iter().chain(client_certificates::ROWS);
+        if let Some(row) = rows.find(|row| row.name == *name) {
+            _ = (row.apply)(&mut AnnotationValue::new(text.as_ref(), owner), stated);
+        }
     }
 }
 
-fn note(annotation: &'static str, (snippet, owner): &Owned, stated: &mut Stated) {
+/// Records the Services, zones and named locations that a snippet refers to.
+fn record_references(annotation: &'static str, (snippet, owner): &Owned, stated: &mut Stated) {
     stated.route.snippet_annotation = Some(annotation);
     let passed = |ServicePort { service, port }: &ServicePort| PassedService {
         annotation,
@@ -162,38 +164,51 @@ fn note(annotation: &'static str, (snippet, owner): &Owned, stated: &mut Stated)
 
 /// The location of each route has its own limits and timeouts, so those of a server only reach its own locations.
 fn for_server(stated: &mut Stated, owned: Owned) {
-    note("server-snippet", &owned, stated);
+    record_references("server-snippet", &owned, stated);
+
+    // The gRPC directives count too: other Ingresses of the host can have gRPC backends.
+    let (snippet, owner) = owned;
     let mut inherited = Stated::default();
-    // Other Ingresses of the host can have gRPC backends.
-    apply_annotations(&owned, true, &mut inherited);
+    apply_directives(&snippet.annotations, &owner, &mut inherited);
+    apply_directives(&snippet.grpc_annotations, &owner, &mut inherited);
+
+    // The annotations of the Ingress take precedence over what the snippet sets for the server.
     if let Some(tls) = inherited.route.backend.tls {
         stated.route.backend.tls =
             Some(tls.inherited_by(stated.route.backend.tls.as_deref()).into());
         stated.host.backend_tls = Some(tls);
     }
+
     let own = &mut stated.host.client_certificates;
     let inherited = inherited.host.client_certificates;
     own.needs_no_ca = own.verify.is_none() && inherited.verify == Some(VerifyClient::OptionalNoCa);
-    (own.verify, own.depth) = (
-        own.verify.or(inherited.verify),
-        own.depth.or(inherited.depth),
-    );
-    stated.host.snippet = Some(owned.0.into());
+    own.verify = own.verify.or(inherited.verify);
+    own.depth = own.depth.or(inherited.depth);
+
+    stated.host.snippet = Some(snippet.into());
 }
 
 fn for_route(stated: &mut Stated, owned: Owned) {
-    note("configuration-snippet", &owned, stated);
-    apply_annotations(&owned, stated.route.backend.protocol().is_http2(), stated);
-    let options = owned.0.proxy;
+    record_references("configuration-snippet", &owned, stated);
+
+    let (snippet, owner) = owned;
+    let is_grpc = stated.route.backend.protocol().is_http2();
+    apply_directives(&snippet.annotations, &owner, stated);
+    if is_grpc {
+        apply_directives(&snippet.grpc_annotations, &owner, stated);
+    }
+
+    // Here the directives take precedence over the annotations.
+    let options = snippet.proxy;
     let policy = &mut stated.route.policy;
-    policy.max_body = options
-        .max_body
-        .map(|size| (size > 0).then_some(size))
-        .or(policy.max_body);
+    if let Some(size) = options.max_body {
+        policy.max_body = Some((size > 0).then_some(size));
+    }
     policy.connect_timeout = options.connect_timeout.or(policy.connect_timeout);
     policy.read_timeout = options.read_timeout.or(policy.read_timeout);
     policy.send_timeout = options.send_timeout.or(policy.send_timeout);
-    stated.route.snippet = Some(owned.0.into());
+
+    stated.route.snippet = Some(snippet.into());
 }
 
 pub const ROWS: &[Annotation] = annotations! {
@@ -210,7 +225,7 @@ pub const ROWS: &[Annotation] = annotations! {
     /// nginx configuration for requests to `auth-url`: `proxy_set_header`, `set`, `auth_request_set`, `if`, and
     /// `return`, whose status counts as that of the service.
     "auth-snippet": OF_LOGIN => |stated, owned| {
-            note("auth-snippet", &owned, stated);
+            record_references("auth-snippet", &owned, stated);
             stated.login.snippet = Some(owned.0.into());
         },
         Closes, "none", "proxy_set_header X-Tenant $host;", OptionOf(&["auth-url"]);

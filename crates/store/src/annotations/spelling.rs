@@ -10,7 +10,7 @@ use super::{Annotation, KNOWN, NGINX_PREFIX, OWN_PREFIX, rows};
 use crate::near_misses::words::nearest;
 
 /// Limits the time for very long names.
-const MAX_COMPARED: usize = 64;
+pub(super) const MAX_COMPARED: usize = 64;
 
 /// The annotations whose names start alike, such as `jwt-*`.
 #[derive(Clone, Copy)]
@@ -72,7 +72,7 @@ static CANDIDATES: LazyLock<Vec<Candidate>> = LazyLock::new(|| {
 fn letters(name: &str) -> String {
     name.chars()
         .filter(char::is_ascii_alphanumeric)
-        .map(|it| it.to_ascii_lowercase())
+        .map(|char| char.to_ascii_lowercase())
         .collect()
 }
 
@@ -87,7 +87,7 @@ pub(super) fn read_name<'a>(key: &'a str, prefix: &str) -> Option<&'a str> {
 pub(super) fn split<'a>(key: &'a str, prefix: &str) -> (&'a str, &'a str) {
     let without_slash = |known: &str| {
         let (start, rest) = key.split_at_checked(known.len())?;
-        let name = rest.trim_start_matches(|it: char| !it.is_ascii_alphanumeric());
+        let name = rest.trim_start_matches(|char: char| !char.is_ascii_alphanumeric());
         start.eq_ignore_ascii_case(known).then_some((start, name))
     };
     key.rsplit_once('/')
@@ -104,19 +104,21 @@ pub(super) fn split<'a>(key: &'a str, prefix: &str) -> (&'a str, &'a str) {
 pub(super) fn is_meant_as_prefix(given: &str, prefix: &str) -> bool {
     let given = given.to_ascii_lowercase();
     let resembles = |word: &str, known: &str| nearest(word, [known]).is_some();
+
     // Many controllers have a prefix of this form.
     if let Some(controller) = given.strip_suffix(".ingress.kubernetes.io") {
         return given == prefix
             || ["nginx", "portcullis"]
                 .iter()
-                .any(|it| controller.contains(it) || resembles(controller, it));
+                .any(|name| controller.contains(name) || resembles(controller, name));
     }
+
     matches!(&*given, "" | "nginx" | "ingress.kubernetes.io")
         || names_portcullis(&given)
         || given.contains("nginx")
             && ["ingress", "kubernetes", "k8s"]
                 .iter()
-                .any(|it| given.contains(it))
+                .any(|word| given.contains(word))
         || nearest(&given, [prefix, NGINX_PREFIX]).is_some()
 }
 
@@ -129,10 +131,14 @@ fn names_portcullis(given: &str) -> bool {
             .is_some_and(|label| nearest(label, ["portcullis"]).is_some())
 }
 
-/// The less the prefix resembles one of the gateway, the more the name must.
+/// The candidate that `key` names or misspells.
 fn candidate(key: &str, prefix: &str) -> Option<&'static Candidate> {
     let (given, name) = split(key, prefix);
-    let name = Some(name).filter(|name| name.len() <= MAX_COMPARED)?;
+    if name.len() > MAX_COMPARED {
+        return None;
+    }
+
+    // The less the prefix resembles one of the gateway, the more the name must.
     let max_edits = match given {
         _ if KNOWN.contains_key(name) => 0,
         _ if [prefix, OWN_PREFIX, NGINX_PREFIX].contains(&given) => 2,
@@ -140,20 +146,21 @@ fn candidate(key: &str, prefix: &str) -> Option<&'static Candidate> {
     };
     let name = letters(name);
     if max_edits == 0 {
-        return CANDIDATES.iter().find(|it| it.letters == name);
+        return CANDIDATES.iter().find(|known| known.letters == name);
     }
+
     let similar = CANDIDATES
         .iter()
-        .filter(|it| it.letters.len().abs_diff(name.len()) <= max_edits);
-    let rated = similar.map(|it| (strsim::osa_distance(&name, &it.letters), it));
-    let near = rated.filter(|(edits, it)| *edits <= max_edits.min(it.letters.len() / 4));
-    near.min_by_key(|(edits, _)| *edits).map(|(_, it)| it)
+        .filter(|known| known.letters.len().abs_diff(name.len()) <= max_edits);
+    let rated = similar.map(|known| (strsim::osa_distance(&name, &known.letters), known));
+    let near = rated.filter(|(edits, known)| *edits <= max_edits.min(known.letters.len() / 4));
+    near.min_by_key(|(edits, _)| *edits).map(|(_, known)| known)
 }
 
 /// The guard that `key` names or misspells, under any prefix.
 pub(super) fn guard(key: &str, prefix: &str) -> Option<&'static Annotation> {
     candidate(key, prefix)
-        .map(|it| it.row)
+        .map(|known| known.row)
         .filter(|row| row.is_guard())
 }
 
@@ -165,30 +172,44 @@ pub(super) struct NearMiss {
     pub meant: Option<&'static str>,
 }
 
-/// `None` for a key that is read.
+/// Whether `key` is a mistake that closes routes. `None` for a key that is read.
 pub(super) fn near_miss(key: &str, prefix: &str) -> Option<NearMiss> {
-    let of_row = || {
-        let Candidate { row, family, .. } = candidate(key, prefix)?;
-        let family = family.or_else(|| names_portcullis(split(key, prefix).0).then_some(OWN))?;
-        Some(NearMiss {
-            family,
-            meant: Some(row.name),
-        })
-    };
     match read_name(key, prefix) {
         Some(name) if KNOWN.contains_key(name) => None,
-        Some(name) => of_row().or_else(|| {
-            let name = letters(name);
-            let family = FAMILIES
-                .into_iter()
-                .find(|family| name.contains(family.stem))?;
-            Some(NearMiss {
-                family,
-                meant: None,
-            })
-        }),
-        None => of_row().filter(|_| is_meant_as_prefix(split(key, prefix).0, prefix)),
+        Some(name) => miss_of_row(key, prefix).or_else(|| miss_of_family(name)),
+        None => {
+            let miss = miss_of_row(key, prefix)?;
+            let (given, _) = split(key, prefix);
+            is_meant_as_prefix(given, prefix).then_some(miss)
+        }
     }
+}
+
+/// The row that `key` resembles, if its name or its prefix exists only in Portcullis.
+fn miss_of_row(key: &str, prefix: &str) -> Option<NearMiss> {
+    let candidate = candidate(key, prefix)?;
+    let (given, _) = split(key, prefix);
+    let family = match candidate.family {
+        Some(family) => family,
+        None if names_portcullis(given) => OWN,
+        None => return None,
+    };
+    Some(NearMiss {
+        family,
+        meant: Some(candidate.row.name),
+    })
+}
+
+/// The family whose stem an unknown name contains.
+fn miss_of_family(name: &str) -> Option<NearMiss> {
+    let name = letters(name);
+    let family = FAMILIES
+        .into_iter()
+        .find(|family| name.contains(family.stem))?;
+    Some(NearMiss {
+        family,
+        meant: None,
+    })
 }
 
 /// Whether `key` is or resembles an annotation without which more requests would reach a backend.

@@ -50,12 +50,13 @@ pub struct Stated {
 impl Stated {
     /// Returns the role of the object and its effects on routes and hosts. `hosts` are those in its rules.
     pub fn finish(mut self, hosts: &[&HostPattern]) -> (Role, Effects, HostEffects) {
-        self.route.pages.retain(|(_, name)| {
-            self.host
-                .snippet
-                .as_ref()
-                .is_none_or(|it| it.page(name).is_none())
-        });
+        // A named location in the object's own `server-snippet` need not come from the settings.
+        if let Some(snippet) = &self.host.snippet {
+            self.route
+                .pages
+                .retain(|(_, name)| snippet.page(name).is_none());
+        }
+
         let effects = Effects {
             redirect: self.redirects.of_all(),
             response: self.response.finish(),
@@ -73,6 +74,7 @@ impl Stated {
             mirror: self.mirror.finish(),
             ..self.route
         };
+
         let host_effects = HostEffects {
             ciphers: Some(self.ciphers).filter(|ciphers| *ciphers != CipherPreference::default()),
             passthrough: self.is_passed_through.then_some(self.passthrough),
@@ -84,6 +86,7 @@ impl Stated {
             },
             ..self.host
         };
+
         (self.canary.finish(), effects, host_effects)
     }
 }

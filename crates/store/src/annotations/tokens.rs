@@ -25,12 +25,12 @@ use crate::routes::tokens::{StatedIssuer, StoredKeys};
 const MAX_ENTRIES: usize = 32;
 const MAX_ISSUERS: usize = 8;
 
-/// With the namespace of the object.
+/// Reads an issuer, and adds the namespace of the object.
 pub(super) const ISSUER: Reader<(Box<str>, Arc<str>)> = Reader {
     expects: "the value of the claim `iss`, usually an `https` URL",
     read: |value| {
         let is_valid = (1..=1024).contains(&value.text.len())
-            && value.text.bytes().all(|it| it.is_ascii_graphic());
+            && value.text.bytes().all(|byte| byte.is_ascii_graphic());
         if is_valid {
             Ok((value.text.into(), value.owner.namespace.clone()))
         } else {
@@ -131,6 +131,7 @@ const ISSUERS: Reader<Vec<StatedIssuer>> = Reader {
     },
 };
 
+/// A value in an entry of `jwt-issuers`.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Listed {
@@ -151,7 +152,7 @@ fn listed_issuer(
             Listed::Number(number) => number.to_string(),
             // An item must not become several.
             Listed::Items(items)
-                if key == "audiences" && items.iter().any(|it| it.contains([',', ' '])) =>
+                if key == "audiences" && items.iter().any(|item| item.contains([',', ' '])) =>
             {
                 return Err(Invalid::Value);
             }
@@ -160,6 +161,8 @@ fn listed_issuer(
             }
             Listed::Items(_) => return Err(Invalid::Value),
         };
+
+        // These annotations apply to the route, not to one issuer.
         if matches!(key.as_str(), "issuers" | "source" | "claim-headers") {
             return Err(Invalid::Value);
         }
@@ -167,14 +170,16 @@ fn listed_issuer(
             .iter()
             .find(|row| row.name.strip_prefix("jwt-") == Some(key))
             .ok_or(Invalid::Value)?;
+
         let mut value = AnnotationValue::new(text.trim(), list.owner);
         value.allows_other_namespaces = list.allows_other_namespaces;
         (row.apply)(&mut value, &mut stated)?;
         list.references.append(&mut value.references);
     }
+
     let issuer = stated.route.token.map(|token| token.single);
     issuer
-        .filter(|it| !it.provider.issuer.is_empty() && it.audiences.is_some())
+        .filter(|issuer| !issuer.provider.issuer.is_empty() && issuer.audiences.is_some())
         .ok_or(Invalid::Value)
 }
 

@@ -1,8 +1,11 @@
 //! Annotations of ingress-nginx that have no effect.
 
-use portcullis_base::diagnostics::{Reason, Severity};
+use portcullis_base::diagnostics::Reason;
 use portcullis_snippets::modsecurity;
 
+use super::Problem;
+
+/// Why an annotation has no effect, which determines how it is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Treatment {
     /// Configures internals of nginx. Not reported.
@@ -20,25 +23,19 @@ pub enum Treatment {
 }
 
 impl Treatment {
-    /// Returns severity, reason and message, or `None` if the annotation can be ignored safely.
-    pub(super) fn diagnostic(self, name: &str, value: &str) -> Option<(Severity, Reason, String)> {
+    /// Returns `None` if the annotation can be ignored safely.
+    pub(super) fn diagnostic(self, name: &str, value: &str) -> Option<Problem> {
+        let is_off = value.eq_ignore_ascii_case("false") || value.eq_ignore_ascii_case("off");
+
         match self {
             Self::NoEffect => None,
-            Self::Removed => Some((
-                Severity::Warning,
+            Self::Removed => Some(Problem::warning(
                 Reason::UnknownAnnotation,
                 format!("{name} has no effect: it was removed from ingress-nginx."),
             )),
             // The value is the default behavior.
-            Self::Unsupported | Self::Detection
-                if ["false", "off"]
-                    .iter()
-                    .any(|off| value.eq_ignore_ascii_case(off)) =>
-            {
-                None
-            }
-            Self::Detection | Self::Code if !self.closes_routes(value) => Some((
-                Severity::Warning,
+            Self::Unsupported | Self::Detection if is_off => None,
+            Self::Detection | Self::Code if !self.closes_routes(value) => Some(Problem::warning(
                 Reason::UnsupportedAnnotation,
                 format!(
                     "{name} has no effect: attacks are not detected or logged. It closes no route, because these \
@@ -46,21 +43,18 @@ impl Treatment {
                 ),
             )),
             Self::Detection => None,
-            Self::Unsupported => Some((
-                Severity::Warning,
+            Self::Unsupported => Some(Problem::warning(
                 Reason::UnsupportedAnnotation,
                 format!("{name} is not supported and has no effect."),
             )),
-            Self::Code => Some((
-                Severity::Error,
+            Self::Code => Some(Problem::error(
                 Reason::SnippetRefused,
                 format!(
                     "{name} has rules that can deny requests, and they are never executed. Requests get 503: \
                     {FIREWALL}."
                 ),
             )),
-            Self::UnrelatedCode => Some((
-                Severity::Error,
+            Self::UnrelatedCode => Some(Problem::error(
                 Reason::SnippetRefused,
                 format!("{name} is nginx configuration, which is never executed."),
             )),

@@ -8,6 +8,7 @@ use portcullis_snapshot::routing::canary::{CanaryRules, HeaderRule, HeaderValues
 
 use crate::routes::Role;
 
+/// The annotations `canary*`, which determine the role of an Ingress.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StatedCanary {
     pub is_enabled: bool,
@@ -30,6 +31,7 @@ impl StatedCanary {
         if !self.is_enabled {
             return Role::Main;
         }
+
         let values = match (self.value, self.pattern) {
             (Some(value), _) => HeaderValues::Exactly(value),
             (None, Some(pattern)) => HeaderValues::Matching(pattern),

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use portcullis_snapshot::routing::cors::{Cors, Origins};
 
+/// `enable-cors` and the annotations `cors-*`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StatedCors {
     pub is_enabled: bool,
+    /// A restriction is invalid, so no origin is allowed.
     pub is_unreadable: bool,
     pub rules: Cors,
 }

@@ -12,8 +12,18 @@ use portcullis_snippets::request_text::RequestText;
 
 use crate::routes::effects::{Login, LoginServer};
 
+/// The default of `auth-cache-duration`: `200 202 401 5m`.
+const CACHED_STATUSES: [StatusCode; 3] = [
+    StatusCode::OK,
+    StatusCode::ACCEPTED,
+    StatusCode::UNAUTHORIZED,
+];
+const CACHE_LIFETIME: Duration = Duration::from_secs(5 * 60);
+
+/// How long responses are cached, by their status.
 pub type Lifetimes = Box<[(StatusCode, Duration)]>;
 
+/// `auth-url` and its options.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StatedLogin {
     pub url: Option<Location>,
@@ -24,7 +34,7 @@ pub struct StatedLogin {
     pub response_fields: Box<[HeaderName]>,
     pub request_fields: Option<ObjectName>,
     pub snippet: Option<Arc<Snippet>>,
-    /// Those of snippets, for `sign_in` and `request_fields`.
+    /// The variables of snippets that `sign_in` and `request_fields` can use.
     pub variables: Box<[Box<str>]>,
     pub request_redirect: Option<RequestText>,
     pub cache_key: Option<RequestText>,
@@ -35,15 +45,7 @@ pub struct StatedLogin {
 impl StatedLogin {
     pub fn finish(self) -> Option<Box<Login>> {
         let parameter = self.sign_in_parameter.as_deref().unwrap_or("rd");
-        let lifetime = Duration::from_secs(5 * 60);
-        let usual = || {
-            [
-                StatusCode::OK,
-                StatusCode::ACCEPTED,
-                StatusCode::UNAUTHORIZED,
-            ]
-            .map(|it| (it, lifetime))
-        };
+        let usual = || CACHED_STATUSES.map(|status| (status, CACHE_LIFETIME));
         let lifetimes = self.cache_lifetimes.unwrap_or_else(|| usual().into());
         Some(Box::new(Login {
             url: self.url?,

@@ -5,6 +5,7 @@ use portcullis_snippets::request_text::RequestText;
 
 use crate::routes::effects::{LoginServer, StatedMirror};
 
+/// `mirror-target` and its options.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Mirroring {
     pub target: Option<(Location, LoginServer)>,

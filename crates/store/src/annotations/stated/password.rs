@@ -5,6 +5,7 @@ use portcullis_base::names::object::ObjectName;
 use crate::routes::effects::Password;
 use crate::routes::references::SecretNameError;
 
+/// `auth-type`, `auth-secret` and their options. Either of the two requires a password.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Auth {
     pub is_digest: Option<bool>,

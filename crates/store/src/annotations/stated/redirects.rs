@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use portcullis_snapshot::routing::redirects::{Location, Redirect};
 
+/// The redirects of all requests, of `/`, and between hosts with and without `www.`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Redirects {
     pub permanent: Option<Location>,

@@ -5,6 +5,7 @@ use portcullis_snippets::request_text::RequestText;
 
 use crate::routes::effects::Replacements;
 
+/// The annotations `proxy-redirect-*` and `proxy-cookie-*`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StatedReplacements {
     /// `Some(None)` is `off`.
@@ -16,13 +17,13 @@ pub struct StatedReplacements {
 impl StatedReplacements {
     pub fn finish(self) -> Replacements {
         let part = ResponsePart::Redirect;
-        let redirect = |from: Option<_>| {
-            from.zip(self.redirect_to)
-                .map(|(from, to)| Replacement { part, from, to })
-        };
-        self.cookies
-            .into_iter()
-            .chain(self.redirect_from.map(|from| (part, redirect(from))))
-            .collect()
+        let mut all = self.cookies;
+        match (self.redirect_from, self.redirect_to) {
+            (Some(Some(from)), Some(to)) => all.push((part, Some(Replacement { part, from, to }))),
+            // `off`, or a search without a replacement, turns the default off.
+            (Some(_), _) => all.push((part, None)),
+            (None, _) => {}
+        }
+        all
     }
 }
