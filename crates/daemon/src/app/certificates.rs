@@ -8,3 +8,110 @@ pub(crate) mod replaced;
 pub(crate) mod revocation;
 pub(crate) mod stapler;
 pub(crate) mod workload_ca;
+
+use portcullis_certs::revocation::Verdict;
+use portcullis_compile::Compiled;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_store::{Event, Store};
+use portcullis_tls::own_identity::OwnIdentity;
+use prometheus_client::registry::Registry;
+use std::time::Duration;
+
+use self::issuers::Issuers;
+use self::revocation::RevocationChecks;
+use self::stapler::Stapler;
+use self::workload_ca::WorkloadCa;
+use super::timer::Timer;
+
+/// How often the certificates of the local CA are checked for renewal.
+const RENEWAL_CHECK: Duration = Duration::from_secs(10);
+
+/// The control loop's handles of the background tasks that work on certificates.
+pub(super) struct Certificates {
+    pub stapler: Stapler,
+    pub revocation: RevocationChecks,
+    pub issuers: Issuers,
+    pub ca: Option<WorkloadCa>,
+    /// What the gateway presents to backends with `backend-mtls`, unless the workload CA issues it.
+    configured_identity: Option<OwnIdentity>,
+    pub renewal_timer: Timer,
+}
+
+impl Certificates {
+    pub fn new(
+        settings: &Settings,
+        stapler: Stapler,
+        revocation: RevocationChecks,
+        ca: Option<WorkloadCa>,
+        identity: OwnIdentity,
+    ) -> Self {
+        let ca_issues_identity = settings.ca && settings.ca_gateway_account.is_some();
+
+        Self {
+            stapler,
+            revocation,
+            issuers: Issuers::default(),
+            ca,
+            configured_identity: (!ca_issues_identity).then_some(identity),
+            renewal_timer: Timer::every(RENEWAL_CHECK),
+        }
+    }
+
+    pub fn metrics(&self) -> Registry {
+        let mut registry = Registry::default();
+        self.stapler
+            .metrics
+            .register(registry.sub_registry_with_prefix("portcullis"));
+        self.revocation
+            .metrics
+            .register(registry.sub_registry_with_prefix("portcullis"));
+
+        if let Some(ca) = &self.ca {
+            // These have no prefix, so that dashboards for Istio's CA keep working.
+            ca.metrics().register(&mut registry);
+        }
+        registry
+    }
+
+    pub fn follow_settings(&mut self, settings: &Settings) {
+        self.stapler.follow_settings(settings);
+        self.revocation.follow_settings(settings);
+    }
+
+    /// Passes what one task has learned about a certificate to the others.
+    pub fn follow_event(&self, event: &Event) {
+        match event {
+            Event::Staple(status) => {
+                self.revocation.follow_ocsp(status);
+                self.issuers
+                    .replace_if_revoked(status.fingerprint, Verdict::of(Some(status), None));
+            }
+            Event::Revocation(leaf, Some(status)) => {
+                self.issuers
+                    .replace_if_revoked(*leaf, Verdict::of(None, Some(status)));
+            }
+            _ => {}
+        }
+    }
+
+    /// Tells the tasks which certificates and revocation lists a compile has started or stopped
+    /// to use.
+    pub fn follow_compile(&mut self, before: &Compiled, after: &Compiled, store: &Store) {
+        self.stapler.follow(&after.staple_demand);
+        self.revocation.follow(&after.revocation_demand);
+
+        let is_first = before.snapshot.revision == 0;
+        if is_first || !after.wanted_lists.ptr_eq(&before.wanted_lists) {
+            self.revocation.follow_lists(&after.wanted_lists, store);
+        }
+    }
+
+    /// Presents the mesh certificate of `snapshot` to backends from now on.
+    pub fn follow_identity(&self, snapshot: &Snapshot) {
+        if let Some(identity) = &self.configured_identity {
+            let client = snapshot.hbone_client.as_deref();
+            identity.follow(client.map(|client| client.credentials()));
+        }
+    }
+}

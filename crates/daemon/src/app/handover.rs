@@ -6,16 +6,17 @@ pub(crate) mod successor_state;
 pub(crate) mod traffic_state;
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use portcullis_settings::choices::RestartMode;
 use portcullis_settings::{ChangeCounts, SettingChange, Settings};
-use portcullis_tls::tickets::Tickets;
 
-use crate::app::handover::successor_state::SuccessorState;
+use self::lingering::Lingering;
+use self::successor_state::SuccessorState;
+use super::timer::Timer;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::{FromGeneration, Start, Status};
 
+/// Where this generation stands between its predecessor and its successor.
 pub(super) struct Handover {
     pub link: Rc<Link>,
     pub generation: u64,
@@ -31,14 +32,17 @@ pub(super) struct Handover {
     pub waiting: Option<String>,
     /// Status of all generations, from the supervisor.
     pub status: Status,
-    /// The last reported changes that require a restart, and whether the supervisor may restart. Only reported while
-    /// this generation serves.
-    pub wanted: Vec<SettingChange>,
-    pub mode: RestartMode,
+    /// The changed settings that only a new generation can apply.
+    pub pending_restart: Vec<SettingChange>,
+    /// Whether the supervisor may start one for them.
+    mode: RestartMode,
     pub draining: bool,
+    /// This is set between `SIGTERM` and the closing of the ports.
+    pub lingering: Option<Lingering>,
     /// Number of changes, including previous generations.
     pub changes: ChangeCounts,
     pub successor_state: SuccessorState,
+    pub traffic_state_timer: Timer,
 }
 
 impl Handover {
@@ -52,11 +56,13 @@ impl Handover {
             serving: false,
             waiting: None,
             status: Status::default(),
-            wanted: Vec::new(),
+            pending_restart: Vec::new(),
             mode: RestartMode::Automatic,
             draining: false,
+            lingering: None,
             changes: start.changes,
             successor_state,
+            traffic_state_timer: Timer::every(traffic_state::INTERVAL),
         }
     }
 
@@ -74,25 +80,45 @@ impl Handover {
         });
     }
 
-    pub fn send_tickets(&self, tickets: &Tickets) {
-        self.link.send(&FromGeneration::Tickets {
-            keys: Arc::new(tickets.export_keys().into()),
-        });
+    /// Tells the supervisor, once, that this generation could serve.
+    pub fn report_ready(&mut self, settings: &Settings) {
+        if self.ready_sent {
+            return;
+        }
+
+        self.ready_sent = true;
+        self.send_settings(settings);
+        self.link.send(&FromGeneration::Ready);
+    }
+
+    /// Tells the supervisor that the workers accept connections, and sends what had to wait for it.
+    pub fn report_serving(&mut self, settings: &Settings) {
+        self.serving = true;
+        self.link.send(&FromGeneration::Serving);
+
+        self.send_successor_state(settings);
+        if !self.pending_restart.is_empty() {
+            self.request_restart();
+        }
     }
 
     /// Reports the pending changes and the restart mode if they changed.
     pub fn update_pending(&mut self, pending: &[SettingChange], mode: RestartMode) {
-        if self.wanted != pending || self.mode != mode {
-            (self.wanted, self.mode) = (pending.to_vec(), mode);
-            if self.serving {
-                self.request_restart();
-            }
+        if self.pending_restart == pending && self.mode == mode {
+            return;
+        }
+
+        self.pending_restart = pending.to_vec();
+        self.mode = mode;
+        if self.serving {
+            self.request_restart();
         }
     }
 
-    pub fn request_restart(&self) {
+    /// Names the pending settings to the supervisor. An empty list cancels the restart.
+    fn request_restart(&self) {
         let keys = self
-            .wanted
+            .pending_restart
             .iter()
             .map(|change| change.key.to_owned())
             .collect();
@@ -101,7 +127,8 @@ impl Handover {
 
     /// Reports why this generation is not ready, in case it never becomes ready.
     pub fn report_waiting(&mut self, reason: Option<String>) {
-        if let Some(reason) = reason.filter(|_| !self.ready_sent)
+        if !self.ready_sent
+            && let Some(reason) = reason
             && self.waiting.as_ref() != Some(&reason)
         {
             self.link.send(&FromGeneration::Waiting {

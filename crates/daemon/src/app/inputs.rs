@@ -4,6 +4,59 @@ pub(crate) mod api_addresses;
 pub(crate) mod config_map;
 pub(crate) mod edits;
 pub(crate) mod geoip;
-pub(crate) mod standby;
-pub(crate) mod start;
+pub(crate) mod source_state;
+mod standby;
+pub(crate) mod state_dir;
 pub(crate) mod zone;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::clock::now;
+use portcullis_base::pod::PodIdentity;
+use portcullis_settings::Settings;
+use portcullis_telemetry::logging::Logging;
+use tokio::task::AbortHandle;
+
+use self::edits::{Edits, Followers};
+use self::geoip::GeoFiles;
+use self::source_state::SourceState;
+use self::zone::Zone;
+use super::timer::Timer;
+
+/// How often the files of the GeoIP databases are checked for changes.
+const GEOIP_CHECK: Duration = Duration::from_secs(10);
+
+/// The state of everything that the configuration is read from.
+pub(super) struct Inputs {
+    pub edits: Edits,
+    pub followers: Followers,
+    pub sources: SourceState,
+    /// The task that watches the folders or the API server.
+    pub source_task: Option<AbortHandle>,
+    pub geo_files: GeoFiles,
+    pub geoip_timer: Timer,
+    pub pod: PodIdentity,
+    pub zone: Zone,
+}
+
+impl Inputs {
+    pub fn new(settings: &Arc<Settings>, edits: Edits, logging: Logging) -> Self {
+        Self {
+            edits,
+            followers: Followers::new(settings, logging),
+            sources: SourceState::new(now()),
+            source_task: None,
+            geo_files: GeoFiles::default(),
+            geoip_timer: Timer::every(GEOIP_CHECK),
+            pod: PodIdentity::from_environment(),
+            zone: Zone::default(),
+        }
+    }
+
+    /// Reads the GeoIP databases that have changed. Returns whether their diagnostics did.
+    pub fn read_databases(&mut self, settings: &Settings) -> bool {
+        self.geo_files
+            .refresh(settings, state_dir::for_last_good_files(settings))
+    }
+}

@@ -1,255 +1,265 @@
-//! Processes events from sources: updates the store, compiles the changes and publishes the snapshot to the workers,
-//! the tasks for OCSP and revocation, the API server and the next generation.
+//! From a batch of events to a published snapshot: the store is updated, its changes are compiled,
+//! and the result goes to the workers, the background tasks, the API server and the next generation.
 
 use std::sync::Arc;
 
-use portcullis_admin::monitor::affected::Affected;
 use portcullis_base::clock::now;
 use portcullis_base::names::HostPattern;
-use portcullis_certs::revocation::Verdict;
-use portcullis_compile::compile;
-use portcullis_settings::Settings;
+use portcullis_compile::Compiled;
 use portcullis_sources::Batch;
 use portcullis_store::{Changes, Event};
+use tokio::time::Instant;
 
+use super::certificates::replaced::NewCertificates;
+use super::inputs::api_addresses;
+use super::reporting::lost_guards;
+use super::startup::Tasks;
 use super::{Cluster, Control};
-use crate::app::certificates::replaced::NewCertificates;
-use crate::app::inputs::api_addresses;
-use crate::app::reporting::lost_guards;
-use crate::supervisor::messages::FromGeneration;
 use crate::supervisor::progress::Progress;
 
 impl Control {
-    pub(super) fn apply(&mut self, mut batch: Batch) {
-        if self.sources.synced {
-            let objects = |event: &&Event| {
-                !matches!(
-                    event,
-                    Event::Staple(_)
-                        | Event::StapleGone(_)
-                        | Event::Revocation(..)
-                        | Event::Intermediates(..)
-                        | Event::Download(..)
-                )
-            };
-            self.handover.changes.dynamic += batch.events.iter().filter(objects).count() as u64;
+    /// Publishes `first` and the batches that wait behind it, with one compile for all.
+    pub(super) fn publish_batches(&mut self, first: Batch, tasks: &mut Tasks) {
+        let started = Instant::now();
+        let revision_before = self.workers.shared.load().revision;
+
+        self.apply_batch(first);
+        while let Ok(next) = tasks.batches.try_recv() {
+            self.apply_batch(next);
         }
-        self.sources.take(&mut batch, now());
-        self.diagnostics.take(&mut batch);
+
+        // Before everything is listed, a missing ConfigMap may still arrive.
+        if self.inputs.sources.synced {
+            tasks.config_map.update(&self.config.store, &self.settings);
+        }
+        self.publish();
+
+        if self.workers.shared.load().revision != revision_before {
+            let micros = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
+            self.reporting.admin.applied.observe(micros);
+        }
+    }
+
+    /// Gives each part of `batch` to its owner. Nothing is compiled yet.
+    pub(super) fn apply_batch(&mut self, mut batch: Batch) {
+        // The first listing is not a change.
+        if self.inputs.sources.synced {
+            let changes = batch
+                .events
+                .iter()
+                .filter(|event| is_change_of_configuration(event));
+            self.handover.changes.dynamic += changes.count() as u64;
+        }
+
+        self.inputs.sources.take(&mut batch, now());
+        self.reporting.diagnostics.take(&mut batch);
         if let Some(Cluster { outbox, .. }) = &self.cluster {
             outbox.observe(&batch.events, batch.statuses);
         }
-        batch.events.into_iter().for_each(|event| self.take(event));
-        batch
-            .unreadable
-            .into_iter()
-            .for_each(|unreadable| self.store.set_unreadable(unreadable));
+
+        for event in batch.events {
+            self.apply_event(event);
+        }
+        if let Some(unreadable) = batch.unreadable {
+            self.config.store.set_unreadable(unreadable);
+        }
+
         if let Some(manifests) = batch.outdated {
             self.handover.successor_state.set_manifests(manifests);
             self.handover.send_successor_state(&self.settings);
         }
     }
 
-    fn take(&mut self, event: Event) {
-        match &event {
-            Event::Staple(status) => {
-                self.handover.successor_state.record_ocsp_status(status);
-                self.revocation.follow_ocsp(status);
-                self.issuers
-                    .replace_if_revoked(status.fingerprint, Verdict::of(Some(status), None));
-            }
-            Event::Revocation(leaf, Some(status)) => {
-                self.handover
-                    .successor_state
-                    .record_crl_status(*leaf, status);
-                self.issuers
-                    .replace_if_revoked(*leaf, Verdict::of(None, Some(status)));
-            }
-            Event::Download(key, download) => {
-                let list = download.as_ref().and_then(|it| it.list.as_ref());
-                self.handover
-                    .successor_state
-                    .record_list(key, list, &self.settings);
-            }
-            _ => {}
-        }
-        let _mark = self.suspects.add(&event);
-        self.store.apply(event);
+    fn apply_event(&mut self, event: Event) {
+        self.handover.successor_state.record(&event, &self.settings);
+        self.certificates.follow_event(&event);
+        self.config.apply(event);
     }
 
-    /// Compiles and publishes all changes. Nothing is served until every source has listed its objects.
-    pub(super) fn compile(&mut self) {
-        if !self.sources.synced {
-            return self.publish_view();
+    /// Compiles all changes, and makes the workers serve the result.
+    pub(super) fn publish(&mut self) {
+        // Until every source has listed its objects, a snapshot would lack routes or their guards.
+        if !self.inputs.sources.synced {
+            self.publish_view();
+            return;
         }
-        let _mark = self.suspects.take();
-        self.compile_changes();
-        // The first snapshot must be complete.
-        self.issuers.issue_local(!self.handover.ready_sent);
-        while self.issuers.update_store(&mut self.store) {
-            self.compile_changes();
-        }
-        if !self.handover.ready_sent {
-            let staples = self.stapler.restore(self.compiled.wanted_staples());
-            staples.into_iter().for_each(|staple| self.take(staple));
-            self.compile_changes();
-        }
-        self.share_ticket_keys();
+
+        let _mark = self.config.suspects.mark_compile();
+        self.compile_with_certificates();
+
+        // The workers read these beside the snapshot, so they must be current first.
+        let compiled = &self.config.compiled;
+        self.tickets.follow_shared_keys(compiled);
         if self.handover.serving {
-            self.share_limits();
+            self.workers.share_limits(compiled);
         }
         if let Some(addresses) = &self.workers.api_server {
-            api_addresses::update(addresses, &self.store);
+            api_addresses::update(addresses, &self.config.store);
         }
-        let _publication = self.admin.monitor.publishing.start();
-        if self.workers.shared.load().revision != self.compiled.snapshot.revision {
-            if let Some(identity) = &self.configured_identity {
-                identity.follow(
-                    self.compiled
-                        .snapshot
-                        .hbone_client
-                        .as_deref()
-                        .map(|client| client.credentials()),
-                );
-            }
+
+        // This is the pointer swap: the next handshake or request uses the new snapshot.
+        let _publication = self.reporting.admin.monitor.publishing.start();
+        if self.workers.shared.load().revision != compiled.snapshot.revision {
+            self.certificates.follow_identity(&compiled.snapshot);
             self.workers
                 .shared
-                .publish(Arc::new(self.compiled.snapshot.clone()));
+                .publish(Arc::new(compiled.snapshot.clone()));
         }
-        self.record_published();
+        self.record_progress();
+
+        // A generation that took over without its ports would close them.
         self.change_ports();
-        self.report_ready();
+        if !self.ports.tcp.is_waiting() {
+            self.handover.report_ready(&self.settings);
+        }
         self.publish_view();
     }
 
-    /// Uses the session ticket keys that replicas share, if configured.
-    fn share_ticket_keys(&self) {
-        if let Some(keys) = &self.compiled.ticket_keys
-            && self.tickets.use_shared_keys(keys)
+    /// A compile finds the hosts that need an automatic certificate, and the certificates that need
+    /// a staple. Those that are available at once go into the same snapshot, by further compiles.
+    fn compile_with_certificates(&mut self) {
+        // The first snapshot replaces that of another generation, so it must be complete.
+        let is_first = !self.handover.ready_sent;
+        self.compile_changes();
+
+        if is_first {
+            self.certificates.issuers.issue_all_local();
+        } else {
+            self.certificates.issuers.issue_some_local();
+        }
+        while self
+            .certificates
+            .issuers
+            .update_store(&mut self.config.store)
         {
-            tracing::info!(
-                keys = keys.len(),
-                "using the session ticket keys from the Secret"
-            );
-            self.handover.send_tickets(&self.tickets);
+            self.compile_changes();
+        }
+
+        if is_first {
+            let staples = self
+                .certificates
+                .stapler
+                .restore(self.config.compiled.wanted_staples());
+            for staple in staples {
+                self.apply_event(staple);
+            }
+            self.compile_changes();
         }
     }
 
+    fn compile_changes(&mut self) {
+        let changes = self.config.take_changes(&self.settings);
+        if let Some(before) = self.config.compile(&changes, &self.settings) {
+            self.follow_compile(&before, &changes);
+        }
+
+        if let Some(Cluster { outbox, .. }) = &self.cluster {
+            let policies = self.config.compiled.policies();
+            let gateways = self.config.compiled.gateway_assessments();
+            outbox.compiled(
+                &self.config.store,
+                &self.settings,
+                &changes,
+                policies,
+                gateways,
+            );
+        }
+    }
+
+    /// Tells the other subjects how the last compile differs from `before`.
+    fn follow_compile(&mut self, before: &Compiled, changes: &Changes) {
+        let config = &self.config;
+        lost_guards::report(changes, &before.snapshot, &config.compiled.snapshot);
+        self.certificates
+            .issuers
+            .follow(before, &config.compiled, &config.store, changes);
+        self.reporting.follow_compile(before, config, changes);
+
+        let recertified = std::mem::take(&mut self.config.compiled.recertified);
+        self.update_successor_state(before, changes, &recertified);
+
+        if before.snapshot.revision == 0 {
+            // Revisions continue from the previous generation, and no certificate was replaced.
+            self.config.compiled.snapshot.revision += self.handover.revision;
+        } else {
+            let new = NewCertificates::find(&before.snapshot, &self.config.compiled, &recertified);
+            new.log();
+            if let Some(cluster) = &self.cluster {
+                cluster.outbox.rotated(new.rotations(changes));
+            }
+        }
+
+        let config = &self.config;
+        self.certificates
+            .follow_compile(before, &config.compiled, &config.store);
+        for removal in self.certificates.revocation.obsolete_lists(&config.store) {
+            self.apply_event(removal);
+        }
+    }
+
+    /// Passes on the certificates that stay in use although no object provides them any more.
+    fn update_successor_state(
+        &mut self,
+        before: &Compiled,
+        changes: &Changes,
+        recertified: &[HostPattern],
+    ) {
+        let compiled = &self.config.compiled;
+        let state = &mut self.handover.successor_state;
+
+        let mut hosts = Vec::new();
+        if changes.all_hosts || !Arc::ptr_eq(&before.snapshot.settings, &self.settings) {
+            hosts.extend(compiled.snapshot.certificates.patterns());
+            hosts.extend(state.gate().hosts().cloned());
+        } else {
+            hosts.extend(changes.hosts.iter().cloned());
+            hosts.extend(changes.certificates.iter().cloned());
+            hosts.extend_from_slice(recertified);
+        }
+        // This stands for the default certificate.
+        hosts.push(HostPattern::Any);
+
+        state.update(compiled, &self.config.store, hosts.iter());
+        self.handover.send_successor_state(&self.settings);
+    }
+
     /// Records the numbers from which the next generation continues.
-    pub(super) fn record_published(&self) {
-        let revision = self.workers.shared.load().revision;
+    pub(super) fn record_progress(&self) {
         self.handover.link.record_progress(&Progress {
-            revision,
+            revision: self.workers.shared.load().revision,
             changes: self.handover.changes,
         });
     }
 
-    fn compile_changes(&mut self) {
-        self.store.set_backends_of_settings(
-            portcullis_compile::backends_of_settings(&self.settings)
-                .map(|(_, key)| key)
-                .collect(),
-        );
-        let added = &self.settings.add_headers;
-        let sent = &self.settings.proxy_set_headers;
-        self.store.set_header_maps([added.as_ref(), sent.as_ref()]);
-        self.store.set_snippet_settings(&self.settings);
-        let changes = self.store.take_changes();
-        let now = now();
-        if !self.compiled.is_current(&changes, &self.settings, now) {
-            let first = self.compiled.snapshot.revision == 0;
-            let next = compile(&self.store, &changes, &self.settings, &self.compiled, now);
-            let before = std::mem::replace(&mut self.compiled, next);
-            lost_guards::report(&changes, &before.snapshot, &self.compiled.snapshot);
-            self.issuers
-                .follow(&before, &self.compiled, &self.store, &changes);
-            self.admin
-                .inventory
-                .update(&self.store, &changes, &self.compiled.report);
-            self.admin.affected.add(Affected::by(
-                &self.store,
-                &changes,
-                &before.snapshot,
-                &self.compiled,
-            ));
-            let hosts = std::mem::take(&mut self.compiled.recertified);
-            self.update_successor_state(&changes, &hosts, &before.snapshot.settings);
-            if first {
-                // Revisions continue from the previous generation.
-                self.compiled.snapshot.revision += self.handover.revision;
-            } else {
-                let new = NewCertificates::find(&before.snapshot, &self.compiled, &hosts);
-                new.log();
-                self.cluster
-                    .iter()
-                    .for_each(|cluster| cluster.outbox.rotated(new.rotations(&changes)));
-            }
-            self.stapler.follow(&self.compiled.staple_demand);
-            self.revocation.follow(&self.compiled.revocation_demand);
-            if first || !self.compiled.wanted_lists.ptr_eq(&before.wanted_lists) {
-                self.revocation
-                    .follow_lists(&self.compiled.wanted_lists, &self.store);
-            }
-            self.revocation
-                .obsolete_lists(&self.store)
-                .into_iter()
-                .for_each(|it| self.take(it));
-        }
-        if let Some(Cluster { outbox, .. }) = &self.cluster {
-            let policies = self.compiled.policies();
-            let gateways = self.compiled.gateway_assessments();
-            outbox.compiled(&self.store, &self.settings, &changes, policies, gateways);
-        }
-    }
-
-    /// Updates the certificates that only this generation has.
-    fn update_successor_state(
-        &mut self,
-        changes: &Changes,
-        recertified: &[HostPattern],
-        before: &Arc<Settings>,
-    ) {
-        let all = changes.all_hosts || !Arc::ptr_eq(before, &self.settings);
-        let hosts: Vec<_> = if all {
-            self.compiled
-                .snapshot
-                .certificates
-                .patterns()
-                .chain(self.handover.successor_state.gate().hosts().cloned())
-                .collect()
-        } else {
-            changes
-                .hosts
-                .iter()
-                .chain(&changes.certificates)
-                .chain(recertified)
-                .cloned()
-                .collect()
-        };
-        // The default certificate is always checked.
-        self.handover.successor_state.update(
-            &self.compiled,
-            &self.store,
-            hosts.iter().chain([&HostPattern::Any]),
-        );
-        self.handover.send_successor_state(&self.settings);
-    }
-
-    /// Notifies the supervisor once that this generation is ready.
-    pub(super) fn report_ready(&mut self) {
-        if self.ports.is_waiting() {
-            return;
-        }
-        if !std::mem::replace(&mut self.handover.ready_sent, true) {
-            self.handover.send_settings(&self.settings);
-            self.handover.link.send(&FromGeneration::Ready);
-        }
-    }
-
-    /// Compiles again if a recheck is due.
+    /// Compiles again if time alone changes the result, for example when a certificate expires.
     pub(super) fn recheck(&mut self) {
-        if self.compiled.recheck_at().is_some_and(|due| due <= now()) {
-            self.compile();
+        let due = self.config.compiled.recheck_at();
+        if due.is_some_and(|due| due <= now()) {
+            self.publish();
         }
     }
+
+    /// Publishes the zone of this replica, or why it is unknown.
+    pub(super) fn publish_zone(&mut self) {
+        let Some(zone) = self.inputs.zone.found() else {
+            self.publish_view();
+            return;
+        };
+
+        tracing::info!(%zone, "found the zone of this replica");
+        self.config.store.set_zone_of_node(zone);
+        self.publish();
+    }
+}
+
+/// The results of the gateway's own requests do not count as changes.
+fn is_change_of_configuration(event: &Event) -> bool {
+    !matches!(
+        event,
+        Event::Staple(_)
+            | Event::StapleGone(_)
+            | Event::Revocation(..)
+            | Event::Intermediates(..)
+            | Event::Download(..)
+    )
 }

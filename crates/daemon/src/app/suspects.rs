@@ -1,6 +1,7 @@
 //! The object to blame if the generation dies in a compile, wherever the compiler has no more precise mark.
 
 use portcullis_base::crash_marks::{self, Blame, Content, Mark};
+use portcullis_settings::Settings;
 use portcullis_store::Event;
 
 /// Among several changes, a smaller object is not a likely cause. In bytes.
@@ -8,7 +9,7 @@ const MIN_SIZE: usize = 16 << 10;
 
 /// The changes since the last compile.
 #[derive(Default)]
-pub(super) struct Suspects {
+pub(crate) struct Suspects {
     count: usize,
     largest: Option<Content>,
 }
@@ -20,29 +21,37 @@ impl Suspects {
         if let Event::Delete(kind, name) = event {
             crash_marks::forget(*kind, name);
         }
+
         let (Event::Apply(object) | Event::Close(object)) = event else {
             return None;
         };
         let content = crash_marks::admitted(object.kind(), &object.metadata().name)?;
-        self.largest = self
+        if self
             .largest
-            .into_iter()
-            .chain([content])
-            .max_by_key(|it| it.size);
+            .is_none_or(|largest| content.size >= largest.size)
+        {
+            self.largest = Some(content);
+        }
         Some(Mark::new(content.version, Blame::Full))
     }
 
     /// Returns the mark for compiling the changes.
-    pub fn take(&mut self) -> Option<Mark> {
+    pub fn mark_compile(&mut self) -> Option<Mark> {
         let Self { count, largest } = std::mem::take(self);
-        let largest = largest.filter(|it| count == 1 || it.size >= MIN_SIZE)?;
-        Some(Mark::new(
-            largest.version,
-            if count == 1 {
-                Blame::Pinned
-            } else {
-                Blame::Partial
-            },
-        ))
+        let largest = largest?;
+
+        if count == 1 {
+            Some(Mark::new(largest.version, Blame::Pinned))
+        } else if largest.size >= MIN_SIZE {
+            Some(Mark::new(largest.version, Blame::Partial))
+        } else {
+            None
+        }
     }
+}
+
+/// Objects that restrict access are never refused after a crash. Without them more would be
+/// allowed, which is worse than another crash.
+pub(super) fn exempt_restricting_objects(settings: &Settings) {
+    crash_marks::exempt(portcullis_sources::kubernetes::restricting(settings));
 }

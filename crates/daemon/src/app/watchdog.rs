@@ -28,6 +28,7 @@ pub(super) fn start(view: watch::Sender<Arc<View>>) -> io::Result<()> {
             tokio::time::sleep(HEARTBEAT).await;
         }
     });
+
     thread::Builder::new()
         .name("watchdog".into())
         .spawn(move || run(&heartbeat, &view))
@@ -42,6 +43,7 @@ fn run(heartbeat: &AtomicBool, view: &watch::Sender<Arc<View>>) {
     let limit = memory::limit();
     let mut last = Instant::now();
     let mut silence = Duration::ZERO;
+
     loop {
         let elapsed = std::mem::replace(&mut last, Instant::now())
             .elapsed()
@@ -50,18 +52,22 @@ fn run(heartbeat: &AtomicBool, view: &watch::Sender<Arc<View>>) {
             used: probe.resident(),
             limit,
         });
+
         if activity == Activity::Hangs {
             tracing::error!("this generation hangs while it applies an object: aborting");
-            // For the log's thread.
+            // The thread of the log needs a moment to write that line.
             thread::sleep(Duration::from_millis(100));
             std::process::abort();
         }
+
+        // A long compile sends no heartbeat, but its marks show that it makes progress.
         let is_alive = heartbeat.swap(false, Relaxed) || activity == Activity::Applying;
         silence = if is_alive {
             Duration::ZERO
         } else {
             silence + elapsed
         };
+
         let is_stalled = silence >= HANG;
         if view.borrow().is_stalled != is_stalled {
             if is_stalled {
@@ -72,6 +78,7 @@ fn run(heartbeat: &AtomicBool, view: &watch::Sender<Arc<View>>) {
             }
             view.send_modify(|view| Arc::make_mut(view).is_stalled = is_stalled);
         }
+
         marks.wait(activity);
     }
 }

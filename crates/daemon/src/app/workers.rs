@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::future::join_all;
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_compile::Compiled;
 use portcullis_net::drain::Closing;
 use portcullis_net::files::FileLimit;
 use portcullis_net::quic::EndpointSocket;
@@ -15,6 +17,7 @@ use portcullis_proxy::exchange::limiter::Limiter;
 use portcullis_proxy::exchange::password_cache::PasswordCache;
 use portcullis_proxy::exchange::providers::Providers;
 use portcullis_proxy::exchange::spool::Spool;
+use portcullis_proxy::limit_sharing::{Health, LimitSharing};
 use portcullis_proxy::worker::{
     self, ApiServerAddresses, Command, ListenerKind, ProcessPools, WorkerListener, WorkerParts,
     meter,
@@ -29,7 +32,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::app::ports::sockets;
 
-pub(super) struct Workers {
+/// The control loop's handle of the worker threads, and the state that they share.
+pub(crate) struct Workers {
     /// Sockets by worker; empty after the start.
     listeners: Vec<Vec<WorkerListener>>,
     pub shared: Shared,
@@ -40,6 +44,7 @@ pub(super) struct Workers {
     pub access_logs: Arc<AccessLogs>,
     /// Restored from the previous generation before the start.
     pub limiter: Arc<Limiter>,
+    pub limit_sharing: LimitSharing,
     pub password_cache: Arc<PasswordCache>,
     pub last_addresses: Arc<LastAddresses>,
     pub providers: Arc<Providers>,
@@ -66,6 +71,7 @@ impl Workers {
             api_server: None,
             access_logs: Arc::new(AccessLogs::standard()?),
             limiter: Arc::default(),
+            limit_sharing: LimitSharing::default(),
             password_cache: Arc::default(),
             last_addresses: Arc::default(),
             providers: Arc::default(),
@@ -86,13 +92,16 @@ impl Workers {
         if self.listeners.is_empty() {
             return Ok(());
         }
+
         let memory = meter::start(self.shared.clone(), self.stats.clone())?;
         let files = FileLimit::of_process().of_worker(self.stats.len());
         let pools = ProcessPools::new(files, self.stats.len());
+
         // All sockets listen before the first worker starts, so that connections to any of them are accepted soon.
-        self.listeners
-            .iter()
-            .try_for_each(|listeners| sockets::start(listeners))?;
+        for listeners in &self.listeners {
+            sockets::start(listeners)?;
+        }
+
         let spool = Arc::new(Spool::default());
         for (index, (listeners, stats)) in self.listeners.drain(..).zip(&self.stats).enumerate() {
             let (sender, commands) = mpsc::unbounded_channel();
@@ -104,6 +113,7 @@ impl Workers {
                 let _ = sender.send(Command::ListenQuic(socket, self.shared.clone()));
             }
             self.commands.push(sender);
+
             let parts = WorkerParts {
                 commands,
                 shared: self.shared.clone(),
@@ -123,20 +133,52 @@ impl Workers {
                 mesh_tls: self.mesh_tls.clone(),
                 api_server: self.api_server.clone(),
             };
+
             let name = format!("worker-{index}");
-            let ended = Ended(name.clone(), self.end.clone());
+            let exit_notice = ExitNotice {
+                name: name.clone(),
+                sender: self.end.clone(),
+            };
             let thread = thread::Builder::new().name(name).spawn(move || {
-                let ended = ended;
                 route_stats::set_worker(index);
                 if let Err(error) = worker::run(parts) {
-                    tracing::error!(%error, worker = ended.0, "worker failed");
+                    tracing::error!(%error, worker = exit_notice.name, "worker failed");
                 }
+                drop(exit_notice);
             });
             let failure =
                 "cannot start a worker thread (lower the setting workers, or allow more processes)";
             self.threads.push(thread.context(failure)?);
         }
         Ok(())
+    }
+
+    /// Shares rate limits with other replicas, if the settings name a server. The limiter of the
+    /// previous generation must have been restored first.
+    pub fn share_limits(&mut self, compiled: &Compiled) {
+        if let Err(error) = self
+            .limit_sharing
+            .configure(&self.limiter, &compiled.limit_server)
+        {
+            tracing::error!(
+                %error,
+                "cannot start the thread for shared rate limits: this replica counts alone"
+            );
+        }
+    }
+
+    pub fn limit_server_outage(&self) -> Option<Diagnostic> {
+        let health = self.limit_sharing.status.health.borrow().clone();
+        let Health::Down { message, .. } = health else {
+            return None;
+        };
+
+        Some(Diagnostic::general(
+            Severity::Warning,
+            "rate-limit-server",
+            Reason::LimitServerUnavailable,
+            message,
+        ))
     }
 
     /// Accepts connections from further sockets.
@@ -148,13 +190,14 @@ impl Workers {
                 .map(|socket| WorkerListener { socket, kind })
                 .collect::<Vec<_>>()
         });
+
         if !self.is_running() {
-            self.listeners
-                .iter_mut()
-                .zip(distributed)
-                .for_each(|(listeners, more)| listeners.extend(more));
+            for (listeners, more) in self.listeners.iter_mut().zip(distributed) {
+                listeners.extend(more);
+            }
             return Ok(());
         }
+
         for (commands, listeners) in self.commands.iter().zip(distributed) {
             sockets::start(&listeners)?;
             for listener in listeners {
@@ -169,9 +212,9 @@ impl Workers {
     pub fn close(&mut self, address: SocketAddr) {
         let is_other =
             |listener: &WorkerListener| listener.socket.local_addr().ok() != Some(address);
-        self.listeners
-            .iter_mut()
-            .for_each(|listeners| listeners.retain(is_other));
+        for listeners in &mut self.listeners {
+            listeners.retain(is_other);
+        }
         self.broadcast(|| Command::Close(address));
     }
 
@@ -220,11 +263,14 @@ impl Workers {
 }
 
 /// Reports the exit of a worker on drop, even after a panic.
-struct Ended(String, mpsc::UnboundedSender<String>);
+struct ExitNotice {
+    name: String,
+    sender: mpsc::UnboundedSender<String>,
+}
 
-impl Drop for Ended {
+impl Drop for ExitNotice {
     fn drop(&mut self) {
         // Fails if the process is exiting.
-        let _ = self.1.send(std::mem::take(&mut self.0));
+        let _ = self.sender.send(std::mem::take(&mut self.name));
     }
 }

@@ -25,10 +25,11 @@ use zeroize::Zeroizing;
 
 const FILE: &str = "held-certificates.json";
 
+/// The part of the gate's knowledge that cannot be computed again from the current objects.
 #[derive(Default)]
 pub(crate) struct GateState {
     by_host: BTreeMap<HostPattern, Vec<Binding>>,
-    /// With their listeners.
+    /// The certificates that stay in use on Gateways, each with the ID of its listener.
     of_gateways: Vec<(String, Binding)>,
     doubts: Doubts,
     intermediates: Vec<(Arc<str>, CaCertificate)>,
@@ -52,6 +53,7 @@ pub(crate) struct SavedBinding {
     pub hold: Option<SavedHold>,
 }
 
+/// Why a certificate is held. A reason from a later version is read as `Replacement`.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum SavedHold {
@@ -62,7 +64,7 @@ pub(crate) enum SavedHold {
     Replacement,
 }
 
-/// Has no keys.
+/// The gate's warnings and the intermediates that it has seen. It contains no private key.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SavedMemory {
@@ -84,20 +86,21 @@ struct File {
 #[derive(Default)]
 pub(crate) struct Restored {
     all: BTreeMap<(ObjectName, [u8; 32]), Arc<Certificate>>,
+    /// An entry without PEM text refers to the pair of the entry before it.
     last: Option<Arc<KeyPair>>,
 }
 
 impl GateState {
     /// Makes it available to the first compile.
     pub fn apply_to(&self, compiled: &mut Compiled, store: &mut Store) {
-        self.of_gateways
-            .iter()
-            .cloned()
-            .for_each(|(listener, binding)| compiled.hand_on_to_gateways(listener, binding));
-        self.by_host
-            .iter()
-            .for_each(|(host, bindings)| compiled.hand_on(host.clone(), bindings.clone()));
+        for (listener, binding) in &self.of_gateways {
+            compiled.hand_on_to_gateways(listener.clone(), binding.clone());
+        }
+        for (host, bindings) in &self.by_host {
+            compiled.hand_on(host.clone(), bindings.clone());
+        }
         compiled.doubts = self.doubts.clone();
+
         for (namespace, certificate) in &self.intermediates {
             store.apply(Event::Intermediates(
                 namespace.clone(),
@@ -113,32 +116,62 @@ impl GateState {
         store: &Store,
         hosts: impl Iterator<Item = &'a HostPattern>,
     ) -> bool {
-        let mut current = compiled.last_good_of_gateways();
-        let mut has_changed = !self.of_gateways.iter().all(|old| {
-            current
-                .next()
-                .is_some_and(|new| old.0 == new.0 && old.1.is_same(&new.1))
-        }) || current.next().is_some();
-        if has_changed {
+        let mut has_changed = false;
+
+        if !self.has_same_gateways(compiled) {
             self.of_gateways = compiled.last_good_of_gateways().cloned().collect();
-        }
-        for host in hosts {
-            let now = compiled.last_good(store, host);
-            let before = self.by_host.get(host).map_or(&[][..], |before| before);
-            if before.len() != now.len() || !before.iter().zip(&now).all(|(a, b)| a.is_same(b)) {
-                has_changed = true;
-                self.by_host.remove(host);
-                self.by_host
-                    .extend((!now.is_empty()).then(|| (host.clone(), now)));
-            }
-        }
-        if self.doubts != compiled.doubts || self.intermediates != store.used_intermediates() {
-            (self.doubts, self.intermediates) =
-                (compiled.doubts.clone(), store.used_intermediates().to_vec());
             has_changed = true;
         }
-        self.is_stored &= !has_changed;
+
+        for host in hosts {
+            has_changed |= self.set_host(host, compiled.last_good(store, host));
+        }
+
+        if self.doubts != compiled.doubts || self.intermediates != store.used_intermediates() {
+            self.doubts = compiled.doubts.clone();
+            self.intermediates = store.used_intermediates().to_vec();
+            has_changed = true;
+        }
+
+        if has_changed {
+            self.is_stored = false;
+        }
         has_changed
+    }
+
+    fn has_same_gateways(&self, compiled: &Compiled) -> bool {
+        let mut current = compiled.last_good_of_gateways();
+        for (old_listener, old) in &self.of_gateways {
+            match current.next() {
+                Some((listener, new)) if listener == old_listener && old.is_same(new) => {}
+                _ => return false,
+            }
+        }
+        current.next().is_none()
+    }
+
+    /// Returns whether `bindings` differ from those that the host had.
+    fn set_host(&mut self, host: &HostPattern, bindings: Vec<Binding>) -> bool {
+        let before = self
+            .by_host
+            .get(host)
+            .map(Vec::as_slice)
+            .unwrap_or_default();
+        if before.len() == bindings.len()
+            && before
+                .iter()
+                .zip(&bindings)
+                .all(|(old, new)| old.is_same(new))
+        {
+            return false;
+        }
+
+        if bindings.is_empty() {
+            self.by_host.remove(host);
+        } else {
+            self.by_host.insert(host.clone(), bindings);
+        }
+        true
     }
 
     pub fn hosts(&self) -> impl Iterator<Item = &HostPattern> {
@@ -146,15 +179,16 @@ impl GateState {
     }
 
     pub fn bindings(&self) -> impl Iterator<Item = SavedBinding> {
-        self.places()
-            .filter_map(|(place, binding)| saved(place, binding, true))
+        self.places().filter_map(|(place, binding)| {
+            saved(place, binding, binding.certificate.pair.to_pem().into())
+        })
     }
 
     fn places(&self) -> impl Iterator<Item = (Place<'_>, &Binding)> {
         let of_hosts = self
             .by_host
             .iter()
-            .flat_map(|(host, all)| all.iter().map(move |it| (Place::Host(host), it)));
+            .flat_map(|(host, all)| all.iter().map(move |binding| (Place::Host(host), binding)));
         of_hosts.chain(
             self.of_gateways
                 .iter()
@@ -163,8 +197,11 @@ impl GateState {
     }
 
     pub fn memory(&self) -> SavedMemory {
-        let encoded = |(namespace, it): &(Arc<str>, CaCertificate)| {
-            (namespace.to_string(), pem::encode("CERTIFICATE", &it.der))
+        let encoded = |(namespace, certificate): &(Arc<str>, CaCertificate)| {
+            (
+                namespace.to_string(),
+                pem::encode("CERTIFICATE", &certificate.der),
+            )
         };
         SavedMemory {
             doubts: self
@@ -176,39 +213,41 @@ impl GateState {
         }
     }
 
-    pub fn restore_memory(
-        &mut self,
-        SavedMemory {
-            doubts,
-            intermediates,
-        }: SavedMemory,
-    ) {
-        let doubts = doubts
-            .into_iter()
-            .filter_map(|value| serde_json::from_value::<Doubt>(value).ok());
-        self.doubts.extend(doubts.map(|doubt| (doubt.leaf, doubt)));
-        for (namespace, pem) in intermediates {
-            self.intermediates.extend(
-                CaCertificate::all_of(pem.as_bytes())
-                    .into_iter()
-                    .map(|it| (namespace.as_str().into(), it)),
-            );
+    pub fn restore_memory(&mut self, saved: SavedMemory) {
+        for value in saved.doubts {
+            if let Ok(doubt) = serde_json::from_value::<Doubt>(value) {
+                self.doubts.insert(doubt.leaf, doubt);
+            }
+        }
+
+        for (namespace, pem) in saved.intermediates {
+            for certificate in CaCertificate::all_of(pem.as_bytes()) {
+                self.intermediates
+                    .push((namespace.as_str().into(), certificate));
+            }
         }
     }
 
     /// Ignores an entry without a usable certificate.
     pub fn restore(&mut self, saved: SavedBinding, restored: &mut Restored) {
         let name = |(namespace, name): &(String, String)| ObjectName::new(&**namespace, &**name);
+
         if !saved.pem.is_empty() {
             restored.last = KeyPair::parse(saved.pem.as_bytes(), saved.pem.as_bytes())
                 .ok()
                 .map(Arc::new);
         }
-        let pair = restored.last.clone().filter(|_| !saved.secret.1.is_empty());
-        let Some((pair, host)) = pair.zip(HostPattern::parse(&saved.host).ok()) else {
+
+        // Entries for other kinds of state have no Secret.
+        let secret = name(&saved.secret);
+        if secret.name.is_empty() {
+            return;
+        }
+        let (Some(pair), Ok(host)) = (restored.last.clone(), HostPattern::parse(&saved.host))
+        else {
             return;
         };
-        let secret = name(&saved.secret);
+
         let known = restored.all.entry((secret.clone(), pair.digest));
         let certificate = known.or_insert_with(|| {
             Certificate {
@@ -218,6 +257,7 @@ impl GateState {
             }
             .into()
         });
+
         let hold = saved.hold.map(|hold| match hold {
             SavedHold::NameLost => Hold::NameLost,
             SavedHold::Moving => Hold::Moving,
@@ -231,6 +271,7 @@ impl GateState {
             missing_since: saved.missing_since,
             hold,
         };
+
         match saved.listener {
             Some(listener) => self.of_gateways.push((listener, binding)),
             None => self.by_host.entry(host).or_default().push(binding),
@@ -240,18 +281,19 @@ impl GateState {
     /// Reads what the last run has stored.
     pub fn load(settings: &Settings) -> Self {
         let mut state = Self::default();
-        let mut restored = Restored::default();
-        let Some(path) = path(settings).filter(|_| settings.keep_objects) else {
+        let Some(path) = path(settings) else {
             return state;
         };
-        let read = fs::read(&path).map(Zeroizing::new);
-        // The error of the parser could quote a key.
-        match read.and_then(|text| {
-            serde_json::from_slice::<File>(&text).map_err(|_| io::ErrorKind::InvalidData.into())
-        }) {
+        if !settings.keep_objects {
+            return state;
+        }
+
+        match read(&path) {
             Ok(File { held, memory }) => {
-                held.into_iter()
-                    .for_each(|saved| state.restore(saved, &mut restored));
+                let mut restored = Restored::default();
+                for saved in held {
+                    state.restore(saved, &mut restored);
+                }
                 state.restore_memory(memory);
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -264,11 +306,18 @@ impl GateState {
 
     /// Writes or deletes the file if the state has changed.
     pub fn store(&mut self, settings: &Settings) {
-        if std::mem::replace(&mut self.is_stored, true) {
+        if self.is_stored {
             return;
         }
+        self.is_stored = true;
+
         let Some(path) = path(settings) else { return };
-        if let Err(error) = write(&path, settings.keep_objects.then(|| self.file())) {
+        let file = if settings.keep_objects {
+            self.file()
+        } else {
+            File::default()
+        };
+        if let Err(error) = write(&path, &file) {
             tracing::warn!(path = %path.display(), %error, "cannot store the held certificates: a stop ends their holds");
         }
     }
@@ -278,18 +327,24 @@ impl GateState {
             .places()
             .filter(|(_, binding)| binding.hold.is_some())
             .collect();
+
+        // Many hosts can share a certificate. Sorted, only the first of them needs its text.
         held.sort_by_key(|(_, binding)| binding.certificate.pair.digest);
-        let mut last = None;
-        let held = held.into_iter().filter_map(|(place, binding)| {
-            let digest = Some(binding.certificate.pair.digest);
-            saved(
-                place,
-                binding,
-                std::mem::replace(&mut last, digest) != digest,
-            )
-        });
+        let mut entries = Vec::new();
+        let mut previous = None;
+        for (place, binding) in held {
+            let pair = &binding.certificate.pair;
+            let pem = if previous == Some(pair.digest) {
+                SecretText::default()
+            } else {
+                pair.to_pem().into()
+            };
+            entries.extend(saved(place, binding, pem));
+            previous = Some(pair.digest);
+        }
+
         File {
-            held: held.collect(),
+            held: entries,
             memory: self.memory(),
         }
     }
@@ -300,23 +355,21 @@ enum Place<'a> {
     Listener(&'a str),
 }
 
-fn saved(place: Place<'_>, binding: &Binding, with_pem: bool) -> Option<SavedBinding> {
+/// Returns `None` for a certificate that does not come from a Secret.
+fn saved(place: Place<'_>, binding: &Binding, pem: SecretText) -> Option<SavedBinding> {
     let pair = |name: &ObjectName| (name.namespace.to_string(), name.name.to_string());
     let (host, listener) = match place {
         Place::Host(HostPattern::Any) => (String::new(), None),
         Place::Host(host) => (host.to_string(), None),
         Place::Listener(listener) => (String::new(), Some(listener.to_owned())),
     };
+
     Some(SavedBinding {
         host,
         secret: binding.certificate.secret.as_ref().map(pair)?,
         ingress: binding.ingress.as_ref().map(pair),
         missing_since: binding.missing_since,
-        pem: if with_pem {
-            binding.certificate.pair.to_pem().into()
-        } else {
-            SecretText::default()
-        },
+        pem,
         listener,
         hold: binding.hold.map(|hold| match hold {
             Hold::Replacement(_) => SavedHold::Replacement,
@@ -331,18 +384,25 @@ fn path(settings: &Settings) -> Option<PathBuf> {
     settings.state_dir.as_ref().map(|folder| folder.join(FILE))
 }
 
-fn write(path: &Path, file: Option<File>) -> io::Result<()> {
-    let is_empty = |it: &File| {
-        it.held.is_empty() && it.memory.doubts.is_empty() && it.memory.intermediates.is_empty()
-    };
-    // A crash can leave this file, and the next write replaces it.
+fn read(path: &Path) -> io::Result<File> {
+    let text = Zeroizing::new(fs::read(path)?);
+    // The error of the parser could quote a key.
+    serde_json::from_slice(&text).map_err(|_| io::ErrorKind::InvalidData.into())
+}
+
+/// Replaces the file atomically, or deletes it if there is nothing to store.
+fn write(path: &Path, file: &File) -> io::Result<()> {
+    // A crash can have left this file.
     let draft = path.with_extension("new");
     remove(&draft)?;
-    let Some(file) = file.filter(|file| !is_empty(file)) else {
+
+    if file.held.is_empty() && file.memory.doubts.is_empty() && file.memory.intermediates.is_empty()
+    {
         return remove(path);
-    };
-    state_files::stage_at(&draft, 0o600, &Zeroizing::new(serde_json::to_vec(&file)?))?
-        .persist(path)?;
+    }
+
+    let text = Zeroizing::new(serde_json::to_vec(file)?);
+    state_files::stage_at(&draft, 0o600, &text)?.persist(path)?;
     Ok(())
 }
 

@@ -7,26 +7,29 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::bail;
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::fair_queue::one_pass;
 use portcullis_base::names::domains::is_for_development;
 use portcullis_base::names::{HostName, HostPattern};
+use portcullis_base::pod::PodIdentity;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::Compiled;
 use portcullis_compile::tls::issuance::{Requester, issued_secret};
 use portcullis_issuers::acme::{AcmeTask, Issued, Revocations, Solver, Storage, Subject, Wanted};
 use portcullis_issuers::local_ca::{CurrentCa, LocalCa};
+use portcullis_issuers::revocation::Update;
 use portcullis_issuers::{acme, local_ca};
+use portcullis_kube::Api;
+use portcullis_settings::Settings;
 use portcullis_store::objects::{Kind, Metadata, Object, Secret};
 use portcullis_store::{Changes, Event, Store};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::app::Control;
+use crate::app::config::Config;
 
 /// Time to release the leases of interrupted orders.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,6 +38,7 @@ const ISSUED_PER_PASS: usize = 128;
 /// Customer domains whose failures are reported. There can be thousands, and no object stands for them.
 const REPORTED_CUSTOMERS: usize = 20;
 
+/// The hosts that want an automatic certificate, and the issuers that provide them.
 #[derive(Default)]
 pub(crate) struct Issuers {
     local_ca: Option<CurrentCa>,
@@ -48,6 +52,7 @@ pub(crate) struct Issuers {
     dirty: BTreeSet<HostPattern>,
 }
 
+/// The control loop's handle of the ACME task.
 struct Acme {
     hosts: watch::Sender<Wanted>,
     revoked: mpsc::UnboundedSender<[u8; 32]>,
@@ -55,7 +60,7 @@ struct Acme {
     /// `None` without the setting `acme-dns`.
     dns: Option<Rc<Solver>>,
     addresses: Vec<IpAddr>,
-    /// Those of `issued` for which the requests are current.
+    /// The customer domains in `issued` when the requests were last updated.
     customers: BTreeSet<HostName>,
     /// Orders start when the workers can answer challenges.
     waiting: Option<AcmeTask>,
@@ -63,28 +68,28 @@ struct Acme {
 }
 
 impl Acme {
+    /// Tells the ACME task about `request`, unless another issuer is responsible for it.
     fn want(&self, request: &Request) {
         let Source::Acme(subject) = &request.source else {
             return;
         };
+
         let new = match &request.origin {
             Origin::Customer => acme::Request::of_customer(),
             origin => acme::Request {
                 namespace: origin.namespace().into(),
             },
         };
+
         self.hosts
             .send_if_modified(|hosts| hosts.insert(subject.clone(), new.clone()) != Some(new));
     }
 
     fn permits_dns(&self, host: &HostPattern, requester: &Requester) -> bool {
-        let permits = |(dns, subject): (&Rc<Solver>, Subject)| {
-            dns.permits_dns(&subject, &requester.object.namespace)
-        };
-        self.dns
-            .as_ref()
-            .zip(Subject::of(host))
-            .is_some_and(permits)
+        match (&self.dns, Subject::of(host)) {
+            (Some(dns), Some(subject)) => dns.permits_dns(&subject, &requester.object.namespace),
+            _ => false,
+        }
     }
 
     /// The certificate of an address is presented to all clients without a server name, so only the operator may
@@ -109,10 +114,12 @@ struct Request {
     source: Source,
 }
 
+/// What asks for the certificate of a host.
 enum Origin {
     Object(Requester),
     /// The setting `acme-addresses`.
     Address,
+    /// A domain that `acme-ask-url` has approved.
     Customer,
 }
 
@@ -126,6 +133,7 @@ impl Origin {
     }
 }
 
+/// Which issuer provides the certificate of a host, or why none does.
 enum Source {
     /// `None` until the first certificate is issued.
     LocalCa(Option<Arc<KeyPair>>),
@@ -133,78 +141,83 @@ enum Source {
     Rejected(String),
 }
 
-impl Control {
-    /// Returns the receiver that changes with the results of ACME.
-    ///
-    /// # Errors
-    /// The stored certificates are unreadable, and the generation that serves now may still have them.
-    pub(crate) async fn open_issuers(&mut self) -> anyhow::Result<Option<watch::Receiver<Issued>>> {
-        let settings = &self.settings;
-        let issuers = &mut self.issuers;
-        let report = |error| issuers.problems.push(with_causes(&error));
-        issuers.local_ca = settings
-            .local_ca
-            .then(|| CurrentCa::open(settings.state_dir.clone()));
-        let api = self.cluster.as_ref().map(|cluster| &cluster.api);
-        let storage =
-            acme::is_enabled(settings).then(|| Storage::new(settings, api).map_err(report));
-        let Some(Ok(storage)) = storage else {
-            return Ok(None);
+impl Issuers {
+    /// Opens the local CA and reads the certificates that ACME has stored, as far as the settings
+    /// enable them. Nothing is ordered before [`Self::start`].
+    pub async fn open(
+        &mut self,
+        settings: &Settings,
+        api: Option<&Api>,
+        pod: &PodIdentity,
+        checks: mpsc::UnboundedSender<Update>,
+        config: &mut Config,
+    ) {
+        if settings.local_ca {
+            self.local_ca = Some(CurrentCa::open(settings.state_dir.clone()));
+        }
+
+        if !acme::is_enabled(settings) {
+            return;
+        }
+        let storage = match Storage::new(settings, api) {
+            Ok(storage) => storage,
+            Err(error) => {
+                self.problems.push(with_causes(&error));
+                return;
+            }
         };
+
         let hosts = watch::Sender::default();
         let (revoked, found) = mpsc::unbounded_channel();
-        let revocations = Revocations {
-            found,
-            checks: self.revocation.updates.clone(),
-        };
+        let revocations = Revocations { found, checks };
         let task = AcmeTask::restore(
             settings,
             storage,
-            self.pod.lease_holder(),
+            pod.lease_holder(),
             hosts.subscribe(),
             revocations,
         )
         .await;
-        if let Some(error) = task.storage_error().filter(|_| self.handover.takes_over) {
-            bail!("ACME: {error}");
-        }
-        self.compiled.snapshot.challenges = Some(task.challenges());
-        let issued = task.issued();
-        issuers.acme = Some(Acme {
+
+        // The workers answer the challenges, and find them through the snapshot.
+        config.compiled.snapshot.challenges = Some(task.challenges());
+        self.acme = Some(Acme {
             hosts,
             revoked,
-            issued: issued.clone(),
-            dns: settings.acme_dns.as_ref().map(|_| task.solver()),
+            issued: task.issued(),
+            dns: settings.acme_dns.is_some().then(|| task.solver()),
             addresses: settings.acme_addresses.clone(),
             customers: BTreeSet::new(),
             waiting: Some(task),
             running: None,
         });
+
+        // No object names addresses and customer domains, so no compile would add them.
         let addresses = settings
             .acme_addresses
             .iter()
             .map(|address| HostPattern::Exact((*address).into()));
-        issuers.update(addresses, &self.compiled, &self.store);
-        issuers.follow_customers(&self.compiled, &self.store);
-        Ok(Some(issued))
+        self.update(addresses, &config.compiled, &config.store);
+        self.follow_customers(&config.compiled, &config.store);
     }
 
-    pub(crate) fn apply_issued(&mut self) {
-        self.issuers.follow_customers(&self.compiled, &self.store);
-        self.issuers
-            .dirty
-            .extend(self.issuers.requests.keys().cloned());
-        self.compile();
+    /// Why [`Self::open`] could not read the certificates that ACME has stored.
+    pub fn storage_error(&self) -> Option<String> {
+        let task = self.acme.as_ref()?.waiting.as_ref()?;
+        Some(task.storage_error()?.to_string())
     }
 
-    pub(crate) fn renew_local_certificates(&mut self) {
-        if self.issuers.renew_local(now()) {
-            self.compile();
-        }
+    /// Returns a receiver that changes with the results of ACME.
+    pub fn subscribe(&self) -> Option<watch::Receiver<Issued>> {
+        self.acme.as_ref().map(|acme| acme.issued.clone())
     }
-}
 
-impl Issuers {
+    /// Follows new results of ACME. They do not say what has changed, so all hosts are compared.
+    pub fn follow_acme(&mut self, config: &Config) {
+        self.follow_customers(&config.compiled, &config.store);
+        self.dirty.extend(self.requests.keys().cloned());
+    }
+
     pub fn start(&mut self) {
         if let Some(acme) = &mut self.acme
             && let Some(task) = acme.waiting.take()
@@ -238,15 +251,15 @@ impl Issuers {
         if self.local_ca.is_none() && self.acme.is_none() {
             return;
         }
-        let changed = changes
-            .hosts
-            .iter()
-            .chain(&changes.certificates)
-            .chain(&compiled.recertified);
-        let mut hosts: BTreeSet<_> = changed
-            .chain(&*compiled.hosts_of_listeners)
-            .cloned()
-            .collect();
+
+        let mut hosts = BTreeSet::new();
+        hosts.extend(changes.hosts.iter().cloned());
+        hosts.extend(changes.certificates.iter().cloned());
+        hosts.extend(compiled.recertified.iter().cloned());
+        hosts.extend(compiled.hosts_of_listeners.iter().cloned());
+
+        // A wildcard or default certificate can cover hosts that did not change themselves, so it
+        // decides whether they need one of their own.
         let covers_others = compiled
             .recertified
             .iter()
@@ -255,29 +268,18 @@ impl Issuers {
                 .hosts_of_listeners
                 .iter()
                 .any(|host| matches!(host, HostPattern::Wildcard(_)));
-        if changes.all_hosts
-            || covers_others
-            || !Arc::ptr_eq(&before.snapshot.settings, &compiled.snapshot.settings)
-        {
-            hosts.extend(
-                compiled
-                    .requestable_hosts()
-                    .chain(self.requests.keys().cloned()),
-            );
-            if let Some(Acme {
-                addresses,
-                customers,
-                ..
-            }) = &self.acme
-            {
-                let addresses = addresses.iter().copied().map(HostName::from);
-                hosts.extend(
-                    addresses
-                        .chain(customers.iter().cloned())
-                        .map(HostPattern::Exact),
-                );
+        let has_new_settings = !Arc::ptr_eq(&before.snapshot.settings, &compiled.snapshot.settings);
+
+        if changes.all_hosts || covers_others || has_new_settings {
+            hosts.extend(compiled.requestable_hosts());
+            hosts.extend(self.requests.keys().cloned());
+            if let Some(acme) = &self.acme {
+                let addresses = acme.addresses.iter().copied().map(HostName::from);
+                hosts.extend(addresses.map(HostPattern::Exact));
+                hosts.extend(acme.customers.iter().cloned().map(HostPattern::Exact));
             }
         }
+
         self.update(hosts, compiled, store);
     }
 
@@ -299,13 +301,13 @@ impl Issuers {
         store: &Store,
     ) {
         for host in hosts {
-            match (
-                self.origin_of(&host, compiled, store),
-                self.requests.get_mut(&host),
-            ) {
+            let origin = self.origin_of(&host, compiled, store);
+            match (origin, self.requests.get_mut(&host)) {
                 (Some(origin), Some(request)) => {
                     request.origin = origin;
-                    self.acme.iter().for_each(|acme| acme.want(request));
+                    if let Some(acme) = &self.acme {
+                        acme.want(request);
+                    }
                 }
                 (Some(origin), None) => self.add(host, origin),
                 (None, Some(_)) => self.remove(host),
@@ -314,16 +316,19 @@ impl Issuers {
         }
     }
 
-    /// Of several objects, one that may use DNS-01 takes precedence.
+    /// Finds what asks for a certificate for `host`. Of several objects, one that may use DNS-01
+    /// takes precedence.
     fn origin_of(&self, host: &HostPattern, compiled: &Compiled, store: &Store) -> Option<Origin> {
         let requesters = compiled.certificate_requesters(store, host, now());
         let acme = self.acme.as_ref();
         let permitted = requesters
             .iter()
-            .find(|it| acme.is_some_and(|acme| acme.permits_dns(host, it)));
+            .find(|requester| acme.is_some_and(|acme| acme.permits_dns(host, requester)));
         if let Some(requester) = permitted.or(requesters.first()) {
             return Some(Origin::Object(requester.clone()));
         }
+
+        // Without an object, only ACME can want the host, and only if no certificate covers it.
         let (acme, HostPattern::Exact(name)) = (acme?, host) else {
             return None;
         };
@@ -340,8 +345,11 @@ impl Issuers {
         if matches!(source, Source::LocalCa(_)) {
             self.unissued.insert(host.clone());
         }
+
         let request = Request { origin, source };
-        self.acme.iter().for_each(|acme| acme.want(&request));
+        if let Some(acme) = &self.acme {
+            acme.want(&request);
+        }
         self.requests.insert(host.clone(), request);
         self.dirty.insert(host);
     }
@@ -357,11 +365,13 @@ impl Issuers {
     }
 
     fn source_for(&self, host: &HostPattern) -> Source {
+        // Beside ACME, the local CA only gets the names that are meant for development.
         let is_local = if self.acme.is_some() {
             is_for_development(&host.to_string())
         } else {
             local_ca::permits(host)
         };
+
         match (&self.local_ca, &self.acme) {
             (Some(_), _) if is_local => Source::LocalCa(None),
             (_, Some(acme)) => acme.source_for(host),
@@ -373,13 +383,16 @@ impl Issuers {
     }
 
     /// Returns whether certificates must be issued, or the problem of the CA changed.
-    fn renew_local(&mut self, now: i64) -> bool {
+    pub fn renew_local(&mut self, now: i64) -> bool {
         let Some(ca) = &mut self.local_ca else {
             return false;
         };
+
         let changed = ca.refresh();
         for (host, request) in &self.requests {
-            if matches!(&request.source, Source::LocalCa(pair) if ca.is_due(pair.as_deref(), now)) {
+            if let Source::LocalCa(pair) = &request.source
+                && ca.is_due(pair.as_deref(), now)
+            {
                 self.unissued.insert(host.clone());
             }
         }
@@ -390,19 +403,27 @@ impl Issuers {
         !self.unissued.is_empty()
     }
 
-    /// Issues certificates of the local CA: a share for each namespace, or `all`.
-    pub fn issue_local(&mut self, all: bool) {
+    /// Issues a share of the local CA's waiting certificates for each namespace.
+    pub fn issue_some_local(&mut self) {
+        self.issue_local(ISSUED_PER_PASS);
+    }
+
+    pub fn issue_all_local(&mut self) {
+        self.issue_local(usize::MAX);
+    }
+
+    fn issue_local(&mut self, per_namespace: usize) {
         let Some(ca) = self.local_ca.as_ref().and_then(CurrentCa::get) else {
-            return self.unissued.clear();
+            // Otherwise the control loop would spin. `renew_local` adds the hosts again.
+            self.unissued.clear();
+            return;
         };
-        let namespace =
-            |host: &&HostPattern| self.requests.get(*host).map(|it| it.origin.namespace());
-        let (hosts, _) = one_pass(
-            &self.unissued,
-            if all { usize::MAX } else { ISSUED_PER_PASS },
-            namespace,
-        );
-        for host in hosts.into_iter().cloned().collect::<Vec<_>>() {
+
+        let namespace = |host: &&HostPattern| Some(self.requests.get(*host)?.origin.namespace());
+        let (hosts, _) = one_pass(&self.unissued, per_namespace, namespace);
+        let hosts: Vec<_> = hosts.into_iter().cloned().collect();
+
+        for host in hosts {
             if let Some(request) = self.requests.get_mut(&host) {
                 request.source = issue(ca, &host);
             }
@@ -411,7 +432,7 @@ impl Issuers {
         }
     }
 
-    /// Returns whether the store changed.
+    /// Puts the issued certificates into the store as Secrets. Returns whether it changed.
     pub fn update_store(&mut self, store: &mut Store) -> bool {
         let mut changed = false;
         for host in std::mem::take(&mut self.dirty) {
@@ -423,6 +444,7 @@ impl Issuers {
             if pair.as_ref().map(|pair| pair.digest) == stored {
                 continue;
             }
+
             changed = true;
             store.apply(match pair {
                 Some(pair) => Event::Apply(Object::Secret(Secret::from_pair(
@@ -445,53 +467,53 @@ impl Issuers {
 
     pub fn diagnostics(&self) -> Vec<Diagnostic> {
         let issued = self.acme.as_ref().map(|acme| acme.issued.borrow());
-        let problems = self
-            .problems
-            .iter()
-            .chain(issued.as_ref().and_then(|issued| issued.problem.as_ref()));
-        let problems = problems.chain(self.local_ca.as_ref().and_then(CurrentCa::problem));
-        let without_object =
-            |severity, reason, message| Diagnostic::general(severity, "", reason, message);
-        let general = problems.map(|problem| {
-            without_object(
+        let mut found = Vec::new();
+
+        let of_acme = issued.as_ref().and_then(|issued| issued.problem.as_ref());
+        let of_local_ca = self.local_ca.as_ref().and_then(CurrentCa::problem);
+        for problem in self.problems.iter().chain(of_acme).chain(of_local_ca) {
+            let message = format!("cannot issue certificates: {problem}");
+            found.push(Diagnostic::general(
                 Severity::Error,
+                "",
                 Reason::IssuerUnavailable,
-                format!("cannot issue certificates: {problem}"),
-            )
-        });
-        let mut customers = 0..REPORTED_CUSTOMERS;
-        let of_hosts = self.requests.iter().filter_map(|(host, request)| {
-            let reason = match &request.source {
-                Source::LocalCa(_) => return None,
-                Source::Acme(name) => issued.as_ref()?.failures.get(name)?,
-                Source::Rejected(reason) => reason,
+                message,
+            ));
+        }
+
+        let mut reported_customers = 0;
+        for (host, request) in &self.requests {
+            let failure = match &request.source {
+                Source::LocalCa(_) => None,
+                Source::Acme(name) => issued.as_ref().and_then(|issued| issued.failures.get(name)),
+                Source::Rejected(why) => Some(why),
             };
-            let message = format!("no new certificate for {host}: {reason}");
-            Some(match &request.origin {
-                Origin::Object(Requester { object, field }) => Diagnostic::new(
-                    Severity::Error,
-                    object.clone(),
-                    field,
-                    Reason::CertificateNotIssued,
-                    message,
-                ),
-                Origin::Address => {
-                    without_object(Severity::Error, Reason::CertificateNotIssued, message)
+            let Some(failure) = failure else { continue };
+
+            let reason = Reason::CertificateNotIssued;
+            let message = format!("no new certificate for {host}: {failure}");
+            found.push(match &request.origin {
+                Origin::Object(Requester { object, field }) => {
+                    Diagnostic::new(Severity::Error, object.clone(), field, reason, message)
                 }
-                Origin::Customer => customers.next().map(|_| {
-                    without_object(Severity::Warning, Reason::CertificateNotIssued, message)
-                })?,
-            })
-        });
-        general.chain(of_hosts).collect()
+                Origin::Address => Diagnostic::general(Severity::Error, "", reason, message),
+                Origin::Customer if reported_customers == REPORTED_CUSTOMERS => continue,
+                Origin::Customer => {
+                    reported_customers += 1;
+                    Diagnostic::general(Severity::Warning, "", reason, message)
+                }
+            });
+        }
+
+        found
     }
 }
 
 fn issue(ca: &LocalCa, host: &HostPattern) -> Source {
-    ca.issue(host).map_or_else(
-        |error| Source::Rejected(with_causes(&error)),
-        |pair| Source::LocalCa(Some(pair.into())),
-    )
+    match ca.issue(host) {
+        Ok(pair) => Source::LocalCa(Some(pair.into())),
+        Err(error) => Source::Rejected(with_causes(&error)),
+    }
 }
 
 #[cfg(test)]
@@ -519,11 +541,11 @@ mod tests {
         };
         let host = HostPattern::parse("a.test").unwrap();
         issuers.add(host.clone(), ingress("default"));
-        issuers.issue_local(false);
+        issuers.issue_some_local();
         assert!(issuers.update_store(&mut store));
         assert!(!issuers.renew_local(now() + 59 * DAY));
         assert!(issuers.renew_local(now() + 61 * DAY));
-        issuers.issue_local(false);
+        issuers.issue_some_local();
         assert!(issuers.update_store(&mut store));
         issuers.remove(host.clone());
         assert!(issuers.update_store(&mut store) && store.pem_pairs_of(&host).next().is_none());
@@ -539,7 +561,7 @@ mod tests {
         let host = |name: &str| HostPattern::parse(&format!("{name}.test")).unwrap();
         (0..1000).for_each(|number| issuers.add(host(&format!("a{number}")), ingress("many")));
         issuers.add(host("z"), ingress("few"));
-        issuers.issue_local(false);
+        issuers.issue_some_local();
         assert!(issuers.pair_of(&host("z")).is_some());
         assert_eq!(issuers.unissued.len(), 1000 - ISSUED_PER_PASS);
     }

@@ -36,46 +36,42 @@ pub(crate) struct SavedList {
     namespace: String,
     name: String,
     url: String,
-    /// In base64.
+    /// The list in DER, encoded as base64.
     der: String,
 }
 
 impl KeptLists {
-    /// Adds those of the state directory.
+    /// Adds the lists in the state directory, except those that the previous generation passed on.
     pub fn load(&mut self, settings: &Settings) {
-        let files = folder(settings)
-            .and_then(|folder| fs::read_dir(folder).ok())
-            .into_iter()
-            .flatten()
-            .flatten();
-        for path in files
-            .map(|file| file.path())
-            .filter(|path| path.extension().is_some_and(|it| it == "json"))
-        {
-            let saved = fs::read(&path)
-                .ok()
-                .and_then(|text| serde_json::from_slice(&text).ok());
-            if saved.and_then(|saved| self.add(saved, true)).is_none() {
-                tracing::warn!(path = %path.display(), "cannot read a stored revocation list");
+        let Some(Ok(files)) = folder(settings).map(fs::read_dir) else {
+            return;
+        };
+
+        for file in files.flatten() {
+            let path = file.path();
+            if path.extension().is_none_or(|extension| extension != "json") {
+                continue;
             }
+
+            let Some((key, list)) = read(&path) else {
+                tracing::warn!(path = %path.display(), "cannot read a stored revocation list");
+                continue;
+            };
+            self.0.entry(key).or_insert(Kept {
+                list,
+                is_stored: true,
+            });
         }
     }
 
+    /// Adds a list that the previous generation could not store.
     pub fn restore(&mut self, saved: SavedList) {
-        self.add(saved, false);
-    }
-
-    fn add(&mut self, saved: SavedList, is_stored: bool) -> Option<()> {
-        let kinds = [Kind::Secret, Kind::ConfigMap, Kind::ClusterTrustBundle];
-        let object = (
-            kinds.into_iter().find(|it| it.as_str() == saved.kind)?,
-            ObjectName::new(saved.namespace, saved.name),
-        );
-        let list = RevocationList::parse(&BASE64.decode(saved.der.as_bytes()).ok()?)?.into();
-        self.0
-            .entry((object, saved.url.into()))
-            .or_insert(Kept { list, is_stored });
-        Some(())
+        if let Some((key, list)) = decode(saved) {
+            self.0.entry(key).or_insert(Kept {
+                list,
+                is_stored: false,
+            });
+        }
     }
 
     /// Makes them available to the first compile.
@@ -98,35 +94,43 @@ impl KeptLists {
         list: Option<&Arc<RevocationList>>,
         settings: &Settings,
     ) -> bool {
-        if self.0.get(key).map(|it| it.list.id) == list.map(|it| it.id) {
+        if self.0.get(key).map(|kept| kept.list.id) == list.map(|list| list.id) {
             return false;
         }
-        let is_stored = folder(settings).is_some_and(|folder| {
-            let written = write(&folder, key, list.map(|list| saved(key, list)));
-            written.inspect_err(|error| tracing::warn!(path = %folder.display(), %error, "cannot store a revocation list")).is_ok()
-        });
-        let before = self.0.remove(key);
-        self.0.extend(list.map(|list| {
-            (
+
+        let mut is_stored = false;
+        if let Some(folder) = folder(settings) {
+            match write(&folder, key, list.map(|list| saved(key, list))) {
+                Ok(()) => is_stored = true,
+                Err(error) => {
+                    tracing::warn!(path = %folder.display(), %error, "cannot store a revocation list");
+                }
+            }
+        }
+
+        let before = match list {
+            Some(list) => self.0.insert(
                 key.clone(),
                 Kept {
                     list: list.clone(),
                     is_stored,
                 },
-            )
-        }));
-        !is_stored || before.is_some_and(|it| !it.is_stored)
+            ),
+            None => self.0.remove(key),
+        };
+        !is_stored || before.is_some_and(|kept| !kept.is_stored)
     }
 
-    /// The smallest first, as far as they fit.
+    /// The lists that must pass through the supervisor: the smallest first, as far as they fit.
     pub fn unstored(&self) -> impl Iterator<Item = SavedList> {
         let mut all: Vec<_> = self
             .0
             .iter()
             .filter(|(_, kept)| !kept.is_stored)
-            .map(|(key, it)| (key, &it.list))
+            .map(|(key, kept)| (key, &kept.list))
             .collect();
         all.sort_by_key(|(_, list)| list.der().len());
+
         all.into_iter().scan(MAX_HANDED_ON, |left, (key, list)| {
             *left = left.checked_sub(list.der().len())?;
             Some(saved(key, list))
@@ -134,6 +138,20 @@ impl KeptLists {
     }
 }
 
+fn read(path: &Path) -> Option<(ListKey, Arc<RevocationList>)> {
+    let text = fs::read(path).ok()?;
+    decode(serde_json::from_slice(&text).ok()?)
+}
+
+fn decode(saved: SavedList) -> Option<(ListKey, Arc<RevocationList>)> {
+    let kinds = [Kind::Secret, Kind::ConfigMap, Kind::ClusterTrustBundle];
+    let kind = kinds.into_iter().find(|kind| kind.as_str() == saved.kind)?;
+    let object = (kind, ObjectName::new(saved.namespace, saved.name));
+
+    let der = BASE64.decode(saved.der.as_bytes()).ok()?;
+    let list = RevocationList::parse(&der)?;
+    Some(((object, saved.url.into()), list.into()))
+}
 fn saved(((kind, name), url): &ListKey, list: &RevocationList) -> SavedList {
     SavedList {
         kind: kind.as_str().into(),
@@ -156,9 +174,11 @@ fn write(folder: &Path, ((kind, name), url): &ListKey, list: Option<SavedList>) 
     let path = folder
         .join(HEXLOWER.encode(id.as_ref()))
         .with_extension("json");
+
     // A crash can leave this file.
     let draft = path.with_extension("new");
     let _ = fs::remove_file(&draft);
+
     let Some(list) = list else {
         return if path.exists() {
             fs::remove_file(path)

@@ -8,6 +8,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
+/// How often, and with which result, the stapler has asked responders.
 #[derive(Clone, Debug)]
 pub struct OcspMetrics {
     fetches: Family<ResultLabel, Counter>,

@@ -17,7 +17,7 @@ use portcullis_telemetry::logging::{IN_BULK, MAX_IN_BULK};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// By Secret and digest.
+/// The certificates that a compile has put into service, by their Secret and digest.
 #[derive(Default)]
 pub(crate) struct NewCertificates<'a>(BTreeMap<(&'a Option<ObjectName>, [u8; 32]), New<'a>>);
 
@@ -34,18 +34,19 @@ struct New<'a> {
 }
 
 impl<'a> NewCertificates<'a> {
-    /// Those of `hosts` and of the listeners that the compile has replaced. `Any` is the default certificate.
+    /// Compares `hosts`, and the listeners that the compile has replaced. The pattern `Any` stands
+    /// for the default certificate.
     pub fn find(before: &'a Snapshot, after: &'a Compiled, hosts: &'a [HostPattern]) -> Self {
         let mut found = Self::of_hosts(&before.certificates, &after.snapshot.certificates, hosts);
+
         for (site, host) in &*after.replaced_listeners {
             let Some(new) = listener(&after.snapshot, *site, host) else {
                 continue;
             };
             let old = listener(before, *site, host)
-                .into_iter()
-                .flat_map(|it| &it.certificates);
-            let old: Vec<_> = old.flat_map(|it| it.iter()).collect();
-            for binding in new.certificates.iter().flat_map(|it| it.iter()) {
+                .map(bindings_of_listener)
+                .unwrap_or_default();
+            for binding in bindings_of_listener(new) {
                 found.add(binding, &old, host, owner(new));
             }
         }
@@ -59,21 +60,14 @@ impl<'a> NewCertificates<'a> {
     ) -> Self {
         let mut found = Self::default();
         for host in hosts {
-            let old: Vec<_> = certificates(before, host)
-                .into_iter()
-                .flat_map(|it| it.iter())
-                .collect();
-            for binding in certificates(after, host)
-                .into_iter()
-                .flat_map(|it| it.iter())
-            {
-                let ingress = binding.ingress.as_ref().filter(|it| !it.name.is_empty());
-                found.add(
-                    binding,
-                    &old,
-                    host,
-                    ingress.map(|it| ObjectRef::new(Kind::Ingress, it)),
-                );
+            let old = bindings(certificates(before, host));
+            for binding in bindings(certificates(after, host)) {
+                let ingress = binding
+                    .ingress
+                    .as_ref()
+                    .filter(|ingress| !ingress.name.is_empty());
+                let user = ingress.map(|ingress| ObjectRef::new(Kind::Ingress, ingress));
+                found.add(binding, &old, host, user);
             }
         }
         found
@@ -87,14 +81,17 @@ impl<'a> NewCertificates<'a> {
         user: Option<ObjectRef>,
     ) {
         let certificate = &*new.certificate;
-        let old = old.iter().map(|it| &*it.certificate);
+        let old = old.iter().map(|binding| &*binding.certificate);
         if old
             .clone()
-            .any(|it| it.pair.digest == certificate.pair.digest)
+            .any(|known| known.pair.digest == certificate.pair.digest)
         {
             return;
         }
-        let previous = old.max_by_key(|it| it.secret == certificate.secret);
+
+        // A host can have an RSA and an ECDSA certificate. The one from the same Secret is replaced.
+        let previous = old.max_by_key(|known| known.secret == certificate.secret);
+
         let entry = self.0.entry((&certificate.secret, certificate.pair.digest));
         let entry = entry.or_insert(New {
             certificate,
@@ -109,7 +106,7 @@ impl<'a> NewCertificates<'a> {
     }
 
     pub fn log(&self) {
-        let replaced = self.0.values().filter(|it| it.previous.is_some());
+        let replaced = self.0.values().filter(|new| new.previous.is_some());
         for New {
             certificate,
             host,
@@ -122,11 +119,9 @@ impl<'a> NewCertificates<'a> {
             let not_after = not_after(certificate);
             tracing::info!(target: IN_BULK, secret, %host, hosts, serial, not_after, "certificate replaced");
         }
-        if let Some(more) = replaced
-            .count()
-            .checked_sub(MAX_IN_BULK)
-            .filter(|more| *more > 0)
-        {
+
+        let more = replaced.count().saturating_sub(MAX_IN_BULK);
+        if more > 0 {
             tracing::info!(
                 more,
                 "more certificates were replaced, see /api/v1/certificates"
@@ -134,38 +129,55 @@ impl<'a> NewCertificates<'a> {
         }
     }
 
-    /// A first certificate counts only if its Secret has changed, because each new Ingress would get an Event otherwise.
+    /// The replacements to report as Events.
     pub fn rotations(&self, changes: &Changes) -> Vec<Rotation> {
         let mut rotations = Vec::new();
-        for New {
-            certificate,
-            previous,
-            users,
-            ..
-        } in self.0.values()
-        {
-            let is_reported =
-                |secret: &&ObjectName| previous.is_some() || changes.secrets.contains(secret);
-            let Some(secret) = certificate.secret.as_ref().filter(is_reported) else {
+
+        for new in self.0.values() {
+            let Some(secret) = &new.certificate.secret else {
                 continue;
             };
-            let itself = users
-                .is_empty()
-                .then(|| ObjectRef::new(Kind::Secret, secret));
-            rotations.extend(users.iter().cloned().chain(itself).map(|object| {
-                Rotation {
+            // A first certificate counts only if its Secret has changed. Otherwise each new Ingress
+            // would get an Event.
+            if new.previous.is_none() && !changes.secrets.contains(secret) {
+                continue;
+            }
+
+            let mut objects: Vec<_> = new.users.iter().cloned().collect();
+            if objects.is_empty() {
+                objects.push(ObjectRef::new(Kind::Secret, secret));
+            }
+
+            // A certificate without a Secret is the placeholder that the gateway generated.
+            let previous = new.previous.filter(|previous| previous.secret.is_some());
+            for object in objects {
+                rotations.push(Rotation {
                     object,
                     secret: secret.clone(),
-                    serial: certificate.pair.serial.to_string(),
-                    not_after: not_after(certificate).unwrap_or_default(),
-                    previous: previous
-                        .filter(|it| it.secret.is_some())
-                        .map(|it| it.pair.serial.to_string()),
-                }
-            }));
+                    serial: new.certificate.pair.serial.to_string(),
+                    not_after: not_after(new.certificate).unwrap_or_default(),
+                    previous: previous.map(|previous| previous.pair.serial.to_string()),
+                });
+            }
         }
+
         rotations
     }
+}
+
+fn bindings(certificates: Option<&HostCertificates>) -> Vec<&Binding> {
+    certificates
+        .into_iter()
+        .flat_map(HostCertificates::iter)
+        .collect()
+}
+
+fn bindings_of_listener(listener: &Listener) -> Vec<&Binding> {
+    listener
+        .certificates
+        .iter()
+        .flat_map(|certificates| certificates.iter())
+        .collect()
 }
 
 fn not_after(certificate: &Certificate) -> Option<String> {
@@ -184,11 +196,12 @@ fn listener<'a>(snapshot: &'a Snapshot, site: SiteKey, host: &HostPattern) -> Op
         .map(|listener| &**listener)
 }
 
+/// The object that defines a listener, whose ID starts with `Kind namespace/name`.
 fn owner(listener: &Listener) -> Option<ObjectRef> {
     let (kind, path) = listener.id.split_once(' ')?;
     let kind = [Kind::Gateway, Kind::ListenerSet]
         .into_iter()
-        .find(|it| it.as_str() == kind)?;
+        .find(|known| known.as_str() == kind)?;
     let mut names = path.split('/');
     Some(ObjectRef::new(
         kind,

@@ -50,6 +50,7 @@ impl RevocationChecks {
         let Some(inbox) = self.inbox.take() else {
             return;
         };
+
         self.completion = settings
             .enable_ssl_chain_completion
             .then(|| ChainCompletion::new(ocsp_settings(settings), batches.clone()));
@@ -59,30 +60,31 @@ impl RevocationChecks {
             roots,
             batches.clone(),
         ));
+
         let environment = Environment::system(self.metrics.clone());
         tokio::task::spawn_local(run(environment, self.options.clone(), inbox, batches));
     }
 
     pub fn follow(&mut self, demand: &Demand) {
-        self.completion
-            .iter_mut()
-            .for_each(|it| it.follow(&demand.wanted, &demand.dropped));
-        demand
-            .wanted
-            .iter()
-            .for_each(|certificate| self.send(Update::Add(certificate.clone())));
-        demand
-            .dropped
-            .iter()
-            .for_each(|leaf| self.send(Update::Remove(*leaf)));
+        if let Some(completion) = &mut self.completion {
+            completion.follow(&demand.wanted, &demand.dropped);
+        }
+
+        for certificate in &demand.wanted {
+            self.send(Update::Add(certificate.clone()));
+        }
+        for leaf in &demand.dropped {
+            self.send(Update::Remove(*leaf));
+        }
     }
 
-    /// Returns the events that remove other lists from `store`.
+    /// Sets the revocation lists to download, each with the CAs that may have signed it.
     pub fn follow_lists(&mut self, wanted: &WantedLists, store: &Store) {
-        let all = wanted.values().flat_map(|it| {
-            it.keys
+        let all = wanted.values().flat_map(|bundle| {
+            bundle
+                .keys
                 .iter()
-                .map(|key| (key.clone(), it.authorities.clone()))
+                .map(|key| (key.clone(), bundle.authorities.clone()))
         });
         if let Some(lists) = &mut self.lists {
             lists.follow(all.collect(), store);
@@ -102,13 +104,13 @@ impl RevocationChecks {
         self.send(Update::OcspFails(status.fingerprint, fails));
     }
 
-    pub fn set(&mut self, settings: &Settings) {
-        self.completion
-            .iter()
-            .for_each(|it| it.set(ocsp_settings(settings)));
-        self.lists
-            .iter()
-            .for_each(|it| it.set(ocsp_settings(settings)));
+    pub fn follow_settings(&mut self, settings: &Settings) {
+        if let Some(completion) = &self.completion {
+            completion.set(ocsp_settings(settings));
+        }
+        if let Some(lists) = &self.lists {
+            lists.set(ocsp_settings(settings));
+        }
         let options = Options::new(settings, ocsp_settings(settings));
         if options != self.options {
             self.options = options;

@@ -29,7 +29,7 @@ const EVENTS: usize = 1024;
 /// Keeps OCSP staples for all served certificates.
 pub struct Stapler {
     settings: OcspSettings,
-    /// `acme-roots`.
+    /// The file of the setting `acme-roots`, which also verifies responders that use HTTPS.
     roots: Option<PathBuf>,
     cache: Option<Cache>,
     /// Revoked and unknown certificates of the previous generation.
@@ -70,9 +70,11 @@ impl Stapler {
         let Some(inbox) = self.inbox.take() else {
             return;
         };
-        let (outbox, events) = mpsc::channel(EVENTS);
+
         let metrics = self.metrics.clone();
         let observe = Box::new(move |result, elapsed| metrics.count(result, elapsed));
+
+        // A responder with HTTPS may have a certificate of the CA that it answers for.
         let roots = private_roots(self.roots.as_deref());
         let fetch = Arc::new(HttpFetch::new().verifying(Arc::new(move |issuer| {
             Box::new(ClientTls::with_default_roots_and(
@@ -84,6 +86,8 @@ impl Stapler {
             observe,
             ..Environment::system()
         };
+
+        let (outbox, events) = mpsc::channel(EVENTS);
         let cache = self.cache.clone();
         let settings = self.settings.clone();
         tokio::task::spawn_local(run(environment, cache, settings, inbox, outbox));
@@ -92,8 +96,8 @@ impl Stapler {
 
     pub fn follow(&self, demand: &Demand) {
         for certificate in &demand.wanted {
-            if let Some(wanted) = wanted(certificate) {
-                self.send(Update::Add(wanted));
+            if let Some(request) = staple_request(certificate) {
+                self.send(Update::Add(request));
             }
         }
         for leaf in &demand.dropped {
@@ -101,7 +105,7 @@ impl Stapler {
         }
     }
 
-    pub fn set(&mut self, settings: &Settings) {
+    pub fn follow_settings(&mut self, settings: &Settings) {
         let settings = ocsp_settings(settings);
         if settings != self.settings {
             self.settings = settings;
@@ -118,44 +122,48 @@ impl Stapler {
         if !self.settings.enabled {
             return Vec::new();
         }
+
         let now = clock::seconds();
-        let load = |certificate| {
-            let StapleRequest {
-                fingerprint,
-                leaf,
-                issuer,
-                ..
-            } = wanted(certificate)?;
-            let cache = self.cache.as_ref();
-            let issuer = issuer?;
-            let stored = cache
-                .map(|cache| cache.recall(&fingerprint, &leaf, &issuer, now))
-                .unwrap_or_default();
-            let withdrawals = [stored.withdrawal, self.inherited.get(&fingerprint).copied()];
-            let withdrawal = withdrawals
-                .into_iter()
-                .flatten()
-                .max_by_key(|it| it.this_update);
-            let is_outdated =
-                |staple: &_| withdrawal.is_some_and(|withdrawal| withdrawal.outdates(staple));
-            let Some(staple) = stored.staple.filter(|staple| !is_outdated(staple)) else {
-                let state = withdrawal?.state();
-                let status = OcspStatus {
-                    state,
-                    withdrawal,
-                    ..OcspStatus::pending(fingerprint)
-                };
-                return Some(Event::Staple(Arc::new(status)));
-            };
-            Some(Event::Staple(Arc::new(OcspStatus {
+        certificates
+            .filter_map(|certificate| self.known_status(certificate, now))
+            .map(|status| Event::Staple(Arc::new(status)))
+            .collect()
+    }
+
+    /// Combines what the cache on disk and the previous generation know about a certificate.
+    fn known_status(&self, certificate: &Certificate, now: u64) -> Option<OcspStatus> {
+        let request = staple_request(certificate)?;
+        let fingerprint = request.fingerprint;
+        let issuer = request.issuer?;
+        let stored = match &self.cache {
+            Some(cache) => cache.recall(&fingerprint, &request.leaf, &issuer, now),
+            None => Default::default(),
+        };
+
+        let withdrawals = [stored.withdrawal, self.inherited.get(&fingerprint).copied()];
+        let withdrawal = withdrawals
+            .into_iter()
+            .flatten()
+            .max_by_key(|withdrawal| withdrawal.this_update);
+
+        // A stored "good" must not hide a later "revoked" or "unknown".
+        if let Some(staple) = stored.staple
+            && !withdrawal.is_some_and(|withdrawal| withdrawal.outdates(&staple))
+        {
+            return Some(OcspStatus {
                 state: OcspState::Good,
                 this_update: Some(staple.this_update),
                 next_update: Some(staple.next_update),
                 staple: Some(Arc::new(staple)),
                 ..OcspStatus::pending(fingerprint)
-            })))
-        };
-        certificates.filter_map(load).collect()
+            });
+        }
+
+        Some(OcspStatus {
+            state: withdrawal?.state(),
+            withdrawal,
+            ..OcspStatus::pending(fingerprint)
+        })
     }
 
     fn send(&self, update: Update) {
@@ -175,7 +183,7 @@ pub(crate) fn ocsp_settings(settings: &Settings) -> OcspSettings {
     }
 }
 
-fn wanted(certificate: &Arc<Certificate>) -> Option<StapleRequest> {
+fn staple_request(certificate: &Certificate) -> Option<StapleRequest> {
     let namespace = certificate
         .secret
         .as_ref()

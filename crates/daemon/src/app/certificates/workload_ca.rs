@@ -50,6 +50,7 @@ const RETRY: Duration = Duration::from_secs(30);
 /// Interval of checking all objects without a detected change.
 const RESYNC: Duration = Duration::from_secs(5);
 
+/// The control loop's handle of the CA's thread.
 pub struct WorkloadCa {
     shared: Shared,
     sockets: Listeners,
@@ -58,6 +59,7 @@ pub struct WorkloadCa {
     thread: Option<JoinHandle<()>>,
 }
 
+/// What the CA's thread gets from the gateway.
 #[derive(Clone)]
 struct Shared {
     settings: Arc<Settings>,
@@ -136,36 +138,21 @@ impl WorkloadCa {
         if self.thread.is_some() {
             return Ok(());
         }
+
         for socket in self.sockets.iter() {
             listen::start(socket).context("cannot listen on the port of the workload CA")?;
         }
+
         let runtime = runtime::current_thread()?;
-        let mut sockets = std::mem::take(&mut self.sockets);
+        let sockets = std::mem::take(&mut self.sockets);
         let problem = self.problem.clone();
         let shared = self.shared.clone();
-        let mut stop = self.stop.subscribe();
+        let stop = self.stop.subscribe();
         let work = move || {
             lower_thread_priority();
-            runtime.block_on(async {
-                loop {
-                    match run(&shared, &mut sockets, &problem, stop.clone()).await {
-                        Ok(()) => return,
-                        Err(error) => {
-                            let state = format!("is not running: {}", with_causes(&error));
-                            problem.send_replace(vec![diagnostic(
-                                Severity::Error,
-                                Reason::WorkloadCaDown,
-                                &state,
-                            )]);
-                        }
-                    }
-                    tokio::select! {
-                        () = tokio::time::sleep(RETRY) => {}
-                        () = stopped(&mut stop) => return,
-                    }
-                }
-            });
+            runtime.block_on(run_with_retries(shared, sockets, problem, stop));
         };
+
         self.thread = Some(thread::Builder::new().name("ca".to_owned()).spawn(work)?);
         Ok(())
     }
@@ -179,6 +166,28 @@ impl WorkloadCa {
     }
 }
 
+async fn run_with_retries(
+    shared: Shared,
+    mut sockets: Listeners,
+    problem: watch::Sender<Vec<Diagnostic>>,
+    mut stop: Stop,
+) {
+    while let Err(error) = run(&shared, &mut sockets, &problem, stop.clone()).await {
+        let state = format!("is not running: {}", with_causes(&error));
+        problem.send_replace(vec![diagnostic(
+            Severity::Error,
+            Reason::WorkloadCaDown,
+            &state,
+        )]);
+
+        tokio::select! {
+            () = tokio::time::sleep(RETRY) => {}
+            () = stopped(&mut stop) => return,
+        }
+    }
+}
+
+/// Starts the CA, and runs it until it is stopped and has drained.
 async fn run(
     shared: &Shared,
     sockets: &mut Listeners,
@@ -187,15 +196,11 @@ async fn run(
 ) -> anyhow::Result<()> {
     let report =
         |found: &[CaProblem]| drop(problem.send_replace(found.iter().map(describe).collect()));
+
     let start = async {
-        let setup = setup(shared)?;
-        Ok(Instance::start(
-            store(&shared.settings).await?,
-            setup,
-            shared.metrics.clone(),
-            report,
-        )
-        .await?)
+        let options = instance_options(shared)?;
+        let store = open_store(&shared.settings).await?;
+        Ok(Instance::start(store, options, shared.metrics.clone(), report).await?)
     };
     let instance: anyhow::Result<Instance> = tokio::select! {
         instance = start => instance,
@@ -203,6 +208,8 @@ async fn run(
     };
     let instance = instance?;
     report(&[]);
+
+    // The CA gets copies, so that the ports stay open for the next attempt if it fails.
     let listeners = sockets.try_clone()?;
     let mut running = pin!(instance.run(listeners, stop.clone(), report));
     tokio::select! {
@@ -230,7 +237,7 @@ fn diagnostic(severity: Severity, reason: Reason, state: &str) -> Diagnostic {
     Diagnostic::general(severity, "", reason, format!("The workload CA {state}."))
 }
 
-async fn store(settings: &Settings) -> anyhow::Result<AnyStore> {
+async fn open_store(settings: &Settings) -> anyhow::Result<AnyStore> {
     Ok(match settings.source {
         Source::Kubernetes => AnyStore::Kubernetes(KubernetesStore::new(
             portcullis_kube::connect(settings.kubeconfig.as_deref()).await?,
@@ -242,89 +249,31 @@ async fn store(settings: &Settings) -> anyhow::Result<AnyStore> {
     })
 }
 
-fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
-    let Shared {
-        settings,
-        identity,
-        pod,
-        fetched_keys,
-        metrics: _,
-    } = shared;
-    let trust_domain = identity::trust_domain(&settings.ca_trust_domain)?;
-    let storage_namespace = settings.ca_storage_namespace.clone();
-    let (dns_names, faults) = CustomDnsNames::parse(&settings.ca_custom_dns_names.join(","));
-    for fault in faults {
-        tracing::warn!(%fault, "ignored an entry of ca-custom-dns-names");
+/// Translates the settings of the gateway into the options of the CA.
+fn instance_options(shared: &Shared) -> anyhow::Result<InstanceOptions> {
+    let settings = &shared.settings;
+    let accounts = account_options(settings)?;
+
+    let mut pod_certificates = None;
+    if let Some(signer) = &settings.ca_pod_certificate_signer {
+        pod_certificates = Some(PodCertificateOptions {
+            signer: signer.parse().context("ca-pod-certificate-signer")?,
+            accounts: accounts.clone(),
+            kubeconfig: settings.kubeconfig.clone(),
+        });
     }
-    // Ignoring the variable of Citadel would put private keys into namespaces that did not opt in.
-    let opt_in = std::env::var(ENABLE_BY_DEFAULT)
-        .is_ok_and(|value| matches!(&*value.to_lowercase(), "false" | "f" | "0"));
-    let accounts = AccountOptions {
-        enable_by_default: settings.ca_enable_namespaces_by_default && !opt_in,
-        dns_names: dns_names.with_webhooks(&storage_namespace),
-        prune_dns_names: settings.ca_prune_dns_names,
-        trust_domain: trust_domain.clone(),
-        storage_namespace: storage_namespace.clone(),
-        lifetime: settings.ca_secret_cert_ttl,
-        ..AccountOptions::default()
-    };
-    let signer = settings
-        .ca_pod_certificate_signer
-        .as_deref()
-        .map(str::parse)
-        .transpose();
-    let pod_certificates =
-        signer
-            .context("ca-pod-certificate-signer")?
-            .map(|signer| PodCertificateOptions {
-                signer,
-                accounts: accounts.clone(),
-                kubeconfig: settings.kubeconfig.clone(),
-            });
-    let hosts = HostOptions {
-        storage_namespace: settings.ca_storage_namespace.clone(),
-        key: KeyAlgorithm::default(),
-        lifetime: settings.ca_secret_cert_ttl,
-        grace: GracePeriod::default(),
-        reserved: settings.ca_host_identities.clone(),
-    };
-    let issuer = |(issuer, keys): (&String, &String)| {
-        let keys =
-            KeySource::parse(keys).map_err(|reason| anyhow::anyhow!("ca-jwt-issuers: {reason}"))?;
-        Ok(IssuerOptions {
-            issuer: issuer.clone(),
-            keys,
-        })
-    };
-    let issuer_roots = match &settings.ca_jwks_roots {
-        Some(path) => {
-            let pem = text::read(path).with_context(|| path.display().to_string())?;
-            Some(RootBundle::from_pem(&pem).with_context(|| path.display().to_string())?)
-        }
-        None => None,
-    };
-    let replaced_root = settings
-        .ca_replace_root
-        .as_deref()
-        .map(str::parse)
-        .transpose();
-    let trusted = settings.ca_trusted_node_accounts.iter();
+
+    let mut issuer_roots = None;
+    if let Some(path) = &settings.ca_jwks_roots {
+        let pem = text::read(path).with_context(|| path.display().to_string())?;
+        issuer_roots =
+            Some(RootBundle::from_pem(&pem).with_context(|| path.display().to_string())?);
+    }
+
+    let node_accounts = settings.ca_trusted_node_accounts.iter();
     Ok(InstanceOptions {
         max_connections: portcullis_net::files::FileLimit::of_process().of_ca(),
-        controller: ControllerOptions {
-            root: RootOptions {
-                storage_namespace,
-                trust_domain,
-                max_workload_ttl: Some(settings.ca_max_workload_cert_ttl),
-                replaced_root: replaced_root
-                    .map_err(anyhow::Error::msg)
-                    .context("ca-replace-root")?,
-                ..RootOptions::default()
-            },
-            accounts: settings.ca_accounts.then_some(accounts),
-            hosts: settings.ca_ingress_certificates.then_some(hosts),
-            maps: RootConfigMaps::default(),
-        },
+        controller: controller_options(settings, accounts)?,
         source: settings
             .ca_dir
             .clone()
@@ -337,23 +286,90 @@ fn setup(shared: &Shared) -> anyhow::Result<InstanceOptions> {
             max: settings.ca_max_workload_cert_ttl,
         },
         hosts: settings.ca_host_identities.clone(),
-        issuers: settings
-            .ca_jwt_issuers
-            .iter()
-            .map(issuer)
-            .collect::<anyhow::Result<_>>()?,
+        issuers: token_issuers(settings)?,
         issuer_roots,
-        fetched_keys: fetched_keys.clone(),
+        fetched_keys: shared.fetched_keys.clone(),
         audiences: settings.ca_token_audiences.clone(),
-        trusted: trusted
+        trusted: node_accounts
             .map(|name| (name.namespace.to_string(), name.name.to_string()))
             .collect(),
         cluster: settings.ca_cluster_id.clone(),
         own: settings
             .ca_gateway_account
             .clone()
-            .map(|account| (account, identity.clone())),
-        pod: pod.clone(),
+            .map(|account| (account, shared.identity.clone())),
+        pod: shared.pod.clone(),
         resync: RESYNC,
     })
+}
+
+fn account_options(settings: &Settings) -> anyhow::Result<AccountOptions> {
+    let trust_domain = identity::trust_domain(&settings.ca_trust_domain)?;
+
+    let (dns_names, faults) = CustomDnsNames::parse(&settings.ca_custom_dns_names.join(","));
+    for fault in faults {
+        tracing::warn!(%fault, "ignored an entry of ca-custom-dns-names");
+    }
+
+    // Ignoring the variable of Citadel would put private keys into namespaces that did not opt in.
+    let requires_opt_in = std::env::var(ENABLE_BY_DEFAULT)
+        .is_ok_and(|value| matches!(&*value.to_lowercase(), "false" | "f" | "0"));
+
+    Ok(AccountOptions {
+        enable_by_default: settings.ca_enable_namespaces_by_default && !requires_opt_in,
+        dns_names: dns_names.with_webhooks(&settings.ca_storage_namespace),
+        prune_dns_names: settings.ca_prune_dns_names,
+        trust_domain,
+        storage_namespace: settings.ca_storage_namespace.clone(),
+        lifetime: settings.ca_secret_cert_ttl,
+        ..AccountOptions::default()
+    })
+}
+
+fn controller_options(
+    settings: &Settings,
+    accounts: AccountOptions,
+) -> anyhow::Result<ControllerOptions> {
+    let replaced_root = settings
+        .ca_replace_root
+        .as_deref()
+        .map(str::parse)
+        .transpose()
+        .map_err(anyhow::Error::msg)
+        .context("ca-replace-root")?;
+    let root = RootOptions {
+        storage_namespace: settings.ca_storage_namespace.clone(),
+        trust_domain: accounts.trust_domain.clone(),
+        max_workload_ttl: Some(settings.ca_max_workload_cert_ttl),
+        replaced_root,
+        ..RootOptions::default()
+    };
+
+    let hosts = HostOptions {
+        storage_namespace: settings.ca_storage_namespace.clone(),
+        key: KeyAlgorithm::default(),
+        lifetime: settings.ca_secret_cert_ttl,
+        grace: GracePeriod::default(),
+        reserved: settings.ca_host_identities.clone(),
+    };
+
+    Ok(ControllerOptions {
+        root,
+        accounts: settings.ca_accounts.then_some(accounts),
+        hosts: settings.ca_ingress_certificates.then_some(hosts),
+        maps: RootConfigMaps::default(),
+    })
+}
+
+fn token_issuers(settings: &Settings) -> anyhow::Result<Vec<IssuerOptions>> {
+    let mut issuers = Vec::new();
+    for (issuer, keys) in settings.ca_jwt_issuers.iter() {
+        let keys =
+            KeySource::parse(keys).map_err(|reason| anyhow::anyhow!("ca-jwt-issuers: {reason}"))?;
+        issuers.push(IssuerOptions {
+            issuer: issuer.clone(),
+            keys,
+        });
+    }
+    Ok(issuers)
 }

@@ -14,30 +14,36 @@ use crate::supervisor::messages::FromGeneration;
 const DRAIN_REPORT: Duration = Duration::from_millis(500);
 
 impl Control {
-    /// Returns `false` if the ports must close now.
-    pub(crate) fn start_lingering(&mut self) -> bool {
-        let lingers = self.settings.accept_while_draining
-            && !self.settings.share_ports
-            && self.handover.serving;
-        if lingers && self.lingering.is_none() {
-            tracing::info!("accepting connections until the long requests have ended");
-            (self.lingering, self.handover.draining) = (Some(Lingering::new(Instant::now())), true);
-            self.publish_view();
-        }
-        lingers
+    /// Whether to keep accepting connections after `SIGTERM`. With `share-ports`, another pod
+    /// accepts them.
+    pub(crate) fn should_linger(&self) -> bool {
+        self.settings.accept_while_draining && !self.settings.share_ports && self.handover.serving
     }
 
-    /// Returns `false` if the ports must close now.
+    pub(crate) fn start_lingering(&mut self) {
+        if self.handover.lingering.is_some() {
+            return;
+        }
+
+        tracing::info!("accepting connections until the long requests have ended");
+        self.handover.lingering = Some(Lingering::new(Instant::now()));
+        self.handover.draining = true;
+        self.publish_view();
+    }
+
+    /// Takes the next step of lingering. Returns `false` if the ports must close now.
     pub(crate) async fn linger(&mut self) -> bool {
-        let Some(lingering) = &mut self.lingering else {
+        let Some(lingering) = &mut self.handover.lingering else {
             return false;
         };
+
         let has_long_request = self.workers.is_any_busy_for(LONG).await;
         let step = lingering.step(
             has_long_request,
             self.settings.worker_shutdown_timeout,
             Instant::now(),
         );
+
         if step == Step::Retire {
             self.workers.retire_connections();
         }
@@ -51,64 +57,69 @@ impl Control {
             "draining connections"
         );
         self.handover.draining = true;
+
         // Nothing is compiled any more, and the next generation writes the on-disk cache.
-        if let Some(source) = self.source_task.take() {
+        if let Some(source) = self.inputs.source_task.take() {
             source.abort();
         }
-        let last = closing == Closing::All;
-        if last && !self.settings.share_ports {
+
+        if closing == Closing::All && !self.settings.share_ports {
             // The admin port reports the drain until it is over.
             self.publish_view();
         } else {
             // Another generation or pod has the port, and its probes must not fail here.
-            self.admin.stop();
+            self.reporting.admin.stop();
         }
-        let spent = self
-            .lingering
-            .as_ref()
-            .map(Lingering::elapsed)
-            .unwrap_or_default();
-        let limit = self.settings.worker_shutdown_timeout.saturating_sub(spent);
-        let ca = self.ca.take();
-        let cluster = self.cluster.take();
-        let issuers = std::mem::take(&mut self.issuers);
+
         let stats = self.workers.stats.clone();
-        let connections = || stats.iter().map(|worker| worker.connections.get()).sum();
-        let link = &self.handover.link;
-        let reviews = self.webhook.drain(|review| {
-            webhook::answer(review, &mut self.store, &self.compiled, &self.settings);
-        });
-        let ca_ended = async {
-            if let Some(ca) = ca {
-                ca.end().await;
-            }
-        };
-        let cluster_ended = async {
-            if let Some(cluster) = cluster {
-                cluster.outbox.end(last).await;
-            }
-        };
-        let mut drained = std::pin::pin!(async {
-            // In parallel: an unresponsive API server must not delay draining.
-            tokio::join!(
-                reviews,
-                ca_ended,
-                cluster_ended,
-                issuers.stop(),
-                self.workers.drain(closing, limit)
-            );
-            self.admin.drain().await;
-        });
+        let link = self.handover.link.clone();
+        let mut stopped = std::pin::pin!(self.stop_all(closing));
         loop {
-            link.send(&FromGeneration::Draining {
-                connections: connections(),
-            });
-            if tokio::time::timeout(DRAIN_REPORT, &mut drained)
+            let connections = stats.iter().map(|worker| worker.connections.get()).sum();
+            link.send(&FromGeneration::Draining { connections });
+
+            if tokio::time::timeout(DRAIN_REPORT, &mut stopped)
                 .await
                 .is_ok()
             {
                 return;
             }
         }
+    }
+
+    /// Stops the workers and the background tasks, and then the admin port.
+    async fn stop_all(&mut self, closing: Closing) {
+        let is_last_generation = closing == Closing::All;
+        let lingered = self
+            .handover
+            .lingering
+            .as_ref()
+            .map(Lingering::elapsed)
+            .unwrap_or_default();
+        let time_left = self
+            .settings
+            .worker_shutdown_timeout
+            .saturating_sub(lingered);
+
+        let issuers = std::mem::take(&mut self.certificates.issuers);
+        let reviews = self
+            .ports
+            .webhook
+            .drain(|review| webhook::answer(review, &mut self.config, &self.settings));
+        let ca = async {
+            if let Some(ca) = self.certificates.ca.take() {
+                ca.end().await;
+            }
+        };
+        let cluster = async {
+            if let Some(cluster) = self.cluster.take() {
+                cluster.outbox.end(is_last_generation).await;
+            }
+        };
+        let workers = self.workers.drain(closing, time_left);
+
+        // They stop in parallel, so that an unresponsive API server does not delay the workers.
+        tokio::join!(reviews, ca, cluster, issuers.stop(), workers);
+        self.reporting.admin.drain().await;
     }
 }

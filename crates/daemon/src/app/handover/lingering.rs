@@ -16,6 +16,7 @@ const QUIET: Duration = Duration::from_millis(1500);
 const LAST: Duration = Duration::from_millis(500);
 const INTERVAL: Duration = Duration::from_millis(100);
 
+/// Decides how long a generation still accepts connections after `SIGTERM`.
 pub struct Lingering {
     started: Instant,
     checked: Instant,
@@ -23,10 +24,13 @@ pub struct Lingering {
     retired: Option<Instant>,
 }
 
+/// What a lingering generation does next.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     Serve,
+    /// Asks the clients to close their connections.
     Retire,
+    /// Closes the ports.
     Close,
 }
 
@@ -54,6 +58,7 @@ impl Lingering {
         if has_long_request {
             self.last_long = now;
         }
+
         let is_quiet = now >= self.last_long + QUIET;
         let left = timeout.saturating_sub(now - self.started);
         match self.retired {

@@ -15,13 +15,11 @@ use portcullis_certs::revocation::{CrlAnswer, RevocationStatus};
 use portcullis_compile::Compiled;
 use portcullis_settings::Settings;
 use portcullis_sources::LastGood;
-use portcullis_store::Store;
-use portcullis_store::list_downloads::ListKey;
-use portcullis_tls::path::RevocationList;
+use portcullis_store::{Event, Store};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::app::certificates::gate_state::{GateState, SavedBinding, SavedMemory};
+use crate::app::certificates::gate_state::{GateState, Restored, SavedBinding, SavedMemory};
 use crate::app::certificates::kept_lists::{KeptLists, SavedList};
 use crate::supervisor::handover_state::HandoverState;
 use crate::supervisor::link::Link;
@@ -105,36 +103,65 @@ impl SuccessorState {
             is_sent: true,
             ..Self::default()
         };
-        let mut known = Default::default();
+        let mut restored = Restored::default();
         for entry in serde_json::from_slice::<Vec<Entry>>(text).ok()? {
-            state.manifests.extend(entry.manifest.map(|it| LastGood {
-                path: it.path,
-                text: Arc::new(it.text),
-            }));
-            state
-                .withdrawals
-                .extend(entry.withdrawn.map(|it| (it.fingerprint, it.withdrawal)));
-            state.revocations.extend(entry.revoked);
-            entry
-                .memory
-                .into_iter()
-                .for_each(|memory| state.gate.restore_memory(memory));
-            entry
-                .list
-                .into_iter()
-                .for_each(|list| state.lists.restore(list));
-            match entry.gateway {
-                Some(saved) => state.gate.restore(
-                    SavedBinding {
-                        listener: saved.listener.or(Some(String::new())),
-                        ..saved
-                    },
-                    &mut known,
-                ),
-                None => state.gate.restore(entry.certificate, &mut known),
-            }
+            state.restore(entry, &mut restored);
         }
         Some(state)
+    }
+
+    fn restore(&mut self, entry: Entry, restored: &mut Restored) {
+        if let Some(Manifest { path, text }) = entry.manifest {
+            self.manifests.push(LastGood {
+                path,
+                text: Arc::new(text),
+            });
+        }
+        if let Some(withdrawn) = entry.withdrawn {
+            self.withdrawals
+                .insert(withdrawn.fingerprint, withdrawn.withdrawal);
+        }
+        if let Some((fingerprint, answer)) = entry.revoked {
+            self.revocations.insert(fingerprint, answer);
+        }
+        if let Some(memory) = entry.memory {
+            self.gate.restore_memory(memory);
+        }
+        if let Some(list) = entry.list {
+            self.lists.restore(list);
+        }
+
+        match entry.gateway {
+            Some(mut saved) => {
+                // Without a listener, the certificate would be restored as the default one.
+                saved.listener.get_or_insert_default();
+                self.gate.restore(saved, restored);
+            }
+            None => self.gate.restore(entry.certificate, restored),
+        }
+    }
+
+    /// Makes the inherited certificates and revocation lists available to the first compile.
+    pub fn apply_to(&self, compiled: &mut Compiled, store: &mut Store) {
+        self.gate.apply_to(compiled, store);
+        self.lists.apply_to(store);
+    }
+
+    /// Remembers what `event` says about revocation.
+    pub fn record(&mut self, event: &Event, settings: &Settings) {
+        match event {
+            Event::Staple(status) => self.record_ocsp_status(status),
+            Event::Revocation(leaf, Some(status)) => self.record_crl_status(*leaf, status),
+            Event::Download(key, download) => {
+                let list = download
+                    .as_ref()
+                    .and_then(|download| download.list.as_ref());
+                if self.lists.set(key, list, settings) {
+                    self.is_sent = false;
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Revoked and unknown certificates, by the SHA-256 digest of the certificate.
@@ -144,19 +171,20 @@ impl SuccessorState {
             .map(|(fingerprint, withdrawal)| (*fingerprint, *withdrawal))
     }
 
-    pub fn record_ocsp_status(&mut self, status: &OcspStatus) {
-        let known = self.withdrawals.get(&status.fingerprint).copied();
-        match status.withdrawal {
-            Some(withdrawal) => drop(self.withdrawals.insert(status.fingerprint, withdrawal)),
-            None if status.state == OcspState::Good => {
-                drop(self.withdrawals.remove(&status.fingerprint))
-            }
+    fn record_ocsp_status(&mut self, status: &OcspStatus) {
+        let before = match status.withdrawal {
+            Some(withdrawal) => self.withdrawals.insert(status.fingerprint, withdrawal),
+            None if status.state == OcspState::Good => self.withdrawals.remove(&status.fingerprint),
+            // A failed or pending request says nothing about the certificate.
             None => return,
+        };
+        if before != status.withdrawal {
+            self.is_sent = false;
         }
+
         if self.withdrawals.len() > MAX_WITHDRAWALS {
             self.withdrawals.pop_first();
         }
-        self.is_sent &= known == status.withdrawal;
     }
 
     /// Certificates that their CRLs list, by the SHA-256 digest of the certificate.
@@ -166,14 +194,19 @@ impl SuccessorState {
             .map(|(fingerprint, answer)| (*fingerprint, *answer))
     }
 
-    pub fn record_crl_status(&mut self, fingerprint: [u8; 32], status: &RevocationStatus) {
+    fn record_crl_status(&mut self, fingerprint: [u8; 32], status: &RevocationStatus) {
         let Some(&answer) = status.crl_answer() else {
             return;
         };
-        self.is_sent &= match answer.revocation {
-            Some(_) => self.revocations.insert(fingerprint, answer) == Some(answer),
-            None => self.revocations.remove(&fingerprint).is_none(),
+
+        let has_changed = match answer.revocation {
+            Some(_) => self.revocations.insert(fingerprint, answer) != Some(answer),
+            None => self.revocations.remove(&fingerprint).is_some(),
         };
+        if has_changed {
+            self.is_sent = false;
+        }
+
         if self.revocations.len() > MAX_WITHDRAWALS {
             self.revocations.pop_first();
         }
@@ -185,21 +218,10 @@ impl SuccessorState {
     }
 
     pub fn set_manifests(&mut self, manifests: Vec<LastGood>) {
-        self.is_sent &= manifests.is_empty() && self.manifests.is_empty();
+        if !manifests.is_empty() || !self.manifests.is_empty() {
+            self.is_sent = false;
+        }
         self.manifests = manifests;
-    }
-
-    pub fn lists(&self) -> &KeptLists {
-        &self.lists
-    }
-
-    pub fn record_list(
-        &mut self,
-        key: &ListKey,
-        list: Option<&Arc<RevocationList>>,
-        settings: &Settings,
-    ) {
-        self.is_sent &= !self.lists.set(key, list, settings);
     }
 
     pub fn gate(&self) -> &GateState {
@@ -213,7 +235,9 @@ impl SuccessorState {
         store: &Store,
         hosts: impl Iterator<Item = &'a HostPattern>,
     ) {
-        self.is_sent &= !self.gate.update(compiled, store, hosts);
+        if self.gate.update(compiled, store, hosts) {
+            self.is_sent = false;
+        }
     }
 
     /// Sends the state to the supervisor if it changed. A failed attempt is repeated with the next change.
@@ -222,6 +246,7 @@ impl SuccessorState {
         if self.is_sent {
             return;
         }
+
         match self.to_json().and_then(|text| HandoverState::of(&text)) {
             Ok(serialized) => {
                 self.is_sent = link.send_state(&FromGeneration::Certificates, &serialized)
@@ -233,41 +258,46 @@ impl SuccessorState {
     }
 
     fn to_json(&self) -> std::io::Result<Zeroizing<Vec<u8>>> {
-        let of_binding = |saved: SavedBinding| match saved.listener {
-            Some(_) => Entry {
-                gateway: Some(saved),
-                ..Entry::default()
-            },
-            None => Entry {
-                certificate: saved,
-                ..Entry::default()
-            },
-        };
-        let entries: Vec<_> = self
-            .gate
-            .bindings()
-            .map(of_binding)
-            .chain(self.withdrawals().map(|(fingerprint, withdrawal)| Entry {
+        let mut entries = Vec::new();
+
+        for saved in self.gate.bindings() {
+            let mut entry = Entry::default();
+            // A version that knows no listeners would take this for the default certificate.
+            if saved.listener.is_some() {
+                entry.gateway = Some(saved);
+            } else {
+                entry.certificate = saved;
+            }
+            entries.push(entry);
+        }
+
+        for (fingerprint, withdrawal) in self.withdrawals() {
+            entries.push(Entry {
                 withdrawn: Some(Withdrawn {
                     fingerprint,
                     withdrawal,
                 }),
                 ..Entry::default()
-            }))
-            .chain(self.revocations().map(|revoked| Entry {
+            });
+        }
+        for revoked in self.revocations() {
+            entries.push(Entry {
                 revoked: Some(revoked),
                 ..Entry::default()
-            }))
-            .chain(self.manifests.iter().filter_map(Entry::of_manifest))
-            .chain(self.lists.unstored().map(|list| Entry {
+            });
+        }
+
+        entries.extend(self.manifests.iter().filter_map(Entry::of_manifest));
+        for list in self.lists.unstored() {
+            entries.push(Entry {
                 list: Some(list),
                 ..Entry::default()
-            }))
-            .chain([Entry {
-                memory: Some(self.gate.memory()),
-                ..Entry::default()
-            }])
-            .collect();
+            });
+        }
+        entries.push(Entry {
+            memory: Some(self.gate.memory()),
+            ..Entry::default()
+        });
         Ok(Zeroizing::new(serde_json::to_vec(&entries)?))
     }
 }

@@ -45,7 +45,7 @@ struct TrafficState {
     identity: Option<own_identity::SavedIdentity>,
     /// Key sets of the CA's token issuers (JWKS), by URL.
     issuer_keys: BTreeMap<String, String>,
-    /// Those of the issuers that routes name.
+    /// Key sets of the token issuers that routes name.
     providers: Vec<SavedProvider>,
     monitor: Option<monitor::SavedMonitor>,
     removed_guards: Vec<SavedRemovals>,
@@ -59,8 +59,8 @@ impl Control {
             .iter()
             .any(|other| other.state == GenerationState::Starting)
         {
-            // Includes the change that caused the restart.
-            drop(self.admin.monitor.observe(clock::now()));
+            // The saved history should include the change that caused the restart.
+            drop(self.reporting.admin.monitor.observe(clock::now()));
             self.send_traffic_state();
         }
     }
@@ -70,22 +70,21 @@ impl Control {
         if !self.handover.serving {
             return;
         }
+
+        let ca = self.certificates.ca.as_ref();
         let traffic_state = TrafficState {
             at: milliseconds(),
             endpoints: self.workers.shared.load().clusters.save_state(),
             addresses: self.workers.last_addresses.save_state(),
             limits: self.workers.limiter.save_state(std::time::Instant::now()),
             passwords: self.workers.password_cache.save_state(),
-            identity: self.ca.as_ref().and_then(WorkloadCa::save_state),
-            issuer_keys: self
-                .ca
-                .as_ref()
-                .map(|ca| ca.fetched_keys().all())
-                .unwrap_or_default(),
+            identity: ca.and_then(WorkloadCa::save_state),
+            issuer_keys: ca.map(|ca| ca.fetched_keys().all()).unwrap_or_default(),
             providers: self.workers.providers.save_state(),
-            monitor: Some(self.admin.monitor.save_state()),
-            removed_guards: self.store.save_removed_guards(),
+            monitor: Some(self.reporting.admin.monitor.save_state()),
+            removed_guards: self.config.store.save_removed_guards(),
         };
+
         let written = serde_json::to_vec(&traffic_state)
             .map(Zeroizing::new)
             .map_err(std::io::Error::from);
@@ -104,40 +103,39 @@ impl Control {
     /// Restores the state of the previous generation. Must be called before the workers start.
     pub(crate) fn restore_traffic_state(&mut self, attachment: &HandoverState) {
         let text = attachment.read();
-        let Ok(traffic_state) =
-            text.and_then(|text| Ok(serde_json::from_slice::<TrafficState>(&text)?))
+        let Ok(saved) = text.and_then(|text| Ok(serde_json::from_slice::<TrafficState>(&text)?))
         else {
             tracing::warn!("cannot read the traffic state of the previous generation");
             return;
         };
-        let age = Duration::from_millis(milliseconds().saturating_sub(traffic_state.at));
-        self.workers
+
+        // Pauses of endpoints and rate limits have run on since the state was saved.
+        let age = Duration::from_millis(milliseconds().saturating_sub(saved.at));
+        let workers = &mut self.workers;
+        workers
             .shared
             .load()
             .clusters
-            .restore_state(&traffic_state.endpoints, age);
-        self.workers
-            .last_addresses
-            .restore_state(traffic_state.addresses);
-        self.admin
-            .monitor
-            .restore_state(traffic_state.monitor.unwrap_or_default());
-        if let Some(known) = &traffic_state.limits {
-            self.workers.limiter = Arc::new(Limiter::restore_state(known, age));
+            .restore_state(&saved.endpoints, age);
+        if let Some(limits) = &saved.limits {
+            workers.limiter = Arc::new(Limiter::restore_state(limits, age));
         }
-        self.workers.password_cache =
-            Arc::new(PasswordCache::restore_state(&traffic_state.passwords));
-        self.workers
-            .providers
-            .restore_state(traffic_state.providers);
-        self.store
-            .restore_removed_guards(traffic_state.removed_guards);
-        if let Some(ca) = &self.ca {
-            traffic_state
-                .identity
-                .iter()
-                .for_each(|identity| ca.restore_state(identity));
-            ca.fetched_keys().replace(traffic_state.issuer_keys);
+
+        workers.last_addresses.restore_state(saved.addresses);
+        workers.password_cache = Arc::new(PasswordCache::restore_state(&saved.passwords));
+        workers.providers.restore_state(saved.providers);
+
+        let monitor = &self.reporting.admin.monitor;
+        monitor.restore_state(saved.monitor.unwrap_or_default());
+        self.config
+            .store
+            .restore_removed_guards(saved.removed_guards);
+
+        if let Some(ca) = &self.certificates.ca {
+            if let Some(identity) = &saved.identity {
+                ca.restore_state(identity);
+            }
+            ca.fetched_keys().replace(saved.issuer_keys);
         }
     }
 }

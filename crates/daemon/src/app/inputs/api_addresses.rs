@@ -14,25 +14,21 @@ const HTTPS: u16 = 443;
 
 /// The server of `api`, and the one that the kubelet names, which differs if there is a kubeconfig.
 pub(crate) fn configured(api: &Api) -> ApiServerAddresses {
-    let own = api
-        .server()
-        .split('/')
-        .next()
-        .and_then(|authority| authority.parse::<Authority>().ok());
-    let own = own.map(|it| {
-        (
-            it.host().trim_matches(['[', ']']).to_owned(),
-            it.port_u16().unwrap_or(HTTPS),
-        )
-    });
-    let port = env::var("KUBERNETES_SERVICE_PORT")
-        .ok()
-        .and_then(|port| port.parse().ok());
-    let of_pod = env::var("KUBERNETES_SERVICE_HOST")
-        .ok()
-        .map(|host| (host, port.unwrap_or(HTTPS)));
+    let mut configured = Vec::new();
+
+    let authority = api.server().split('/').next().unwrap_or_default();
+    if let Ok(authority) = authority.parse::<Authority>() {
+        let host = authority.host().trim_matches(['[', ']']);
+        configured.push((host.to_owned(), authority.port_u16().unwrap_or(HTTPS)));
+    }
+
+    if let Ok(host) = env::var("KUBERNETES_SERVICE_HOST") {
+        let port = env::var("KUBERNETES_SERVICE_PORT").unwrap_or_default();
+        configured.push((host, port.parse().unwrap_or(HTTPS)));
+    }
+
     ApiServerAddresses {
-        configured: own.into_iter().chain(of_pod).collect(),
+        configured,
         ..Default::default()
     }
 }
@@ -41,6 +37,7 @@ pub(crate) fn configured(api: &Api) -> ApiServerAddresses {
 pub(crate) fn update(addresses: &ApiServerAddresses, store: &Store) {
     let name = ObjectName::new("default", "kubernetes");
     let mut listed = Vec::new();
+
     if let Some(service) = store.service(&name) {
         for port in &service.ports {
             listed.extend(
@@ -51,6 +48,7 @@ pub(crate) fn update(addresses: &ApiServerAddresses, store: &Store) {
             );
         }
     }
+
     for slice in store.endpoint_slices_of(&name) {
         for port in slice.ports.iter().filter_map(|port| port.port) {
             let endpoints = slice
@@ -60,5 +58,6 @@ pub(crate) fn update(addresses: &ApiServerAddresses, store: &Store) {
             listed.extend(endpoints.map(|address| SocketAddr::new(*address, port)));
         }
     }
+
     addresses.listed.store(Arc::new(listed));
 }

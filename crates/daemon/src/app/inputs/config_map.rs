@@ -2,7 +2,6 @@
 //!
 //! It is read before the listeners open, because it may contain their ports. Later changes come from the watch.
 
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -15,7 +14,7 @@ use portcullis_store::objects::{ConfigMap, ObjectName};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::standby;
+use super::{standby, state_dir};
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::Start;
 
@@ -23,10 +22,10 @@ use crate::supervisor::messages::Start;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) fn name(settings: &Settings) -> Option<&ObjectName> {
-    settings
-        .configmap
-        .as_ref()
-        .filter(|_| settings.source.capabilities().api_server)
+    if !settings.source.capabilities().api_server {
+        return None;
+    }
+    settings.configmap.as_ref()
 }
 
 /// Reads the ConfigMap into `inputs` and reloads the settings with it.
@@ -40,18 +39,24 @@ pub(crate) async fn load(
     link: &Link,
 ) -> anyhow::Result<Loaded> {
     // A replacement of a crashed generation has its settings already and gets the ConfigMap from the watch.
-    let Some(name) = name(&loaded.settings).filter(|_| start.settings.is_none()) else {
+    if start.settings.is_some() {
+        return Ok(loaded);
+    }
+    let Some(name) = name(&loaded.settings) else {
         return Ok(loaded);
     };
+
     let api = portcullis_kube::connect(loaded.settings.kubeconfig.as_deref()).await?;
-    inputs.config_map = if start.takes_over {
+    let config_map = if start.takes_over {
+        // Failing costs nothing here, because the previous generation keeps serving.
         read_config_map(&api, name)
             .await
             .with_context(|| format!("ConfigMap {name}"))?
     } else {
         read_first(&api, name, &loaded.settings, link).await?
-    }
-    .map(settings_of);
+    };
+
+    inputs.config_map = config_map.map(settings_of);
     Ok(inputs.load()?)
 }
 
@@ -69,19 +74,14 @@ async fn read_first(
     settings: &Settings,
     link: &Link,
 ) -> anyhow::Result<Option<ConfigMap>> {
-    let error = match timeout(TIMEOUT, read_config_map(api, name))
-        .await
-        .unwrap_or(Err(ApiError::Timeout))
-    {
-        Ok(config_map) => return Ok(config_map),
-        Err(error) => error,
+    let error = match timeout(TIMEOUT, read_config_map(api, name)).await {
+        Ok(Ok(config_map)) => return Ok(config_map),
+        Ok(Err(error)) => error,
+        Err(_) => ApiError::Timeout,
     };
-    let state_dir = settings
-        .state_dir
-        .as_deref()
-        .filter(|_| settings.keep_objects);
-    let cached = state_dir.and_then(|dir| cached_config_map(api, object_cache_folder(dir), name));
-    // That it did not exist is only good enough during an outage: behind a refusal it may exist by now.
+
+    // The cache can also say that the ConfigMap did not exist. That is only good enough during an
+    // outage: behind a refusal, it may exist by now.
     let is_refused = matches!(
         error,
         ApiError::Refused {
@@ -89,10 +89,14 @@ async fn read_first(
             ..
         }
     );
-    if let Some(cached) = cached.filter(|cached| cached.is_some() || !is_refused) {
+    if let Some(folder) = state_dir::object_cache(settings)
+        && let Some(cached) = cached_config_map(api, folder, name)
+        && (cached.is_some() || !is_refused)
+    {
         tracing::warn!(config_map = %name, %error, "cannot read the ConfigMap: using the cached version");
         return Ok(cached);
     }
+
     tracing::warn!(config_map = %name, %error, "cannot read the ConfigMap: the gateway is not ready until it can");
     standby::wait_for(api, name, error, settings, link).await
 }
@@ -118,21 +122,18 @@ impl Relay {
 
     pub fn update(&mut self, store: &Store, settings: &Settings) {
         let Some(name) = name(settings) else { return };
-        let now = store
+        let current = store
             .config_map(name)
             .map(|config_map| settings_of(ConfigMap::clone(config_map)));
+
+        // The reloader can be waiting for the first value, even if that is `None`.
         let first = !std::mem::replace(&mut self.is_known, true);
         self.sender.send_if_modified(|before| {
-            let changed = *before != now;
-            *before = now;
+            let changed = *before != current;
+            *before = current;
             changed || first
         });
     }
-}
-
-/// Directory of the on-disk cache.
-pub(crate) fn object_cache_folder(state_dir: &Path) -> std::path::PathBuf {
-    state_dir.join("objects")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Applies changed settings and reports changes that require a restart or were rejected.
+//! The outcome of the last change of the settings, and the tasks that follow such changes.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -7,20 +7,17 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use portcullis_admin::Time;
 use portcullis_admin::view::SettingsStatus;
-use portcullis_base::clock::now;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_proxy::exchange::headers::forwarded::is_private;
 use portcullis_settings::field::display;
 use portcullis_settings::load::Notice;
-use portcullis_settings::reload::{Applied, Reload};
 use portcullis_settings::{Class, SettingChange, Settings};
 use portcullis_sources::mesh_files::MeshPaths;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_telemetry::logging::Logging;
 use tokio::sync::watch;
 
-use crate::app::Control;
-
+/// Where the settings come from, and what went wrong when they were last read.
 pub(crate) struct Edits {
     pub file: Option<Arc<PathBuf>>,
     /// Time of the last successful reload, in seconds since the Unix epoch.
@@ -62,38 +59,40 @@ impl Edits {
         config_map: Option<&ObjectName>,
         pending: &[SettingChange],
     ) -> Vec<Diagnostic> {
-        let diagnostic = |severity, field, reason, message| {
-            self.diagnostic(config_map, severity, field, reason, message)
-        };
-        let waits = |change: &SettingChange| {
-            let why = match change.class {
-                Class::Restart(reason) => reason,
-                Class::Dynamic => return None,
+        let mut found = Vec::new();
+
+        for change in pending {
+            let Class::Restart(why) = change.class else {
+                continue;
             };
             let old = display(&change.old);
             let new = display(&change.new);
             let message = format!(
                 "the change from {old:?} to {new:?} takes effect with the next generation: {why}"
             );
-            Some(diagnostic(
+            found.push(self.diagnostic(
+                config_map,
                 Severity::Warning,
                 change.key,
                 Reason::RestartPending,
                 message,
-            ))
-        };
-        let refused = self.rejected.as_ref().map(|error| {
+            ));
+        }
+
+        if let Some(error) = &self.rejected {
             let message =
                 format!("the new settings are rejected, the last good ones stay in use: {error}");
-            diagnostic(Severity::Error, "", Reason::SettingsRejected, message)
-        });
-        let notices = self.notices.iter().map(Notice::diagnostic);
-        pending
-            .iter()
-            .filter_map(waits)
-            .chain(refused)
-            .chain(notices)
-            .collect()
+            found.push(self.diagnostic(
+                config_map,
+                Severity::Error,
+                "",
+                Reason::SettingsRejected,
+                message,
+            ));
+        }
+
+        found.extend(self.notices.iter().map(Notice::diagnostic));
+        found
     }
 
     /// Returns a warning for each of `networks` that `settings` does not trust.
@@ -103,12 +102,14 @@ impl Edits {
         networks: &BTreeSet<IpNet>,
         settings: &Settings,
     ) -> Vec<Diagnostic> {
-        let is_known = |network: &&IpNet| {
+        let is_trusted = |network: &&IpNet| {
             let trusted = &settings.proxy_real_ip_cidr;
+            // Without a list, private networks are trusted.
             let is_private = trusted.is_empty() && is_private(network.addr());
             settings.use_forwarded_headers
-                && (is_private || trusted.iter().any(|it| it.contains(*network)))
+                && (is_private || trusted.iter().any(|range| range.contains(*network)))
         };
+
         let warning = |network: &IpNet| {
             let message = format!(
                 "Requests from {network} with `X-Forwarded-Proto: https` are redirected to HTTPS, because the address \
@@ -123,9 +124,10 @@ impl Edits {
                 message,
             )
         };
+
         networks
             .iter()
-            .filter(|network| !is_known(network))
+            .filter(|network| !is_trusted(network))
             .map(warning)
             .collect()
     }
@@ -140,7 +142,10 @@ impl Edits {
     ) -> Diagnostic {
         Diagnostic {
             severity,
-            file: self.file.as_ref().filter(|_| config_map.is_none()).cloned(),
+            file: match config_map {
+                Some(_) => None,
+                None => self.file.clone(),
+            },
             object: config_map.map(|name| ObjectRef::new(Kind::ConfigMap, name)),
             field: field.to_owned(),
             reason,
@@ -167,58 +172,10 @@ impl Followers {
         }
     }
 
-    fn update(&self, settings: &Arc<Settings>) {
+    pub fn update(&self, settings: &Arc<Settings>) {
         self.logging.set(settings);
         self.mesh_paths.send_replace(MeshPaths::of(settings));
         self.settings.send_replace(settings.clone());
-    }
-}
-
-impl Control {
-    pub(crate) fn reload(&mut self, reload: Reload) {
-        match reload {
-            Reload::Applied(Applied {
-                settings,
-                changes,
-                pending,
-                notices,
-            }) => {
-                log_changes(&changes);
-                self.record_settings(&changes);
-                self.handover.changes.add(&changes);
-                // Before the supervisor is notified, which may start a new generation.
-                self.record_published();
-                self.edits.applied(notices, now());
-                self.handover.send_settings(&settings);
-                self.handover.update_pending(&pending, settings.restart);
-                self.tickets.set_lifetime(settings.ssl_session_timeout);
-                self.stapler.set(&settings);
-                self.revocation.set(&settings);
-                super::start::exempt_from_refusal(&settings);
-                self.followers.update(&settings);
-                self.settings = settings;
-                self.read_databases();
-                self.compile();
-            }
-            Reload::Rejected(error) => {
-                self.edits.rejected = Some(error.to_string());
-                self.handover.changes.rejected += 1;
-                self.record_published();
-                self.publish_view();
-            }
-        }
-    }
-}
-
-/// Changes that require a new generation are logged as diagnostics.
-fn log_changes(changes: &[SettingChange]) {
-    for change in changes
-        .iter()
-        .filter(|change| change.class == Class::Dynamic)
-    {
-        let old = display(&change.old);
-        let new = display(&change.new);
-        tracing::info!(key = change.key, old, new, "setting changed");
     }
 }
 

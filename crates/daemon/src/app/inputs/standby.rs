@@ -24,8 +24,8 @@ use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
+use super::source_state::SourceState;
 use crate::app::ports::sockets;
-use crate::app::reporting::source_state::SourceState;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::ToGeneration;
 
@@ -42,6 +42,7 @@ pub(crate) async fn wait_for(
 ) -> anyhow::Result<Option<ConfigMap>> {
     let admin = StandbyAdmin::start(settings, link)?;
     let supervisor = link.messages()?;
+
     let read = async {
         let mut backoff = Retries::default();
         loop {
@@ -53,15 +54,18 @@ pub(crate) async fn wait_for(
             }
         }
     };
+
     let follow = async {
         while let Some((message, _)) = supervisor.next().await {
             if let ToGeneration::Status(status) = message {
                 admin.change(|view| {
-                    (view.supervisor, view.generations) = (status.supervisor, status.generations)
+                    view.supervisor = status.supervisor;
+                    view.generations = status.generations;
                 });
             }
         }
     };
+
     tokio::select! {
         config_map = read => Ok(config_map),
         () = follow => bail!("the supervisor exited"),
@@ -82,6 +86,7 @@ impl StandbyAdmin {
             .into_iter()
             .flatten()
             .collect();
+
         let tickets = Tickets::new(settings.ssl_session_timeout)?;
         let empty = Compiled::empty(&Arc::new(settings.clone()), &tickets, now())?;
         let shared = Shared::new(Arc::new(empty.snapshot));
@@ -98,6 +103,7 @@ impl StandbyAdmin {
             registry: None,
             view: view.subscribe(),
         };
+
         let (_stop, stopped) = watch::channel(false);
         spawn_local(portcullis_admin::serve(
             listeners,
@@ -119,6 +125,7 @@ impl StandbyAdmin {
             since,
             stale_since: None,
         };
+
         let mut sources = SourceState::new(since);
         sources.take(
             &mut Batch {
@@ -128,7 +135,8 @@ impl StandbyAdmin {
             since,
         );
         self.change(|view| {
-            (view.sources, view.diagnostics) = (sources.status(""), sources.diagnostics().collect())
+            view.sources = sources.status("");
+            view.diagnostics = sources.diagnostics().collect();
         });
     }
 

@@ -12,8 +12,6 @@ use portcullis_sources::kubernetes::read_zone;
 use portcullis_store::objects::ObjectName;
 use tokio::sync::watch;
 
-use crate::app::Control;
-
 const PAUSE: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 #[derive(Clone, Default)]
@@ -41,52 +39,70 @@ async fn look_up(
         .is_ok()
     {
         match read_zone(&api, &pod).await {
-            Ok(zone) => return drop(result.send_replace(Lookup::Found(zone))),
-            Err(error) => drop(result.send_replace(Lookup::Failed(error.to_string()))),
+            Ok(zone) => {
+                result.send_replace(Lookup::Found(zone));
+                return;
+            }
+            Err(error) => {
+                result.send_replace(Lookup::Failed(error.to_string()));
+            }
         }
+
         tokio::time::sleep(PAUSE.delay(failures)).await;
         failures = failures.saturating_add(1);
     }
 }
 
-impl Control {
-    /// Must be called after the source has started.
-    pub(crate) fn start_zone_lookup(&self) {
-        let why = match (&self.cluster, self.pod.pod()) {
-            (Some(cluster), Some(pod)) => {
-                let settings = self.followers.settings.subscribe();
-                tokio::task::spawn_local(look_up(
-                    cluster.api.clone(),
-                    pod,
-                    settings,
-                    self.zone.clone(),
-                ));
-                return;
+/// The state of the lookup, which a background task updates.
+#[derive(Default)]
+pub(crate) struct Zone(watch::Sender<Lookup>);
+
+impl Zone {
+    /// Starts the lookup. The receiver changes with each of its attempts.
+    pub fn start(
+        &self,
+        api: Option<&Api>,
+        pod: Option<ObjectName>,
+        settings: watch::Receiver<Arc<Settings>>,
+    ) -> watch::Receiver<Lookup> {
+        match (api, pod) {
+            (Some(api), Some(pod)) => {
+                tokio::task::spawn_local(look_up(api.clone(), pod, settings, self.0.clone()));
             }
-            (Some(_), None) => "POD_NAME or POD_NAMESPACE is not set",
-            (None, _) => "the gateway does not run in a cluster",
-        };
-        self.zone.send_replace(Lookup::Failed(why.into()));
+            (Some(_), None) => self.fail("POD_NAME or POD_NAMESPACE is not set"),
+            (None, _) => self.fail("the gateway does not run in a cluster"),
+        }
+        self.0.subscribe()
     }
 
-    pub(crate) fn apply_zone(&mut self) {
-        let lookup = self.zone.borrow().clone();
-        let Lookup::Found(zone) = lookup else {
-            return self.publish_view();
-        };
-        tracing::info!(%zone, "found the zone of this replica");
-        self.store.set_zone_of_node(zone);
-        self.compile();
+    fn fail(&self, why: &str) {
+        self.0.send_replace(Lookup::Failed(why.into()));
     }
 
-    pub(crate) fn zone_diagnostic(&self) -> Option<Diagnostic> {
-        let lookup = self.zone.borrow();
-        let Lookup::Failed(why) = &*lookup else {
+    pub fn found(&self) -> Option<Arc<str>> {
+        match &*self.0.borrow() {
+            Lookup::Found(zone) => Some(zone.clone()),
+            Lookup::Pending | Lookup::Failed(_) => None,
+        }
+    }
+
+    pub fn diagnostic(&self, settings: &Settings) -> Option<Diagnostic> {
+        if !is_needed(settings) {
+            return None;
+        }
+        let Lookup::Failed(why) = &*self.0.borrow() else {
             return None;
         };
-        is_needed(&self.settings).then(|| Diagnostic::general(Severity::Warning, "enable-topology-aware-routing", Reason::UnknownZone, format!(
-                "The zone of this replica is unknown, so endpoints of all zones get requests: {why}. Correct that, or \
-                 set `zone`."
-            )))
+
+        let message = format!(
+            "The zone of this replica is unknown, so endpoints of all zones get requests: {why}. \
+             Correct that, or set `zone`."
+        );
+        Some(Diagnostic::general(
+            Severity::Warning,
+            "enable-topology-aware-routing",
+            Reason::UnknownZone,
+            message,
+        ))
     }
 }

@@ -29,6 +29,7 @@ impl Http3 {
         start: &Start,
     ) -> anyhow::Result<Self> {
         let mut http3 = Self::default();
+
         // QUIC clients would have the address of the load balancer. The settings have a warning about it.
         if !settings.use_http3 || settings.use_proxy_protocol {
             return Ok(http3);
@@ -40,13 +41,15 @@ impl Http3 {
             );
             return Ok(http3);
         }
+
         let https = workers
             .iter()
             .flatten()
-            .filter(|it| it.kind == ListenerKind::Tls(TlsPort::Https));
+            .filter(|listener| listener.kind == ListenerKind::Tls(TlsPort::Https));
         let addresses: BTreeSet<_> = https
-            .map(|it| it.socket.local_addr())
+            .map(|listener| listener.socket.local_addr())
             .collect::<Result<_, _>>()?;
+
         for address in addresses {
             match link.listen_quic(address, workers.len().try_into()?) {
                 Ok(sockets) => {

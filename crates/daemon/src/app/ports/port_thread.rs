@@ -16,6 +16,7 @@ pub(crate) fn spawn<F: Future<Output = ()>>(
 ) -> io::Result<Drained> {
     let (done, drained) = oneshot::channel();
     let (started, result) = std::sync::mpsc::channel();
+
     std::thread::Builder::new()
         .name(name.into())
         .spawn(move || {
@@ -32,6 +33,8 @@ pub(crate) fn spawn<F: Future<Output = ()>>(
                 Err(error) => drop(started.send(Err(error))),
             }
         })?;
+
+    // The caller waits until the port is open, so that a failure is an error of the start.
     result.recv().map_err(io::Error::other)??;
     Ok(drained)
 }

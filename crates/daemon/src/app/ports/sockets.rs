@@ -32,11 +32,14 @@ impl Sockets {
     pub fn from_supervisor(settings: &Settings, link: &Link) -> anyhow::Result<Self> {
         let count = worker_count(settings);
         let listeners = listeners(settings, count);
+
         let mut workers: Vec<Vec<WorkerListener>> = (0..count).map(|_| Vec::new()).collect();
         let mut admin = Vec::new();
         let mut webhook = None;
         let mut ca = Listeners::default();
+
         for (listener, sockets) in listeners.iter().zip(link.listen(listeners.clone())?) {
+            // Only ports for traffic go to the workers. The others have one socket each.
             let kind = match listener.port {
                 Port::HttpPort => ListenerKind::Http,
                 Port::HttpsPort => ListenerKind::Tls(TlsPort::Https),
@@ -60,6 +63,7 @@ impl Sockets {
                     continue;
                 }
             };
+
             for (worker, sockets) in workers.iter_mut().zip(distribute(sockets, count)?) {
                 worker.extend(
                     sockets
@@ -68,6 +72,7 @@ impl Sockets {
                 );
             }
         }
+
         Ok(Self {
             listeners,
             workers,
@@ -80,16 +85,16 @@ impl Sockets {
 
 /// Starts listening. The supervisor has already bound the ports.
 pub(crate) fn start(listeners: &[WorkerListener]) -> anyhow::Result<()> {
-    listeners
-        .iter()
-        .try_for_each(|WorkerListener { socket, .. }| {
-            listen::start(socket).with_context(|| match socket.local_addr() {
-                Ok(address) => format!("cannot listen on {address}"),
-                Err(_) => "cannot listen".into(),
-            })
-        })
+    for WorkerListener { socket, .. } in listeners {
+        listen::start(socket).with_context(|| match socket.local_addr() {
+            Ok(address) => format!("cannot listen on {address}"),
+            Err(_) => "cannot listen".into(),
+        })?;
+    }
+    Ok(())
 }
 
+/// The sockets that the settings require: one per worker for traffic, and one for each other port.
 fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
     let mut listeners = Vec::new();
     let of_workers = [
@@ -101,11 +106,17 @@ fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
     ];
     for ip in &settings.bind_address {
         for (port, number) in of_workers {
-            listeners.extend(
-                number.map(|it| request(settings, port, SocketAddr::new(*ip, it), workers)),
-            );
+            if let Some(number) = number {
+                listeners.push(request(
+                    settings,
+                    port,
+                    SocketAddr::new(*ip, number),
+                    workers,
+                ));
+            }
         }
     }
+
     if settings.ca {
         let bundle = settings
             .ca_bundle_port
@@ -119,10 +130,10 @@ fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
             ));
         }
     }
+
     listeners.extend(admin_port(settings));
-    if let Some(address) = settings
-        .validating_webhook
-        .filter(|_| settings.source.capabilities().api_server)
+    if let Some(address) = settings.validating_webhook
+        && settings.source.capabilities().api_server
     {
         listeners.push(request(settings, Port::WebhookPort, address, 1));
     }
@@ -148,20 +159,19 @@ fn request(settings: &Settings, port: Port, address: SocketAddr, sockets: usize)
 /// Distributes sockets to workers. Each socket has a worker, because its queue must be accepted, and each worker has
 /// at least one, possibly shared.
 pub(crate) fn distribute(
-    sockets: Vec<TcpListener>,
+    mut sockets: Vec<TcpListener>,
     workers: usize,
 ) -> anyhow::Result<Vec<Vec<TcpListener>>> {
-    let shared = match sockets.len() {
-        0 => 0..0,
-        count => count..workers.max(count),
-    };
-    let shared: Vec<_> = shared
-        .filter_map(|worker| sockets.get(worker % sockets.len()))
-        .map(TcpListener::try_clone)
-        .collect::<Result<_, _>>()
-        .context("cannot share a socket")?;
+    let distinct = sockets.len();
+    if distinct > 0 {
+        for worker in distinct..workers {
+            let shared = sockets[worker % distinct].try_clone();
+            sockets.push(shared.context("cannot share a socket")?);
+        }
+    }
+
     let mut distributed: Vec<Vec<_>> = (0..workers).map(|_| Vec::new()).collect();
-    for (turn, socket) in sockets.into_iter().chain(shared).enumerate() {
+    for (turn, socket) in sockets.into_iter().enumerate() {
         if let Some(worker) = distributed.get_mut(turn % workers) {
             worker.push(socket);
         }

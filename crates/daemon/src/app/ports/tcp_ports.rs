@@ -13,12 +13,10 @@ use portcullis_proxy::worker::ListenerKind;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
-use portcullis_store::Event;
-use portcullis_store::objects::{Kind, PortProtocol};
+use portcullis_store::objects::Kind;
 use portcullis_store::routes::streams::field_of;
 
-use crate::app::Control;
-use crate::supervisor::messages::{FromGeneration, Port, SocketRequest};
+use crate::supervisor::messages::{Port, SocketRequest};
 
 pub(crate) struct DynamicPorts {
     /// The listeners from the settings.
@@ -29,10 +27,10 @@ pub(crate) struct DynamicPorts {
     requested: Option<Requested>,
 }
 
-struct OpenPort {
+pub(super) struct OpenPort {
     /// Differs from the requested address if that had port 0.
-    local: SocketAddr,
-    kind: ListenerKind,
+    pub local: SocketAddr,
+    pub kind: ListenerKind,
 }
 
 struct Refused {
@@ -43,7 +41,7 @@ struct Refused {
 }
 
 /// A request to the supervisor.
-enum Requested {
+pub(super) enum Requested {
     Open {
         address: SocketAddr,
         kind: ListenerKind,
@@ -67,12 +65,15 @@ impl DynamicPorts {
     }
 
     /// The next list to request, if the open ports differ from `wanted` and no request is pending.
-    fn next(&mut self, wanted: &Wanted) -> Option<Vec<SocketRequest>> {
+    pub(super) fn next(&mut self, wanted: &Wanted) -> Option<Vec<SocketRequest>> {
         if self.requested.is_some() {
             return None;
         }
+
         self.refused
             .retain(|address, refused| wanted.get(address) == Some(&refused.kind));
+
+        // Ports close first, because an address can be wanted again for another kind of listener.
         let (open, closing): (BTreeMap<_, _>, BTreeMap<_, _>) = std::mem::take(&mut self.open)
             .into_iter()
             .partition(|(address, open)| wanted.get(address) == Some(&open.kind));
@@ -81,6 +82,7 @@ impl DynamicPorts {
             self.requested = Some(Requested::Close(closing.into_iter().collect()));
             return Some(self.listeners(None));
         }
+
         let is_due = |address: &SocketAddr| {
             self.refused
                 .get(address)
@@ -101,13 +103,14 @@ impl DynamicPorts {
     fn listeners(&self, new: Option<SocketAddr>) -> Vec<SocketRequest> {
         // Supervisors of older versions reject new variants of `Port`, so an existing traffic port is used.
         let port = Port::HttpPort;
-        let is_shared = self.fixed.iter().any(|it| it.is_shared);
+        let is_shared = self.fixed.iter().any(|fixed| fixed.is_shared);
         let listener = |address: SocketAddr| SocketRequest {
             port,
             address,
             sockets: self.workers,
             is_shared,
         };
+
         self.fixed
             .iter()
             .cloned()
@@ -116,12 +119,13 @@ impl DynamicPorts {
     }
 
     /// Stores the sockets of one listener. Returns the granted request, unless `more` follow.
-    fn take(
+    pub(super) fn take(
         &mut self,
         listener: &SocketRequest,
         more: bool,
         descriptors: Vec<OwnedFd>,
     ) -> Option<Requested> {
+        // The supervisor answers with the sockets of all listeners. Only the new ones are needed.
         if let Some(Requested::Open {
             address, sockets, ..
         }) = &mut self.requested
@@ -132,6 +136,7 @@ impl DynamicPorts {
         if more {
             return None;
         }
+
         let granted = self.requested.take()?;
         if let Requested::Open {
             address,
@@ -149,7 +154,7 @@ impl DynamicPorts {
     }
 
     /// Records a refusal and returns the port that cannot be opened. `None` if no request is pending.
-    fn refuse(&mut self, reason: &str) -> Option<Option<(SocketAddr, ListenerKind)>> {
+    pub(super) fn refuse(&mut self, reason: &str) -> Option<Option<(SocketAddr, ListenerKind)>> {
         match self.requested.take()? {
             Requested::Open { address, kind, .. } => {
                 // The request used this setting only as a placeholder.
@@ -169,6 +174,13 @@ impl DynamicPorts {
         }
     }
 
+    pub fn allow_retries(&mut self) {
+        for refused in self.refused.values_mut() {
+            refused.is_due = true;
+        }
+    }
+
+    /// Whether the supervisor has yet to answer a request.
     pub fn is_waiting(&self) -> bool {
         self.requested.is_some()
     }
@@ -193,7 +205,7 @@ impl DynamicPorts {
     }
 }
 
-/// About the entry for the port of `address` in the ConfigMap of TCP or UDP services.
+/// A diagnostic about the entry for the port of `address` in the ConfigMap of TCP or UDP services.
 pub(crate) fn port_unavailable(
     config_map: &ObjectName,
     address: &SocketAddr,
@@ -211,7 +223,7 @@ pub(crate) fn port_unavailable(
 }
 
 /// The ports of TCP services, on all addresses of the gateway, and of Gateways with addresses of their own.
-fn wanted(snapshot: &Snapshot) -> Wanted {
+pub(super) fn wanted(snapshot: &Snapshot) -> Wanted {
     let addresses = &snapshot.settings.bind_address;
     let services = snapshot.streams.tcp.keys().flat_map(|port| {
         addresses
@@ -223,103 +235,6 @@ fn wanted(snapshot: &Snapshot) -> Wanted {
         SiteKey::Http | SiteKey::Https => None,
     });
     services.chain(gateways).collect()
-}
-
-impl Control {
-    /// Requests the next missing port, or closes unused ones.
-    pub(crate) fn change_ports(&mut self) {
-        // Between `Ready` and `Serve`, a refusal would apply to all sockets.
-        if self.handover.draining || self.handover.ready_sent != self.handover.serving {
-            return;
-        }
-        if let Some(listeners) = self.ports.next(&wanted(&self.compiled.snapshot)) {
-            self.handover
-                .link
-                .send(&FromGeneration::Listen { listeners });
-        }
-        if self.handover.serving {
-            self.udp_ports
-                .follow(&self.compiled.snapshot, &self.settings, &self.workers);
-            let events = self.udp_ports.take_events(&self.compiled.snapshot);
-            if !events.is_empty() {
-                events.into_iter().for_each(|event| self.store.apply(event));
-                self.compile();
-            }
-        }
-    }
-
-    /// Ports that were refused may be free by now.
-    pub(crate) fn retry_ports(&mut self) {
-        self.ports
-            .refused
-            .values_mut()
-            .for_each(|refused| refused.is_due = true);
-        self.change_ports();
-    }
-
-    /// Passes new sockets to the workers.
-    pub(crate) fn take_sockets(
-        &mut self,
-        listener: &SocketRequest,
-        more: bool,
-        descriptors: Vec<OwnedFd>,
-    ) -> anyhow::Result<()> {
-        match self.ports.take(listener, more, descriptors) {
-            Some(Requested::Open {
-                address,
-                kind,
-                sockets,
-            }) => {
-                tracing::info!(%address, "port opened");
-                self.workers.add(sockets, kind)?;
-                self.report_port(address, kind, Some(Ok(())));
-            }
-            Some(Requested::Close(ports)) => {
-                for (address, OpenPort { local, kind }) in ports {
-                    tracing::info!(%address, "port closed");
-                    self.workers.close(local);
-                    self.report_port(address, kind, None);
-                }
-            }
-            None => {}
-        }
-        self.ports_changed();
-        Ok(())
-    }
-
-    /// Handles a refusal of the supervisor. `false` if it does not concern a dynamic port.
-    pub(crate) fn refuse_port(&mut self, reason: &str) -> bool {
-        let Some(refused) = self.ports.refuse(reason) else {
-            return false;
-        };
-        if let Some((address, kind)) = refused {
-            self.report_port(address, kind, Some(Err(reason)));
-        }
-        self.ports_changed();
-        true
-    }
-
-    /// The status of a Gateway depends on its ports.
-    fn report_port(
-        &mut self,
-        address: SocketAddr,
-        kind: ListenerKind,
-        outcome: Option<Result<(), &str>>,
-    ) {
-        if matches!(kind, ListenerKind::Gateway(_)) {
-            let outcome = outcome.map(|outcome| outcome.map_err(Into::into));
-            self.store
-                .apply(Event::Listening((PortProtocol::Tcp, address), outcome));
-        }
-    }
-
-    /// Requests the next port, or resumes the start if it waited for the ports.
-    fn ports_changed(&mut self) {
-        self.change_ports();
-        if !self.ports.is_waiting() {
-            self.compile();
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Ports of UDP services. A generation opens them itself when it starts to serve; clients repeat lost datagrams.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, UdpSocket};
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::Diagnostic;
@@ -25,9 +26,11 @@ pub(crate) struct UdpPorts {
 }
 
 impl UdpPorts {
+    /// Closes the ports that `snapshot` no longer has, and tries to open those that it lacks.
     pub fn follow(&mut self, snapshot: &Snapshot, settings: &Settings, workers: &Workers) {
         let services = &snapshot.streams.udp;
         let listeners = &snapshot.udp_listeners.0;
+
         let is_served = |address: &SocketAddr| {
             listeners.contains_key(address)
                 || services.contains_key(&address.port())
@@ -41,45 +44,45 @@ impl UdpPorts {
             }
             stays
         });
+
         self.refused.clear();
-        let addresses = |port: &u16| {
-            let port = *port;
-            settings
-                .bind_address
-                .iter()
-                .map(move |address| SocketAddr::new(*address, port))
-        };
-        for address in services
-            .keys()
-            .flat_map(addresses)
-            .chain(listeners.keys().copied())
-        {
-            if self.open.contains_key(&address) {
-                continue;
-            }
-            let opened = bind_datagrams(address, workers.stats.len()).and_then(|sockets| {
-                Ok((
-                    sockets.first().map(UdpSocket::local_addr).transpose()?,
-                    sockets,
-                ))
-            });
-            match opened {
-                Ok((local, sockets)) => {
-                    tracing::info!(port = address.port(), "UDP service opened");
-                    workers.add_udp(sockets, address.port());
-                    self.open.insert(address, local.unwrap_or(address));
-                }
-                Err(error) => _ = self.refused.insert(address, error.to_string()),
+        for port in services.keys() {
+            for ip in &settings.bind_address {
+                self.open_if_closed(SocketAddr::new(*ip, *port), workers);
             }
         }
+        for address in listeners.keys() {
+            self.open_if_closed(*address, workers);
+        }
+    }
+
+    fn open_if_closed(&mut self, address: SocketAddr, workers: &Workers) {
+        if self.open.contains_key(&address) {
+            return;
+        }
+        if let Err(error) = self.open(address, workers) {
+            self.refused.insert(address, error.to_string());
+        }
+    }
+
+    fn open(&mut self, address: SocketAddr, workers: &Workers) -> io::Result<()> {
+        let sockets = bind_datagrams(address, workers.stats.len())?;
+        let local = match sockets.first() {
+            Some(socket) => socket.local_addr()?,
+            None => address,
+        };
+
+        tracing::info!(port = address.port(), "UDP service opened");
+        workers.add_udp(sockets, address.port());
+        self.open.insert(address, local);
+        Ok(())
     }
 
     /// Events for the listeners of Gateways whose ports changed since the last call.
     pub fn take_events(&mut self, snapshot: &Snapshot) -> Vec<Event> {
-        let outcome = |address| {
-            self.refused
-                .get(address)
-                .map_or(Ok(()), |error| Err(error.as_str().into()))
+        let outcome = |address| match self.refused.get(address) {
+            Some(error) => Err(error.as_str().into()),
+            None => Ok(()),
         };
         let current = snapshot
             .udp_listeners
@@ -88,13 +91,16 @@ impl UdpPorts {
             .map(|address| (*address, outcome(address)))
             .collect();
         let before = std::mem::replace(&mut self.reported, current);
+
         let current = &self.reported;
         let changed = before
             .keys()
             .chain(current.keys())
-            .filter(|it| before.get(it) != current.get(it));
+            .filter(|address| before.get(address) != current.get(address));
         changed
-            .map(|it| Event::Listening((PortProtocol::Udp, *it), current.get(it).cloned()))
+            .map(|address| {
+                Event::Listening((PortProtocol::Udp, *address), current.get(address).cloned())
+            })
             .collect()
     }
 

@@ -7,13 +7,11 @@ use std::time::Duration;
 
 use portcullis_base::clock::now;
 use portcullis_ca::webhook::WebhookIdentity;
-use portcullis_compile::Compiled;
 use portcullis_controller::admission;
 use portcullis_controller::admission::certificate_files::CertificateFiles;
 use portcullis_controller::admission::{Admission, ReviewRequest, judge};
 use portcullis_net::control_port::{Stop, stopped};
 use portcullis_settings::Settings;
-use portcullis_store::Store;
 use portcullis_store::annotations::AnnotationOptions;
 use portcullis_tls::services::ServiceTls;
 use tokio::sync::{mpsc, watch};
@@ -21,12 +19,13 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::port_thread;
-use crate::app::{Cluster, Control};
+use crate::app::Cluster;
+use crate::app::config::Config;
 
 /// The longest time for which the webhook delays readiness.
 const FIRST_ATTEMPT: Duration = Duration::from_secs(5);
 
-/// Disabled without a socket.
+/// The control loop's handle of the admission webhook, which is disabled without a socket.
 pub(crate) struct Webhook {
     /// `None` after the start.
     listener: Option<TcpListener>,
@@ -54,7 +53,7 @@ impl Webhook {
         }
     }
 
-    /// Cancel-safe.
+    /// Waits for the next review. It is safe to cancel.
     pub async fn next(&mut self) -> Option<ReviewRequest> {
         if self.paused_until > Instant::now() {
             sleep_until(self.paused_until).await;
@@ -62,8 +61,10 @@ impl Webhook {
         self.reviews.recv().await
     }
 
-    /// Leaves as much time to changes as the review since `started` took.
-    pub fn pause(&mut self, started: Instant) {
+    /// Answers a review, and then leaves as much time to changes as that took.
+    pub fn review(&mut self, review: ReviewRequest, config: &mut Config, settings: &Arc<Settings>) {
+        let started = Instant::now();
+        answer(review, config, settings);
         self.paused_until = Instant::now() + started.elapsed();
     }
 
@@ -80,33 +81,39 @@ impl Webhook {
             }
         }
     }
-}
 
-impl Control {
-    /// Starts the webhook if there are a socket and an API server.
-    pub(crate) fn start_webhook(&mut self) {
-        let (Some(listener), Some(cluster)) = (self.webhook.listener.take(), &self.cluster) else {
+    /// Starts the webhook if it has a socket.
+    pub fn start(
+        &mut self,
+        cluster: &Cluster,
+        settings: watch::Receiver<Arc<Settings>>,
+        generation: u64,
+    ) {
+        let Some(listener) = self.listener.take() else {
             return;
         };
-        let Cluster { api, outbox } = cluster;
-        let settings = self.followers.settings.subscribe();
-        let namespace = outbox.namespace().to_owned();
-        let mut certificate = match CertificateFiles::new(&self.settings) {
-            Some(certificate_files) => Certificate::CertificateFiles(certificate_files),
+
+        let current = settings.borrow().clone();
+        let mut certificate = match CertificateFiles::new(&current) {
+            Some(files) => CertificateSource::CertificateFiles(files),
             None => {
+                let Cluster { api, outbox } = cluster;
+                let namespace = outbox.namespace().to_owned();
                 let identity =
                     WebhookIdentity::new(api.clone(), namespace, settings, outbox.leader());
-                Certificate::Issued(Box::new(identity))
+                CertificateSource::Issued(Box::new(identity))
             }
         };
-        let reviews = self.webhook.sender.clone();
-        let stop = self.webhook.stop.subscribe();
-        let options = AnnotationOptions::new(&self.settings);
-        // After a restart the pod is ready already.
-        let is_starting = self.webhook.is_starting.clone();
-        is_starting.send_replace(self.handover.generation <= 1);
-        self.webhook.task = Some(tokio::task::spawn_local(async move {
-            if let Certificate::Issued(identity) = &mut certificate {
+
+        // Only the first generation delays readiness. After a restart, the pod is ready already.
+        let is_starting = self.is_starting.clone();
+        is_starting.send_replace(generation <= 1);
+
+        let reviews = self.sender.clone();
+        let stop = self.stop.subscribe();
+        let options = AnnotationOptions::new(&current);
+        self.task = Some(tokio::task::spawn_local(async move {
+            if let CertificateSource::Issued(identity) = &mut certificate {
                 let _ = timeout(FIRST_ATTEMPT, identity.reconcile()).await;
             }
             is_starting.send_replace(false);
@@ -116,28 +123,30 @@ impl Control {
 }
 
 /// Reviews an Ingress without changing the configuration.
-pub(crate) fn answer(
-    review: ReviewRequest,
-    store: &mut Store,
-    compiled: &Compiled,
-    settings: &Arc<Settings>,
-) {
-    // It is closed if the request timed out.
-    if !review.decision.is_closed() {
-        let _mark = portcullis_base::crash_marks::mark_foreign_work();
-        let _ = review
-            .decision
-            .send(judge(review.candidate, store, compiled, settings, now()));
+pub(crate) fn answer(review: ReviewRequest, config: &mut Config, settings: &Arc<Settings>) {
+    // The channel is closed if the request has timed out.
+    if review.decision.is_closed() {
+        return;
     }
+
+    let _mark = portcullis_base::crash_marks::mark_foreign_work();
+    let decision = judge(
+        review.candidate,
+        &mut config.store,
+        &config.compiled,
+        settings,
+        now(),
+    );
+    let _ = review.decision.send(decision);
 }
 
 /// Source of the webhook's certificate.
-enum Certificate {
+enum CertificateSource {
     Issued(Box<WebhookIdentity>),
     CertificateFiles(CertificateFiles),
 }
 
-impl Certificate {
+impl CertificateSource {
     async fn first(&mut self) -> watch::Receiver<ServiceTls> {
         match self {
             Self::Issued(identity) => identity.first().await,
@@ -156,7 +165,7 @@ impl Certificate {
 /// Serves the webhook and renews its certificate. Clients wait until there is one.
 async fn serve(
     listener: TcpListener,
-    mut certificate: Certificate,
+    mut certificate: CertificateSource,
     annotation_options: AnnotationOptions,
     reviews: mpsc::Sender<ReviewRequest>,
     mut stop: Stop,
@@ -165,6 +174,7 @@ async fn serve(
         tls = certificate.first() => tls,
         () = stopped(&mut stop) => return,
     };
+
     let drain = stop.clone();
     let run = move || {
         let listener = tokio::net::TcpListener::from_std(listener)?;
@@ -178,8 +188,12 @@ async fn serve(
     };
     let drained = match port_thread::spawn("webhook", run) {
         Ok(drained) => drained,
-        Err(error) => return tracing::error!(%error, "cannot start the admission webhook"),
+        Err(error) => {
+            tracing::error!(%error, "cannot start the admission webhook");
+            return;
+        }
     };
+
     let renew = async {
         tokio::select! {
             () = certificate.keep() => {}

@@ -34,14 +34,17 @@ impl Announcement {
                 .collect::<Vec<_>>()
                 .join(",")
         };
+
         let mut admin = sockets
             .admin
             .first()
             .ok_or(std::io::ErrorKind::NotFound)?
             .local_addr()?;
+        // The address becomes a link, which must be one that a browser can open.
         if admin.ip().is_unspecified() {
             admin.set_ip(Ipv4Addr::LOCALHOST.into());
         }
+
         Ok(Self {
             http: addresses(ListenerKind::Http),
             https: addresses(ListenerKind::Tls(TlsPort::Https)),
@@ -59,6 +62,7 @@ impl Announcement {
             .flat_map(|listener| listener.hosts.values())
             .map(|host| host.pattern.clone());
         let hosts: BTreeSet<HostPattern> = snapshot.hosts.patterns().chain(of_gateways).collect();
+
         let page = format!("http://{}/", self.admin);
         tracing::info!(http = %self.http, https = %self.https, hosts = hosts.len(), %page, "listening");
     }

@@ -15,7 +15,7 @@ use portcullis_sources::origins::Origins;
 use portcullis_sources::{Batch, FileDiagnostics, ObjectDiagnostics};
 use portcullis_telemetry::logging::{IN_BULK, MAX_IN_BULK};
 
-use super::source_state;
+use crate::app::inputs::source_state;
 
 /// A part whose diagnostics are replaced together.
 #[derive(PartialEq, Eq, Hash)]
@@ -35,7 +35,7 @@ pub(crate) struct MergedDiagnostics {
     origins: Origins,
     /// Objects with diagnostics whose file has changed.
     moved: Vec<ObjectRef>,
-    /// As of the last [`update`](Self::update).
+    /// The compiler's report at the last [`update`](Self::update).
     report: Report,
     logged: DiagnosticSet,
 }
@@ -53,10 +53,13 @@ impl MergedDiagnostics {
     /// Moves the diagnostics and the files of objects out of `batch`.
     pub fn take(&mut self, batch: &mut Batch) {
         for origin in batch.origins.drain(..) {
-            self.moved
-                .extend(self.all.about(&origin.0).next().map(|_| origin.0.clone()));
+            let (object, _) = &origin;
+            if self.all.about(object).next().is_some() {
+                self.moved.push(object.clone());
+            }
             self.origins.apply(origin);
         }
+
         for FileDiagnostics { file, diagnostics } in batch.diagnostics.drain(..) {
             self.replace(Reporter::File(file), diagnostics);
         }
@@ -74,15 +77,19 @@ impl MergedDiagnostics {
     pub fn update(&mut self, report: &Report) {
         let before = mem::replace(&mut self.report, report.clone());
         self.merge(report, &before);
+
+        // An object can move to another file without a change of its diagnostics. They name the
+        // file, so all of them are located again.
         let is_misplaced = |object| {
             self.all
                 .about(object)
-                .any(|it| it.file.as_ref() != self.origins.file_of(object))
+                .any(|diagnostic| diagnostic.file.as_ref() != self.origins.file_of(object))
         };
         if self.moved.iter().any(is_misplaced) {
             self.merge(report, &Report::default());
         }
         self.moved.clear();
+
         let before = mem::replace(&mut self.logged, self.all.clone());
         let (new, resolved) = self.all.changes_since(&before);
         log_new(&new);
@@ -99,24 +106,21 @@ impl MergedDiagnostics {
         }
     }
 
+    /// Returns whether the diagnostics of `reporter` have changed.
     fn replace(&mut self, reporter: Reporter, found: Vec<Diagnostic>) -> bool {
-        if self
-            .by_reporter
-            .get(&reporter)
-            .into_iter()
-            .flatten()
-            .map(Arc::as_ref)
-            .eq(&found)
-        {
+        let before = self.by_reporter.get(&reporter).into_iter().flatten();
+        if before.map(Arc::as_ref).eq(&found) {
             return false;
         }
-        self.by_reporter
-            .remove(&reporter)
-            .into_iter()
-            .flatten()
-            .for_each(|old| self.all.remove(old));
+
+        for old in self.by_reporter.remove(&reporter).unwrap_or_default() {
+            self.all.remove(old);
+        }
+
         let found: Box<[_]> = found.into_iter().map(Arc::new).collect();
-        found.iter().for_each(|new| self.all.insert(new.clone()));
+        for new in &found {
+            self.all.insert(new.clone());
+        }
         if !found.is_empty() {
             self.by_reporter.insert(reporter, found);
         }
@@ -134,6 +138,7 @@ fn log_new(new: &[&Diagnostic]) {
         let field = Some(diagnostic.field.as_str()).filter(|field| !field.is_empty());
         let reason = diagnostic.reason.as_str();
         let message = in_one_line(&diagnostic.message);
+
         match diagnostic.severity {
             Severity::Error => {
                 tracing::error!(target: IN_BULK, object, field, file, reason, "{message}")
@@ -141,11 +146,9 @@ fn log_new(new: &[&Diagnostic]) {
             _ => tracing::warn!(target: IN_BULK, object, field, file, reason, "{message}"),
         }
     }
-    if let Some(more) = logged
-        .count()
-        .checked_sub(MAX_IN_BULK)
-        .filter(|more| *more > 0)
-    {
+
+    let more = logged.count().saturating_sub(MAX_IN_BULK);
+    if more > 0 {
         tracing::warn!(more, "more problems, see /api/v1/diagnostics");
     }
 }
@@ -163,6 +166,7 @@ fn log_resolved(resolved: &[&Diagnostic], new: &[&Diagnostic]) {
     let resolved = resolved
         .iter()
         .filter(|diagnostic| is_logged(diagnostic) && !still.contains(&subject(diagnostic)));
+
     for diagnostic in first_in_turns(resolved.copied()) {
         let object = diagnostic.object.as_ref().map(tracing::field::display);
         let reason = diagnostic.reason.as_str();
@@ -171,6 +175,7 @@ fn log_resolved(resolved: &[&Diagnostic], new: &[&Diagnostic]) {
     }
 }
 
+/// Selects the diagnostics to log. Namespaces take turns, so that one cannot hide the others.
 fn first_in_turns<'a>(
     all: impl Iterator<Item = &'a Diagnostic>,
 ) -> impl Iterator<Item = &'a Diagnostic> {

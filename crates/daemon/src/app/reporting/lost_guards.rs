@@ -18,6 +18,7 @@ pub(crate) fn report(changes: &Changes, before: &Snapshot, snapshot: &Snapshot) 
             "The setting is now empty. If that is not intended, restore it."
         );
     }
+
     for ((kind, name), paths) in &changes.deleted_guards {
         if let Some((host, path)) = paths
             .iter()
@@ -34,13 +35,19 @@ pub(crate) fn report(changes: &Changes, before: &Snapshot, snapshot: &Snapshot) 
     }
 }
 
+/// Whether a request for `path` now reaches a backend without a guard that it had to pass before.
 fn is_weaker(before: &Snapshot, after: &Snapshot, host: &HostPattern, path: &str) -> bool {
     let name = host.to_string();
     [SiteKey::Http, SiteKey::Https].into_iter().any(|site| {
-        let routes = route(before, site, &name, path).zip(route(after, site, &name, path));
-        routes.is_some_and(|(old, new)| {
-            new.action.forwards() && old.guard_missing_from(new).is_some()
-        })
+        match (
+            route(before, site, &name, path),
+            route(after, site, &name, path),
+        ) {
+            (Some(old), Some(new)) => {
+                new.action.forwards() && old.guard_missing_from(new).is_some()
+            }
+            _ => false,
+        }
     })
 }
 

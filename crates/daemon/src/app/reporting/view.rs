@@ -5,109 +5,110 @@ use std::sync::Arc;
 use portcullis_admin::monitor::affected::Affected;
 use portcullis_admin::monitor::configuration::Configuration;
 use portcullis_admin::view::View;
-use portcullis_sources::kubernetes;
+use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet};
 
 use crate::app::inputs::config_map;
 use crate::app::{Cluster, Control};
-use crate::supervisor::messages::Status;
 
 impl Control {
-    pub(crate) fn publish_generations(&mut self, status: Status) {
-        if status.generations.len() == 1
-            && let Some(state_dir) = &self.settings.state_dir
-        {
-            // No other generation uses the on-disk cache now.
-            if self.object_cache().is_none() {
-                kubernetes::delete_cache(&config_map::object_cache_folder(state_dir));
-            }
-            if self.manifest_cache().is_none() {
-                kubernetes::delete_cache(
-                    &state_dir.join(crate::app::inputs::start::MANIFEST_CACHE),
-                );
-            }
-        }
-        self.admin.view.send_modify(|view| {
-            let view = Arc::make_mut(view);
-            view.last_restart_error
-                .clone_from(&status.last_restart_error);
-            view.last_crash.clone_from(&status.last_crash);
-            view.supervisor = status.supervisor;
-            view.generations = status.generations.clone();
-        });
-        self.handover.status = status;
-    }
-
+    /// Reports the current diagnostics and status to the log, the API server, the admin port and
+    /// the supervisor.
     pub(crate) fn publish_view(&mut self) {
-        let config_map = config_map::name(&self.settings);
-        let mut others = self.edits.diagnostics(config_map, &self.handover.wanted);
-        let peers = self.workers.untrusted_peers.subscribe();
-        others.extend(
-            self.edits
-                .untrusted_peers(config_map, &peers.borrow(), &self.settings),
-        );
-        others.extend(self.ca.iter().flat_map(|ca| ca.problem().borrow().clone()));
-        others.extend(
-            self.issuers
-                .diagnostics()
-                .into_iter()
-                .map(|it| self.diagnostics.locate(it)),
-        );
-        others.extend(self.sources.diagnostics());
-        others.extend(self.limit_server_outage());
-        others.extend(self.zone_diagnostic());
-        others.extend(self.geo_files.diagnostics());
-        others.extend(self.ports.diagnostics(&self.settings));
-        others.extend(self.udp_ports.diagnostics(&self.settings));
-        others.extend_from_slice(&self.http3.diagnostics);
-        others.extend(
-            self.cluster
-                .iter()
-                .flat_map(|cluster| cluster.outbox.diagnostics()),
-        );
-        if self.diagnostics.set_others(others) {
-            self.admin.affected = Affected::All;
+        let others = self.diagnostics_beside_the_compiler();
+        let reporting = &mut self.reporting;
+        if reporting.diagnostics.set_others(others) {
+            // These do not say which hosts they concern.
+            reporting.admin.affected = Affected::All;
         }
-        self.diagnostics.update(&self.compiled.report);
-        let diagnostics = self.diagnostics.all().clone();
+        reporting.diagnostics.update(&self.config.compiled.report);
+        let diagnostics = reporting.diagnostics.all().clone();
+
         if let Some(Cluster { outbox, .. }) = &self.cluster {
             outbox.diagnosed(&diagnostics);
         }
         if self.handover.serving {
-            let snapshot = self.workers.shared.load();
-            let report = self.compiled.report.clone();
-            let inventory = self.admin.inventory.clone();
-            let configuration = Configuration {
-                last_addresses: Some(self.workers.last_addresses.clone()),
-                providers: Some(self.workers.providers.clone()),
-                limit_sharing: Some(self.limit_sharing.status.clone()),
-                ..Configuration::new(snapshot, report, inventory, diagnostics.clone())
-            };
-            self.admin
-                .monitor
-                .configure(configuration, std::mem::take(&mut self.admin.affected));
+            self.configure_monitor(diagnostics.clone());
         }
-        let view = Arc::new(View {
-            ready: self.workers.is_running() && !self.handover.draining,
-            draining: self.handover.draining,
-            awaits_webhook: *self.webhook.is_starting.borrow(),
+
+        let view = self.view(diagnostics);
+        self.handover.report_waiting(view.unready());
+        self.reporting.admin.view.send_replace(Arc::new(view));
+    }
+
+    fn diagnostics_beside_the_compiler(&self) -> Vec<Diagnostic> {
+        let Self {
+            settings, inputs, ..
+        } = self;
+
+        let config_map = config_map::name(settings);
+        let mut found = inputs
+            .edits
+            .diagnostics(config_map, &self.handover.pending_restart);
+        let peers = self.workers.untrusted_peers.subscribe();
+        found.extend(
+            inputs
+                .edits
+                .untrusted_peers(config_map, &peers.borrow(), settings),
+        );
+
+        if let Some(ca) = &self.certificates.ca {
+            found.extend_from_slice(&ca.problem().borrow());
+        }
+        for diagnostic in self.certificates.issuers.diagnostics() {
+            found.push(self.reporting.diagnostics.locate(diagnostic));
+        }
+
+        found.extend(inputs.sources.diagnostics());
+        found.extend(self.workers.limit_server_outage());
+        found.extend(inputs.zone.diagnostic(settings));
+        found.extend(inputs.geo_files.diagnostics());
+        found.extend(self.ports.diagnostics(settings));
+        if let Some(cluster) = &self.cluster {
+            found.extend(cluster.outbox.diagnostics());
+        }
+        found
+    }
+
+    fn configure_monitor(&mut self, diagnostics: DiagnosticSet) {
+        let admin = &mut self.reporting.admin;
+        let snapshot = self.workers.shared.load();
+        let report = self.config.compiled.report.clone();
+
+        let configuration = Configuration {
+            last_addresses: Some(self.workers.last_addresses.clone()),
+            providers: Some(self.workers.providers.clone()),
+            limit_sharing: Some(self.workers.limit_sharing.status.clone()),
+            ..Configuration::new(snapshot, report, admin.inventory.clone(), diagnostics)
+        };
+        admin
+            .monitor
+            .configure(configuration, std::mem::take(&mut admin.affected));
+    }
+
+    fn view(&self, diagnostics: DiagnosticSet) -> View {
+        let handover = &self.handover;
+
+        View {
+            ready: self.workers.is_running() && !handover.draining,
+            draining: handover.draining,
+            awaits_webhook: *self.ports.webhook.is_starting.borrow(),
+            // Only the watchdog sets this: a loop that gets here is not stalled.
             is_stalled: false,
-            pending_restart: self.handover.wanted.iter().map(Into::into).collect(),
-            changes: self.handover.changes,
-            last_restart_error: self.handover.status.last_restart_error.clone(),
-            last_crash: self.handover.status.last_crash.clone(),
-            supervisor: self.handover.status.supervisor,
-            generations: self.handover.status.generations.clone(),
-            settings: self.edits.status(),
-            started: self.admin.started,
-            pod: self.pod.pod(),
+            pending_restart: handover.pending_restart.iter().map(Into::into).collect(),
+            changes: handover.changes,
+            last_restart_error: handover.status.last_restart_error.clone(),
+            last_crash: handover.status.last_crash.clone(),
+            supervisor: handover.status.supervisor,
+            generations: handover.status.generations.clone(),
+            settings: self.inputs.edits.status(),
+            started: self.reporting.admin.started,
+            pod: self.inputs.pod.pod(),
             diagnostics,
             leader: self
                 .cluster
                 .as_ref()
                 .map(|cluster| cluster.outbox.is_leader()),
-            sources: self.sources.status(self.settings.source.as_str()),
-        });
-        self.handover.report_waiting(view.unready());
-        self.admin.view.send_replace(view);
+            sources: self.inputs.sources.status(self.settings.source.as_str()),
+        }
     }
 }

@@ -34,21 +34,20 @@ impl SourceState {
 
     /// Moves the state out of `batch`.
     pub fn take(&mut self, batch: &mut Batch, now: i64) {
-        batch
-            .ended
-            .iter()
-            .for_each(|name| drop(self.watches.remove(name)));
-        self.watches.extend(
-            batch
-                .states
-                .drain(..)
-                .map(|state| (state.name.clone(), state)),
-        );
+        for name in &batch.ended {
+            self.watches.remove(name);
+        }
+        for state in batch.states.drain(..) {
+            self.watches.insert(state.name.clone(), state);
+        }
+
         if batch.synced && !self.synced {
-            (self.synced, self.since) = (true, now);
+            self.synced = true;
+            self.since = now;
         }
         if let Some(health) = batch.health.take() {
-            (self.health, self.since) = (health, now);
+            self.health = health;
+            self.since = now;
         }
     }
 
@@ -71,6 +70,7 @@ impl SourceState {
                 stale_since: None,
             }];
         }
+
         let status = |watch: &WatchState| SourceStatus {
             name: watch.name.clone(),
             synced: watch.synced,
@@ -92,6 +92,7 @@ fn not_watched(watch: &WatchState) -> Option<Diagnostic> {
     let stale = watch
         .stale_since
         .and_then(|since| OffsetDateTime::from_unix_timestamp(since).ok());
+
     let (severity, reason, message) = match (&watch.last_error, stale) {
         (Some(error), Some(since)) => {
             let since = since.format(&Rfc3339).unwrap_or_default();
@@ -99,6 +100,7 @@ fn not_watched(watch: &WatchState) -> Option<Diagnostic> {
             (Severity::Warning, Reason::StaleObjects, message)
         }
         (Some(error), None) => {
+            // After a first listing, the objects are only outdated. Before it, they are missing.
             let severity = if watch.synced {
                 Severity::Warning
             } else {
@@ -118,5 +120,6 @@ fn not_watched(watch: &WatchState) -> Option<Diagnostic> {
         }
         (None, _) => return None,
     };
+
     Some(Diagnostic::general(severity, "", reason, message))
 }

@@ -15,8 +15,7 @@ use portcullis_telemetry::histogram::{APPLY_BOUNDS, Histogram};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
 
-use super::port_thread::{self, Drained};
-use crate::app::Control;
+use crate::app::ports::port_thread::{self, Drained};
 use crate::app::workers::Workers;
 
 pub(crate) struct AdminPort {
@@ -65,50 +64,34 @@ impl AdminPort {
             let _ = task.await;
         }
     }
-}
 
-impl Control {
-    pub(crate) fn record_generation(&self) {
-        let change =
-            Change::of_generation(self.handover.generation, !self.handover.takes_over, now());
-        self.admin.monitor.record([change]);
-    }
-
-    pub(crate) fn record_settings(&self, changes: &[portcullis_settings::SettingChange]) {
-        self.admin.monitor.record(
+    pub fn record_settings(&self, changes: &[portcullis_settings::SettingChange]) {
+        self.monitor.record(
             changes
                 .iter()
                 .map(|change| Change::of_setting(change, now())),
         );
     }
 
-    pub(crate) fn start_admin(&mut self) -> anyhow::Result<()> {
-        let Some(listeners) = self.admin.listeners.take() else {
+    /// Starts to serve the port, with `registry` as further metrics. Later calls do nothing.
+    pub fn start(&mut self, workers: &Workers, registry: Registry) -> anyhow::Result<()> {
+        let Some(listeners) = self.listeners.take() else {
             return Ok(());
         };
-        let mut registry = Registry::default();
-        self.stapler
-            .metrics
-            .register(registry.sub_registry_with_prefix("portcullis"));
-        self.revocation
-            .metrics
-            .register(registry.sub_registry_with_prefix("portcullis"));
-        if let Some(ca) = &self.ca {
-            // The metric names of Istio's CA, for existing dashboards.
-            ca.metrics().register(&mut registry);
-        }
+
         let state = AdminState {
-            shared: self.workers.shared.clone(),
-            workers: self.workers.stats.clone(),
-            access_logs: Some(self.workers.access_logs.clone()),
-            applied: self.admin.applied.clone(),
+            shared: workers.shared.clone(),
+            workers: workers.stats.clone(),
+            access_logs: Some(workers.access_logs.clone()),
+            applied: self.applied.clone(),
             registry: Some(Arc::new(registry)),
-            monitor: self.admin.monitor.clone(),
-            view: self.admin.view.subscribe(),
+            monitor: self.monitor.clone(),
+            view: self.view.subscribe(),
         };
-        let stop = self.admin.stop.subscribe();
+
+        let stop = self.stop.subscribe();
         let serve = move || portcullis_admin::serve(listeners, Arc::new(state), stop);
-        self.admin.task = Some(port_thread::spawn("admin", serve)?);
+        self.task = Some(port_thread::spawn("admin", serve)?);
         Ok(())
     }
 }

@@ -1,0 +1,74 @@
+//! The objects of the configuration, and what was last compiled from them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use portcullis_base::clock::now;
+use portcullis_compile::{Compiled, backends_of_settings, compile};
+use portcullis_settings::Settings;
+use portcullis_store::annotations::AnnotationOptions;
+use portcullis_store::{Changes, Event, Store};
+
+use super::suspects::Suspects;
+use super::timer::Timer;
+
+/// How often the warnings about removed guards are checked for their end.
+const REMOVED_GUARDS_CHECK: Duration = Duration::from_secs(10);
+
+/// The store, with the result of its last compile.
+pub(crate) struct Config {
+    pub store: Store,
+    pub compiled: Compiled,
+    pub suspects: Suspects,
+    pub removed_guards_timer: Timer,
+}
+
+impl Config {
+    pub fn new(settings: &Settings, compiled: Compiled) -> Self {
+        Self {
+            store: empty_store(settings),
+            compiled,
+            suspects: Suspects::default(),
+            removed_guards_timer: Timer::every(REMOVED_GUARDS_CHECK),
+        }
+    }
+
+    /// Stores `event`. If that crashes, the next generation refuses its object.
+    pub fn apply(&mut self, event: Event) {
+        let _mark = self.suspects.add(&event);
+        self.store.apply(event);
+    }
+
+    /// Returns what has changed since the last call.
+    pub fn take_changes(&mut self, settings: &Arc<Settings>) -> Changes {
+        // Settings refer to objects too, so the store must know them to find what is affected.
+        let backends = backends_of_settings(settings).map(|(_, key)| key);
+        self.store.set_backends_of_settings(backends.collect());
+        self.store.set_header_maps([
+            settings.add_headers.as_ref(),
+            settings.proxy_set_headers.as_ref(),
+        ]);
+        self.store.set_snippet_settings(settings);
+
+        self.store.take_changes()
+    }
+
+    /// Compiles `changes`, and returns the previous result. Returns `None` if that is still current.
+    pub fn compile(&mut self, changes: &Changes, settings: &Arc<Settings>) -> Option<Compiled> {
+        let now = now();
+        if self.compiled.is_current(changes, settings, now) {
+            return None;
+        }
+
+        let next = compile(&self.store, changes, settings, &self.compiled, now);
+        Some(std::mem::replace(&mut self.compiled, next))
+    }
+}
+
+/// A store without objects, which reads annotations as `settings` say.
+pub fn empty_store(settings: &Settings) -> Store {
+    Store::with_annotation_options(AnnotationOptions::new(settings)).with_services(
+        settings.tcp_services_configmap.clone(),
+        settings.udp_services_configmap.clone(),
+    )
+}

@@ -1,0 +1,60 @@
+//! The caches in the state directory, which stand in for a source that fails at a start.
+
+use std::path::{Path, PathBuf};
+
+use portcullis_base::state_files;
+use portcullis_settings::Settings;
+use portcullis_settings::choices::Source;
+use portcullis_sources::kubernetes::delete_cache;
+use rustix::fs::{Access, access};
+
+const OBJECT_CACHE: &str = "objects";
+const MANIFEST_CACHE: &str = "last-good-manifests";
+
+/// Creates the state directory. The gateway also works without one.
+pub(crate) fn create(settings: &Settings) {
+    let Some(folder) = &settings.state_dir else {
+        return;
+    };
+
+    let created = state_files::create_folder(folder);
+    let usable = created.and_then(|()| Ok(access(folder, Access::WRITE_OK | Access::EXEC_OK)?));
+    if let Err(error) = usable {
+        tracing::warn!(state_dir = %folder.display(), %error, "the state directory is not usable");
+    }
+}
+
+/// The state directory, if it keeps copies of files. That of a pod does not, as it is in memory.
+pub(crate) fn for_last_good_files(settings: &Settings) -> Option<&Path> {
+    if !settings.keep_objects || settings.source != Source::Directory {
+        return None;
+    }
+    settings.state_dir.as_deref()
+}
+
+/// The folder of the last good manifests, if they are stored.
+pub(crate) fn manifest_cache(settings: &Settings) -> Option<PathBuf> {
+    Some(for_last_good_files(settings)?.join(MANIFEST_CACHE))
+}
+
+/// The folder of the objects from the API server, if they are stored.
+pub(crate) fn object_cache(settings: &Settings) -> Option<PathBuf> {
+    if !settings.keep_objects || !settings.source.capabilities().api_server {
+        return None;
+    }
+    Some(settings.state_dir.as_ref()?.join(OBJECT_CACHE))
+}
+
+/// Deletes the caches that earlier settings have left.
+pub(crate) fn delete_disabled_caches(settings: &Settings) {
+    let Some(folder) = &settings.state_dir else {
+        return;
+    };
+
+    if object_cache(settings).is_none() {
+        delete_cache(&folder.join(OBJECT_CACHE));
+    }
+    if manifest_cache(settings).is_none() {
+        delete_cache(&folder.join(MANIFEST_CACHE));
+    }
+}

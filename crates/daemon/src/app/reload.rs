@@ -1,0 +1,66 @@
+//! Acts on changed settings, which `portcullis_settings::reload` has classified.
+//!
+//! A dynamic change applies with the next snapshot. For a change that requires a restart, this
+//! generation keeps the old value, and asks the supervisor for a new generation.
+
+use portcullis_base::clock::now;
+use portcullis_settings::field::display;
+use portcullis_settings::reload::{Applied, Reload};
+use portcullis_settings::{Class, SettingChange};
+
+use super::{Control, suspects};
+
+impl Control {
+    pub(super) fn reload(&mut self, reload: Reload) {
+        match reload {
+            Reload::Applied(applied) => self.apply_settings(applied),
+            Reload::Rejected(error) => {
+                // The last good settings stay in use.
+                self.inputs.edits.rejected = Some(error.to_string());
+                self.handover.changes.rejected += 1;
+                self.record_progress();
+                self.publish_view();
+            }
+        }
+    }
+
+    fn apply_settings(&mut self, applied: Applied) {
+        let Applied {
+            settings,
+            changes,
+            pending,
+            notices,
+        } = applied;
+
+        // The changes are counted first, because a new generation continues from these numbers.
+        log_dynamic_changes(&changes);
+        self.reporting.admin.record_settings(&changes);
+        self.handover.changes.add(&changes);
+        self.record_progress();
+        self.inputs.edits.applied(notices, now());
+
+        // The changes that require a restart go to the supervisor.
+        self.handover.send_settings(&settings);
+        self.handover.update_pending(&pending, settings.restart);
+
+        // The dynamic ones go to the background tasks, and with a snapshot to the workers.
+        self.tickets.keys.set_lifetime(settings.ssl_session_timeout);
+        self.certificates.follow_settings(&settings);
+        suspects::exempt_restricting_objects(&settings);
+        self.inputs.followers.update(&settings);
+        self.inputs.read_databases(&settings);
+        self.settings = settings;
+        self.publish();
+    }
+}
+
+/// The other changes are logged as diagnostics, until a new generation has applied them.
+fn log_dynamic_changes(changes: &[SettingChange]) {
+    for change in changes {
+        if change.class == Class::Dynamic {
+            let old = display(&change.old);
+            let new = display(&change.new);
+            tracing::info!(key = change.key, old, new, "setting changed");
+        }
+    }
+}

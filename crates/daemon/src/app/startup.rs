@@ -1,0 +1,355 @@
+//! The start of a generation, in three steps. `new` gets the sockets and the inherited state,
+//! `start_tasks` starts to read the configuration, and `start_serving` starts the workers.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::bail;
+use portcullis_admin::monitor::changes::Change;
+use portcullis_base::clock::now;
+use portcullis_compile::Compiled;
+use portcullis_controller::status::Outbox;
+use portcullis_issuers::acme::Issued;
+use portcullis_proxy::health_checks;
+use portcullis_settings::choices::Source;
+use portcullis_settings::load::{Inputs as SettingsInputs, Loaded};
+use portcullis_settings::reload::{Reload, Reloader};
+use portcullis_snapshot::shared::Shared;
+use portcullis_sources::Batch;
+use portcullis_sources::directory::Directory;
+use portcullis_sources::kubernetes::{CacheOptions, Kubernetes};
+use portcullis_sources::mesh_files::MeshFiles;
+use portcullis_telemetry::logging::Logging;
+use portcullis_telemetry::traces::export::SpanQueue;
+use portcullis_tls::client::MeshTls;
+use portcullis_tls::own_identity::OwnIdentity;
+use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_local;
+
+use super::certificates::Certificates;
+use super::certificates::revocation::RevocationChecks;
+use super::certificates::stapler::Stapler;
+use super::certificates::workload_ca::WorkloadCa;
+use super::config::Config;
+use super::handover::Handover;
+use super::handover::successor_state::SuccessorState;
+use super::inputs::edits::Edits;
+use super::inputs::{Inputs, api_addresses, config_map, state_dir, zone};
+use super::ports::Ports;
+use super::ports::http3::Http3;
+use super::ports::sockets::Sockets;
+use super::ports::tcp_ports::DynamicPorts;
+use super::reporting::Reporting;
+use super::reporting::admin_port::AdminPort;
+use super::reporting::announcement::Announcement;
+use super::session_tickets::SessionTickets;
+use super::workers::Workers;
+use super::{Cluster, Control, watchdog};
+use crate::supervisor::handover_state::HandoverState;
+use crate::supervisor::link::Link;
+use crate::supervisor::messages::Start;
+
+const MAX_QUEUED_BATCHES: usize = 64;
+const MAX_QUEUED_RELOADS: usize = 4;
+
+/// The directory source has no folder to read.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error(
+    "no manifests: name a folder, as in portcullis serve DIR, or use --source kubernetes in a \
+     cluster. For one site without files: portcullis proxy app.localhost 3000"
+)]
+pub struct NoManifests;
+
+/// The control loop's ends of the channels to its background tasks.
+pub(super) struct Tasks {
+    pub batches: mpsc::Receiver<Batch>,
+    pub reloads: mpsc::Receiver<Reload>,
+    pub config_map: config_map::Relay,
+    pub zone: watch::Receiver<zone::Lookup>,
+    /// This is `None` without ACME.
+    pub issued: Option<watch::Receiver<Issued>>,
+    pub spans: Arc<SpanQueue>,
+}
+
+impl Control {
+    pub(super) fn new(
+        settings_inputs: &SettingsInputs,
+        loaded: &Loaded,
+        logging: Logging,
+        link: Rc<Link>,
+        start: &Start,
+    ) -> anyhow::Result<Self> {
+        let settings = Arc::new(loaded.settings.clone());
+
+        // The supervisor owns the sockets, and what the previous generation has left.
+        let sockets = Sockets::from_supervisor(&settings, &link)?;
+        let http3 = Http3::from_supervisor(&settings, &sockets.workers, &link, start)?;
+        let tickets = SessionTickets::new(&settings, start, link.clone())?;
+        let empty = Compiled::empty(&settings, &tickets.keys, now())?;
+        let inherited = SuccessorState::from_predecessor(&link, &settings);
+
+        // The workers get an empty snapshot, which they never serve.
+        let shared = Shared::new(Arc::new(empty.snapshot.clone()));
+        let identity = OwnIdentity::default();
+        let announcement = Announcement::new(&sockets)?;
+        let tcp_ports = DynamicPorts::new(sockets.listeners, sockets.workers.len());
+        let workers = Workers::new(sockets.workers, shared, MeshTls::new(&identity))?;
+        let admin = AdminPort::new(sockets.admin, &workers, now())?;
+
+        let mut edits = Edits::new(now());
+        edits.file = settings_inputs.file.clone().map(Arc::new);
+        edits.notices.clone_from(&loaded.notices);
+        let mut inputs = Inputs::new(&settings, edits, logging);
+        inputs.read_databases(&settings);
+
+        let mut config = Config::new(&settings, empty);
+        inherited.apply_to(&mut config.compiled, &mut config.store);
+
+        let mut stapler = Stapler::new(&settings);
+        stapler.inherit(inherited.withdrawals().collect());
+        let revocation = RevocationChecks::new(&settings, inherited.revocations().collect());
+        let ca = WorkloadCa::new(&settings, sockets.ca, &identity, &inputs.pod);
+
+        Ok(Self {
+            inputs,
+            config,
+            certificates: Certificates::new(&settings, stapler, revocation, ca, identity),
+            tickets,
+            ports: Ports::new(tcp_ports, http3, sockets.webhook),
+            workers,
+            reporting: Reporting::new(admin, announcement),
+            handover: Handover::new(link, start, inherited),
+            cluster: None,
+            settings,
+        })
+    }
+
+    /// Starts everything that the first snapshot depends on.
+    pub(super) async fn start_tasks(
+        &mut self,
+        inputs: SettingsInputs,
+        loaded: Loaded,
+    ) -> anyhow::Result<Tasks> {
+        let spans = self.start_span_export();
+        watchdog::start(self.reporting.admin.view.clone())?;
+        // While another generation serves, that one answers the probes.
+        if !self.handover.takes_over {
+            self.start_admin()?;
+        }
+        self.tickets.send_to_supervisor();
+
+        // All producers of events share one channel to the control loop.
+        let (sender, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
+        self.certificates.stapler.start(sender.clone());
+        self.certificates
+            .revocation
+            .start(&self.settings, sender.clone());
+        self.start_mesh_files(sender.clone());
+        match self.settings.source {
+            Source::Directory => self.watch_folders(sender)?,
+            Source::Kubernetes => self.watch_cluster(sender).await?,
+        }
+
+        // These two use the client of the API server, which the source has created.
+        let zone = self.start_zone_lookup();
+        self.open_issuers().await?;
+
+        let config_map = config_map::Relay::new(inputs.config_map.clone());
+        let reloads = start_reloader(inputs, loaded, &config_map);
+        Ok(Tasks {
+            batches,
+            reloads,
+            config_map,
+            zone,
+            issued: self.certificates.issuers.subscribe(),
+            spans,
+        })
+    }
+
+    /// Starts the workers, after the supervisor has accepted this generation.
+    pub(super) fn start_serving(
+        &mut self,
+        traffic_state: Option<&HandoverState>,
+    ) -> anyhow::Result<()> {
+        if let Some(traffic_state) = traffic_state {
+            self.restore_traffic_state(traffic_state);
+            self.publish();
+        }
+        self.workers.share_limits(&self.config.compiled);
+
+        let _publication = self.reporting.admin.monitor.publishing.start();
+        self.workers
+            .start(std::mem::take(&mut self.ports.http3.sockets))?;
+
+        // These act on the outside world, which a generation that is never accepted must not do.
+        self.certificates.issuers.start();
+        self.start_admin()?;
+        if let Some(ca) = &mut self.certificates.ca {
+            ca.start()?;
+        }
+        if let Some(cluster) = &self.cluster {
+            let settings = self.inputs.followers.settings.subscribe();
+            self.ports
+                .webhook
+                .start(cluster, settings, self.handover.generation);
+        }
+        release_memory();
+
+        self.reporting
+            .announcement
+            .log(&self.config.compiled.snapshot);
+        let change =
+            Change::of_generation(self.handover.generation, !self.handover.takes_over, now());
+        self.reporting.admin.monitor.record([change]);
+        self.handover.report_serving(&self.settings);
+
+        self.change_ports();
+        self.publish_view();
+        Ok(())
+    }
+
+    fn start_span_export(&self) -> Arc<SpanQueue> {
+        let settings = self.inputs.followers.settings.subscribe();
+        let spans = SpanQueue::start(settings, self.inputs.pod.instance().to_owned());
+        for worker in &self.workers.stats {
+            let _ = worker.spans.set(spans.clone());
+        }
+        spans
+    }
+
+    fn start_admin(&mut self) -> anyhow::Result<()> {
+        self.reporting
+            .admin
+            .start(&self.workers, self.certificates.metrics())
+    }
+
+    /// Reads the files once before returning, so that the first handshake can be verified.
+    fn start_mesh_files(&mut self, batches: mpsc::Sender<Batch>) {
+        let mut files = MeshFiles::default();
+        let paths = self.inputs.followers.mesh_paths.subscribe();
+
+        let first = files.scan(&paths.borrow());
+        self.apply_batch(first);
+        spawn_local(files.run(paths, batches));
+    }
+
+    fn watch_folders(&mut self, batches: mpsc::Sender<Batch>) -> anyhow::Result<()> {
+        // At the first start, a missing folder is probably a typo. Later generations continue with
+        // the last good objects.
+        let first = self.settings.manifests.first().ok_or(NoManifests)?;
+        if self.handover.generation == 1 && !first.try_exists().unwrap_or(true) {
+            bail!(
+                "manifests: {} does not exist: create it or correct the path",
+                first.display()
+            );
+        }
+
+        let mut roots = self.settings.manifests.clone();
+        if let Some(ca) = &self.certificates.ca {
+            roots.extend(ca.source_folders());
+        }
+        let source = Directory {
+            roots,
+            pem_namespace: self.settings.pem_namespace.clone(),
+        };
+
+        let last_good = self.handover.successor_state.manifests();
+        let cache = state_dir::manifest_cache(&self.settings);
+        let task = spawn_local(source.run(last_good, cache, batches));
+        self.inputs.source_task = Some(task.abort_handle());
+
+        // Manifests do not contain the readiness of endpoints.
+        spawn_local(health_checks::run(self.workers.shared.clone()));
+        Ok(())
+    }
+
+    async fn watch_cluster(&mut self, batches: mpsc::Sender<Batch>) -> anyhow::Result<()> {
+        let api = portcullis_kube::connect(self.settings.kubeconfig.as_deref()).await?;
+        self.workers.api_server = Some(Arc::new(api_addresses::configured(&api)));
+
+        let outbox = Outbox::start(
+            api.client().clone(),
+            self.settings.clone(),
+            &self.inputs.pod,
+        );
+        self.cluster = Some(Cluster {
+            api: api.clone(),
+            outbox,
+        });
+
+        // Cached objects must not replace those of a generation that still serves.
+        let restore = !self.handover.takes_over;
+        let cache = state_dir::object_cache(&self.settings);
+        let source = Kubernetes {
+            api,
+            cache_options: cache.map(|folder| CacheOptions { folder, restore }),
+            settings: self.inputs.followers.settings.subscribe(),
+        };
+        self.inputs.source_task = Some(spawn_local(source.run(batches)).abort_handle());
+        Ok(())
+    }
+
+    fn start_zone_lookup(&self) -> watch::Receiver<zone::Lookup> {
+        let api = self.cluster.as_ref().map(|cluster| &cluster.api);
+        let settings = self.inputs.followers.settings.subscribe();
+        self.inputs.zone.start(api, self.inputs.pod.pod(), settings)
+    }
+
+    async fn open_issuers(&mut self) -> anyhow::Result<()> {
+        let api = self.cluster.as_ref().map(|cluster| &cluster.api);
+        let checks = self.certificates.revocation.updates.clone();
+        let issuers = &mut self.certificates.issuers;
+        issuers
+            .open(
+                &self.settings,
+                api,
+                &self.inputs.pod,
+                checks,
+                &mut self.config,
+            )
+            .await;
+
+        // The generation that serves now may still have the certificates that this one cannot read.
+        if self.handover.takes_over
+            && let Some(error) = issuers.storage_error()
+        {
+            bail!("ACME: {error}");
+        }
+        Ok(())
+    }
+}
+
+/// Starts the task that reads the settings again when their file or ConfigMap changes.
+fn start_reloader(
+    inputs: SettingsInputs,
+    loaded: Loaded,
+    relay: &config_map::Relay,
+) -> mpsc::Receiver<Reload> {
+    // After a crash, the settings in use include the ConfigMap, although this generation has not
+    // read it yet. A reload without it would revert them.
+    let awaits_config_map =
+        config_map::name(&loaded.settings).is_some() && inputs.config_map.is_none();
+
+    let (sender, reloads) = mpsc::channel(MAX_QUEUED_RELOADS);
+    let mut config_map = relay.subscribe();
+    let reloader = Reloader::new(inputs, loaded);
+    spawn_local(async move {
+        if awaits_config_map && config_map.changed().await.is_err() {
+            return;
+        }
+        reloader.run(config_map, sender).await;
+    });
+    reloads
+}
+
+/// Returns the temporary memory of the start to the kernel. The first compile has ended by now; the
+/// later passes follow the monitor's first survey and the second scan of the folders.
+fn release_memory() {
+    spawn_local(async {
+        for seconds in [0, 1, 10] {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            tokio::task::spawn_blocking(portcullis_net::memory::release_free_pages);
+        }
+    });
+}

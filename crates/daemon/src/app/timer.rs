@@ -1,0 +1,27 @@
+//! A repeating timer for the control loop.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+
+/// Unlike the `Interval` of tokio, it can be created before the runtime runs.
+pub(crate) struct Timer {
+    interval: Duration,
+    due: Instant,
+}
+
+impl Timer {
+    /// The first tick is after one `interval`.
+    pub fn every(interval: Duration) -> Self {
+        Self {
+            interval,
+            due: Instant::now() + interval,
+        }
+    }
+
+    /// Waits for the next tick. It is safe to cancel.
+    pub async fn tick(&mut self) {
+        sleep_until(self.due).await;
+        self.due = Instant::now() + self.interval;
+    }
+}
