@@ -17,6 +17,7 @@ use tempfile::TempDir;
 const PREFIX: &str = "portcullis-running-";
 const RECORD: &str = "gateway.json";
 
+/// The record of a running gateway, which is stored in its folder.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Gateway {
     /// `proxy` or `demo`.
@@ -63,6 +64,7 @@ impl Registry {
             .tempdir_in(&self.state_dir)?;
         let lock = File::open(folder.path())?;
         let _ = lock.lock();
+
         let gateway = Gateway {
             command: command.into(),
             admin_port,
@@ -89,7 +91,7 @@ pub fn default_state_dir() -> Option<PathBuf> {
     state_files::folder(variable.as_deref().map(Path::new)).ok()
 }
 
-/// With their folders, the newest first.
+/// The gateways that run in this network namespace, with their folders, the newest first.
 pub fn list(state_dir: &Path) -> Vec<(PathBuf, Gateway)> {
     let read = |folder: PathBuf| {
         let gateway: Gateway = serde_json::from_slice(&fs::read(folder.join(RECORD)).ok()?).ok()?;
@@ -100,11 +102,11 @@ pub fn list(state_dir: &Path) -> Vec<(PathBuf, Gateway)> {
     all
 }
 
-/// Those that only this user can access.
+/// The folders of gateways that only this user can access.
 fn own_folders(state_dir: &Path) -> impl Iterator<Item = PathBuf> {
     let is_own = |entry: &fs::DirEntry| {
-        let is_private = |it: fs::Metadata| {
-            it.is_dir() && it.uid() == geteuid().as_raw() && it.mode() & 0o077 == 0
+        let is_private = |folder: fs::Metadata| {
+            folder.is_dir() && folder.uid() == geteuid().as_raw() && folder.mode() & 0o077 == 0
         };
         entry
             .file_name()
@@ -113,6 +115,7 @@ fn own_folders(state_dir: &Path) -> impl Iterator<Item = PathBuf> {
             && entry.metadata().is_ok_and(is_private)
             && entry.path().join(RECORD).exists()
     };
+
     fs::read_dir(state_dir)
         .into_iter()
         .flatten()

@@ -85,6 +85,7 @@ pub fn run(
         socket_activation::take_sockets().context("cannot use the sockets from systemd")?;
     let (image, path) =
         Image::own().context("cannot open the executable of this process in /proc")?;
+
     let runtime = runtime::local()?;
     let exit = runtime.block_on(async move {
         let (sender, events) = mpsc::unbounded_channel();
@@ -112,6 +113,7 @@ pub fn run(
         };
         supervisor.run(events).await
     })?;
+
     Ok(match exit {
         Exit::Stopped => ExitCode::SUCCESS,
         Exit::Failed(code) => ExitCode::from(code.max(1)),
@@ -299,6 +301,7 @@ impl Supervisor {
         if self.lifecycle.is_stopping() {
             return self.sockets.close();
         }
+
         let needs = |number: &u64| {
             matches!(
                 self.lifecycle.state(*number),
@@ -325,6 +328,7 @@ impl Supervisor {
                 waiting_for: generation.waiting_for.clone(),
             })
         });
+
         let status = Status {
             supervisor: std::process::id(),
             generations: generations.collect(),
@@ -334,6 +338,7 @@ impl Supervisor {
         if status == self.status {
             return;
         }
+
         for (number, generation) in &self.generations {
             if self.lifecycle.serves(*number) {
                 generation.send(&ToGeneration::Status(status.clone()));

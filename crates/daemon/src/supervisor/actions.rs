@@ -17,6 +17,7 @@ use super::retry::RestartRetry;
 const KILL_GRACE: Duration = Duration::from_secs(10);
 
 impl Supervisor {
+    /// Executes `actions` and those that follow from them. Returns how to exit, if it is time to.
     pub(super) fn act(&mut self, actions: Vec<Action>) -> Option<Exit> {
         let mut todo = std::collections::VecDeque::from(actions);
         while let Some(action) = todo.pop_front() {
@@ -61,6 +62,8 @@ impl Supervisor {
         let (ours, theirs) = Channel::pair()?;
         let published = self.published();
         let progress = SharedProgress::new()?;
+
+        // Only a candidate tries a new program. A crashed generation gets the one that worked.
         let mut image = &self.image;
         if role == Role::Candidate {
             self.systemd.reloading();
@@ -71,19 +74,29 @@ impl Supervisor {
         if role == Role::Candidate {
             generation.deadline = Some(Instant::now() + self.last_good.settings.restart_timeout);
         }
-        let start = Start {
+
+        let last_settings = self
+            .last_good
+            .is_reported
+            .then(|| self.last_good.settings.clone());
+        let mut start = Start {
             generation: number,
             takes_over: role == Role::Candidate,
-            settings: (role == Role::Replacement && self.last_good.is_reported)
-                .then(|| self.last_good.settings.clone()),
-            in_force: (role == Role::Candidate && self.last_good.is_reported)
-                .then(|| self.last_good.settings.clone()),
+            settings: None,
+            in_force: None,
             tickets: self.last_good.tickets.clone(),
             revision: published.revision,
             changes: published.changes,
             has_quic: true,
             refusals: self.refusals(),
         };
+        match role {
+            Role::First => {}
+            Role::Candidate => start.in_force = last_settings,
+            // An invalid settings file must not turn a crash into an outage.
+            Role::Replacement => start.settings = last_settings,
+        }
+
         match generation.start(start, self.last_good.certificates.as_ref()) {
             // If it has exited already, its exit code says why.
             Ok(()) | Err(ChannelError::Closed) => Ok(generation),
@@ -109,32 +122,35 @@ impl Supervisor {
     fn refusals(&self) -> Option<Vec<Refusal>> {
         let mut refusals = self.last_good.refusals.clone()?;
         for (number, generation) in &self.generations {
-            let marks = generation
-                .marks
-                .iter()
-                .filter(|_| self.lifecycle.state(*number) != Some(GenerationState::Draining));
-            crash_marks::merge(
-                &mut refusals,
-                marks.flat_map(|marks| marks.refusals(crash_marks::Exit::Intended)),
-            );
+            // A draining generation no longer follows the objects, so its refusals are outdated.
+            if self.lifecycle.state(*number) != Some(GenerationState::Draining)
+                && let Some(marks) = &generation.marks
+            {
+                crash_marks::merge(&mut refusals, marks.refusals(crash_marks::Exit::Intended));
+            }
         }
         Some(refusals)
     }
 
     fn serve(&mut self, number: u64) {
-        // The generation has them now, and ends those of changed objects.
-        self.last_good.refusals.iter_mut().for_each(Vec::clear);
+        // The generation owns the refusals now, and ends those of changed objects.
+        if let Some(refusals) = &mut self.last_good.refusals {
+            refusals.clear();
+        }
+
         // The supervisor must not upgrade itself before this generation accepts connections.
         self.is_outdated = false;
         if let Some(image) = self.next_image.take(number) {
             self.image = image;
         }
+
         // The generation needs the status for its first request to the admin port.
         self.status = Status::default();
         self.send_status();
         if let Some(generation) = self.generations.get(&number) {
             generation.send_with(&ToGeneration::Serve, self.last_good.traffic_state.as_ref());
         }
+
         self.retry = RestartRetry::default();
         self.remember_state(number);
     }
@@ -153,12 +169,13 @@ impl Supervisor {
     }
 
     fn drain(&mut self, number: u64) {
-        // First, so that the draining generation is the last process to close these sockets.
+        // This comes first, so that the draining generation is the last to close these sockets.
         self.close_unused();
         let closing = self.closing();
         let Some(generation) = self.generations.get_mut(&number) else {
             return;
         };
+
         let settings = generation
             .settings
             .as_ref()

@@ -42,6 +42,7 @@ const CONTROL: usize = rustix::cmsg_space!(ScmRights(MAX_DESCRIPTORS + 1));
 #[derive(Debug)]
 pub struct Channel(OwnedFd);
 
+/// A message, with the file descriptors that were attached to it.
 #[derive(Debug)]
 pub struct Received<M> {
     pub message: M,
@@ -139,10 +140,12 @@ impl AsyncChannel {
         send(self.0.as_fd(), message, descriptors)
     }
 
-    /// Cancel-safe.
+    /// Waits for a message. It is safe to cancel.
     pub async fn receive<M: DeserializeOwned>(&self) -> Result<Received<M>, ChannelError> {
         loop {
             self.0.readable().await?;
+
+            // tokio must see `WouldBlock` to wait again, but cannot pass on our type of error.
             let mut result = Ok(None);
             let done = self.0.try_io(Interest::READABLE, || {
                 result = try_receive(self.0.as_fd());
@@ -151,6 +154,7 @@ impl AsyncChannel {
                     _ => Ok(()),
                 }
             });
+
             match (done, result?) {
                 (Ok(()), Some(received)) => return Ok(received),
                 (Err(error), _) if error.kind() != io::ErrorKind::WouldBlock => {
@@ -171,9 +175,11 @@ fn send(
     if bytes.len() > MAX_MESSAGE_SIZE || descriptors.len() > MAX_DESCRIPTORS {
         return Err(ChannelError::TooLarge);
     }
+
     if bytes.len() <= MAX_INLINE_SIZE {
         return send_bytes(channel, &bytes, descriptors);
     }
+
     let memory = memory::holding("portcullis-message", &bytes)?;
     let descriptors: Vec<_> = [memory.as_fd()]
         .into_iter()
@@ -226,12 +232,15 @@ fn try_receive<M: DeserializeOwned>(
         Err(Errno::CONNRESET) => return Err(ChannelError::Closed),
         Err(error) => return Err(ChannelError::Io(error.into())),
     };
+
+    // Descriptors are taken before any check, so that an error closes them.
     let mut descriptors = Vec::new();
     for message in control.drain() {
         if let RecvAncillaryMessage::ScmRights(rights) = message {
             descriptors.extend(rights);
         }
     }
+
     // Messages are never empty, so this means that the other end is closed.
     if received.bytes == 0 {
         return Err(ChannelError::Closed);
@@ -242,6 +251,7 @@ fn try_receive<M: DeserializeOwned>(
     {
         return Err(ChannelError::TooLarge);
     }
+
     bytes.truncate(received.bytes);
     if *bytes == IN_MEMORY && !descriptors.is_empty() {
         let memory = File::from(descriptors.remove(0));
@@ -250,6 +260,7 @@ fn try_receive<M: DeserializeOwned>(
         }
         bytes = memory::contents(&memory)?;
     }
+
     let message = serde_json::from_slice(&bytes);
     Ok(Some(Received {
         message: message.map_err(|error| malformed(&error))?,

@@ -27,13 +27,17 @@ impl Supervisor {
             .unwrap_or_else(|| Instant::now() + LONG)
     }
 
+    /// Handles all timers that have expired.
     pub(super) fn time_out(&mut self) -> Vec<Action> {
         let now = Instant::now();
         let mut actions = Vec::new();
+
         if self.kill_at.take_if(|at| *at <= now).is_some() {
             tracing::info!("closing the remaining connections");
+            // This is the second stop, which kills the generations.
             return self.lifecycle.stop();
         }
+
         if self.replace_at.take_if(|at| *at <= now).is_some() {
             actions.extend(self.lifecycle.replace());
         }
@@ -44,10 +48,12 @@ impl Supervisor {
             tracing::info!("changed settings still require a restart: trying again");
             actions.extend(self.lifecycle.restart());
         }
+
         for (number, generation) in &mut self.generations {
             if generation.deadline.take_if(|at| *at <= now).is_none() {
                 continue;
             }
+
             match self.lifecycle.state(*number) {
                 Some(GenerationState::Starting) => {
                     let limit = self.last_good.settings.restart_timeout.as_secs_f32();
@@ -61,9 +67,11 @@ impl Supervisor {
                     self.retry.failed(now);
                     actions.extend(self.lifecycle.timed_out(*number, reason));
                 }
+                // The time for draining is over.
                 _ => generation.kill(),
             }
         }
+
         actions
     }
 }

@@ -8,7 +8,7 @@ use rustix::process::{WaitOptions, wait};
 use tokio::time::Instant;
 
 use super::Supervisor;
-use super::generation::GenerationEvent;
+use super::generation::{Generation, GenerationEvent};
 use super::handover_state::HandoverState;
 use super::image::NextImage;
 use super::lifecycle::Action;
@@ -37,6 +37,7 @@ impl Supervisor {
                 ended.push(*number);
             }
         }
+
         ended
             .into_iter()
             .flat_map(|number| self.remove_exited(number))
@@ -54,6 +55,7 @@ impl Supervisor {
                 return self.remove_exited(number);
             }
         };
+
         match message {
             FromGeneration::Listen { listeners } => self.provide_sockets(number, listeners),
             FromGeneration::ListenQuic { address, sockets } => {
@@ -112,15 +114,20 @@ impl Supervisor {
             }
             FromGeneration::Unknown => {}
         }
+
         Vec::new()
     }
 
     /// The generation can serve: its ports start to listen.
     fn ready(&mut self, number: u64) -> Vec<Action> {
         let is_starting = self.lifecycle.state(number) == Some(GenerationState::Starting);
-        let Some(generation) = self.generations.get_mut(&number).filter(|_| is_starting) else {
+        if !is_starting {
+            return Vec::new();
+        }
+        let Some(generation) = self.generations.get_mut(&number) else {
             return Vec::new();
         };
+
         if let Err(error) = self.sockets.listen(&generation.listeners) {
             // The generation exits with this reason.
             generation.send(&ToGeneration::Refused {
@@ -128,30 +135,40 @@ impl Supervisor {
             });
             return Vec::new();
         }
-        (generation.deadline, generation.waiting_for) = (None, None);
+
+        generation.deadline = None;
+        generation.waiting_for = None;
         if !self.lifecycle.is_serving() {
             return self.lifecycle.ready(number, Clock::now());
         }
+
+        // The successor first needs the current traffic state. The serving generation sends that
+        // in reply to a status, so `send_status` must repeat the last one.
         self.successor = Some((number, Instant::now() + TRAFFIC_STATE_TIMEOUT));
-        // Makes `send_status` send it again. While a generation starts, the reply is the current traffic state.
         self.status = Status::default();
         Vec::new()
     }
 
+    /// Lets the generation serve that has waited for the traffic state.
     pub(super) fn promote_successor(&mut self) -> Vec<Action> {
-        self.successor.take().map_or_else(Vec::new, |(number, _)| {
-            self.lifecycle.ready(number, Clock::now())
-        })
+        match self.successor.take() {
+            Some((number, _)) => self.lifecycle.ready(number, Clock::now()),
+            None => Vec::new(),
+        }
     }
 
+    /// Starts a generation for the settings in `keys`, which the serving one cannot apply.
     fn restart_required(&mut self, number: u64, keys: &[String]) -> Vec<Action> {
         if !self.lifecycle.serves(number) {
             return Vec::new();
         }
+
         self.retry = RestartRetry::default();
         if self.last_good.settings.restart != RestartMode::Automatic {
             return Vec::new();
         }
+
+        // Without keys, the operator has reverted the change.
         if keys.is_empty() {
             return match self.next_image {
                 NextImage::None => self.lifecycle.cancel_restart(),
@@ -159,6 +176,7 @@ impl Supervisor {
                 NextImage::Waiting(_) | NextImage::Trying(..) => self.lifecycle.restart(),
             };
         }
+
         self.retry = RestartRetry::wanted();
         tracing::info!(
             settings = keys.join(", "),
@@ -167,15 +185,17 @@ impl Supervisor {
         self.lifecycle.restart()
     }
 
+    /// Replaces the sockets of a generation by `listeners`, or tells it why that is not possible.
     fn provide_sockets(&mut self, number: u64, listeners: Vec<SocketRequest>) {
-        let opened = if self.lifecycle.is_stopping() {
+        if self.lifecycle.is_stopping() {
             return;
-        } else {
-            self.sockets.open(&listeners)
-        };
+        }
+
+        let opened = self.sockets.open(&listeners);
         let Some(generation) = self.generations.get_mut(&number) else {
             return;
         };
+
         let refusal = match opened {
             Ok(()) => {
                 let sockets = listeners
@@ -188,6 +208,7 @@ impl Supervisor {
             }
             Err(error) => Some(error.to_string()),
         };
+
         match refusal {
             Some(reason) => generation.send(&ToGeneration::Refused { reason }),
             None => {
@@ -197,6 +218,8 @@ impl Supervisor {
                 generation.listeners = listeners;
             }
         }
+
+        // This also closes what a refused request has opened.
         self.close_unused();
     }
 
@@ -209,27 +232,16 @@ impl Supervisor {
         else {
             return Vec::new();
         };
+
         let state = self.lifecycle.state(number);
         self.last_good.published = self.published();
-        if let Some(mut generation) = self.generations.remove(&number)
-            && let Some(marks) = generation.marks.take()
-        {
-            let is_active = matches!(
-                state,
-                Some(GenerationState::Starting | GenerationState::Serving)
-            );
-            let refusals = marks.settle(if is_active {
-                generation.exit_kind()
-            } else {
-                crash_marks::Exit::Intended
-            });
-            if state != Some(GenerationState::Draining) {
-                crash_marks::merge(self.last_good.refusals.get_or_insert_default(), refusals);
-            }
+        if let Some(generation) = self.generations.remove(&number) {
+            self.collect_refusals(generation, state);
         }
         self.quic_sockets.release(number);
         self.next_image.take(number);
         let actions = self.lifecycle.ended(number, &ended, Clock::now());
+
         match state {
             Some(GenerationState::Serving) => {
                 tracing::error!(reason = ended.reason, "a generation crashed");
@@ -239,19 +251,38 @@ impl Supervisor {
                 });
             }
             Some(GenerationState::Starting) => {
-                // One log line for each problem.
-                ended
-                    .reason
-                    .lines()
-                    .for_each(|line| tracing::error!("not started: {line}"));
+                for problem in ended.reason.lines() {
+                    tracing::error!("not started: {problem}");
+                }
             }
             Some(GenerationState::Draining) => tracing::info!(generation = number, "drained"),
             None => {}
         }
+
         if state == Some(GenerationState::Starting) && self.lifecycle.is_serving() {
             self.retry.failed(Instant::now());
         }
         self.close_unused();
         actions
+    }
+
+    /// Reads from the marks of a generation that has exited in `state` which objects the next one
+    /// must refuse.
+    fn collect_refusals(&mut self, mut generation: Generation, state: Option<GenerationState>) {
+        let Some(marks) = generation.marks.take() else {
+            return;
+        };
+
+        // No object is to blame if the supervisor has ended the generation.
+        let exit = match state {
+            Some(GenerationState::Starting | GenerationState::Serving) => generation.exit_kind(),
+            Some(GenerationState::Draining) | None => crash_marks::Exit::Intended,
+        };
+        let refusals = marks.settle(exit);
+
+        // The successor of a draining generation has newer refusals.
+        if state != Some(GenerationState::Draining) {
+            crash_marks::merge(self.last_good.refusals.get_or_insert_default(), refusals);
+        }
     }
 }

@@ -17,6 +17,7 @@ use super::messages::{FromGeneration, SocketRequest, Start, ToGeneration};
 use super::progress::SharedProgress;
 use super::quic_sockets::Lease;
 
+/// What the supervisor knows about one of its child processes.
 #[derive(Debug)]
 pub struct Generation {
     pub pid: u32,
@@ -47,7 +48,7 @@ pub struct Generation {
 /// An event that the supervisor receives from a generation.
 #[derive(Debug)]
 pub enum GenerationEvent {
-    /// With the file descriptors that were attached.
+    /// A message, with the file descriptors that were attached to it.
     Message(FromGeneration, Vec<OwnedFd>),
     /// The channel is closed.
     Closed,
@@ -64,6 +65,7 @@ impl Generation {
     ) -> std::io::Result<Self> {
         let channel = Rc::new(channel.into_async()?);
         tokio::task::spawn_local(receive_all(number, channel.clone(), events));
+
         Ok(Self {
             pid,
             channel,
@@ -135,33 +137,26 @@ impl Generation {
 
     /// Replies to [`FromGeneration::ListenQuic`].
     pub fn send_quic_sockets(&self, lease: std::io::Result<Lease<'_>>) {
-        let sent = lease.and_then(
-            |Lease {
-                 first,
-                 sockets,
-                 secret,
-             }| {
-                for (chunk, first) in sockets
-                    .chunks(MAX_DESCRIPTORS)
-                    .zip((first..).step_by(MAX_DESCRIPTORS))
-                {
-                    let descriptors: Vec<_> = chunk.iter().map(AsFd::as_fd).collect();
-                    let message = ToGeneration::QuicSockets {
-                        first,
-                        secret: secret.clone(),
-                    };
-                    self.channel
-                        .send(&message, &descriptors)
-                        .map_err(std::io::Error::other)?;
-                }
-                Ok(())
-            },
-        );
-        if let Err(error) = sent {
+        if let Err(error) = lease.and_then(|lease| self.send_lease(&lease)) {
             self.send(&ToGeneration::Refused {
                 reason: error.to_string(),
             });
         }
+    }
+
+    fn send_lease(&self, lease: &Lease<'_>) -> std::io::Result<()> {
+        let first_numbers = (lease.first..).step_by(MAX_DESCRIPTORS);
+        for (chunk, first) in lease.sockets.chunks(MAX_DESCRIPTORS).zip(first_numbers) {
+            let descriptors: Vec<_> = chunk.iter().map(AsFd::as_fd).collect();
+            let message = ToGeneration::QuicSockets {
+                first,
+                secret: lease.secret.clone(),
+            };
+            self.channel
+                .send(&message, &descriptors)
+                .map_err(std::io::Error::other)?;
+        }
+        Ok(())
     }
 
     pub fn kill(&self) {
@@ -186,7 +181,12 @@ impl Generation {
 
     /// Why the generation ended, once its process has exited and all its messages are read.
     pub fn ended(&self, number: u64) -> Option<Ended> {
-        let exit = self.exit.filter(|_| self.channel_closed)?;
+        // Its last message can contain the reason.
+        if !self.channel_closed {
+            return None;
+        }
+
+        let exit = self.exit?;
         let code = exit
             .exit_status()
             .map(|code| u8::try_from(code).unwrap_or(1));
@@ -196,6 +196,7 @@ impl Generation {
             (None, None, Some(signal)) => format!("killed by signal {signal}"),
             (None, None, None) => "exited".into(),
         };
+
         Some(Ended {
             reason: format!("generation {number}: {how}"),
             code,
@@ -217,6 +218,7 @@ async fn receive_all(
                 continue;
             }
         };
+
         let end = matches!(event, GenerationEvent::Closed);
         if events.send((number, event)).is_err() || end {
             return;

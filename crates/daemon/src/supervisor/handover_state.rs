@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::memory;
 
-/// `Debug` does not print the contents.
+/// Serialized state in anonymous memory. `Debug` does not print it, because it can contain keys.
 #[derive(Debug)]
 pub struct HandoverState(File);
 

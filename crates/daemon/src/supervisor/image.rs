@@ -12,6 +12,7 @@ use std::process::{Command, Stdio};
 
 use super::channel::Channel;
 
+/// An open executable.
 #[derive(Debug)]
 pub struct Image(File);
 

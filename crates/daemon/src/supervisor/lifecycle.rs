@@ -13,7 +13,7 @@ use portcullis_telemetry::generations::GenerationState;
 
 /// After serving for this long, a crash does not count as repeated.
 const STABLE: Duration = Duration::from_secs(10);
-/// From the second crash in a row on.
+/// The delay before a replacement, from the second crash in a row on.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 /// All generations that have not exited.
@@ -59,6 +59,7 @@ pub enum Role {
     Replacement,
 }
 
+/// What the supervisor must do. A number is that of a generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Start(u64, Role),
@@ -72,6 +73,7 @@ pub enum Action {
     Exit(Exit),
 }
 
+/// Why the supervisor exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// Shutdown was requested.
@@ -80,6 +82,7 @@ pub enum Exit {
     Failed(u8),
 }
 
+/// How the process of a generation has exited.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ended {
     pub reason: String,
@@ -127,6 +130,7 @@ impl Lifecycle {
             self.restart_requested = true;
             return Vec::new();
         }
+
         let mut actions = self.abandon(Role::Candidate);
         actions.push(self.start_next(Role::Candidate));
         actions
@@ -146,10 +150,12 @@ impl Lifecycle {
         self.restart_error = Some(reason.to_owned());
     }
 
+    /// The generation has published its first snapshot, and may serve now.
     pub fn ready(&mut self, number: u64, now: Instant) -> Vec<Action> {
         let Some(State::Starting(role)) = self.generations.get(&number).copied() else {
             return Vec::new();
         };
+
         self.order += 1;
         self.generations.insert(
             number,
@@ -159,6 +165,7 @@ impl Lifecycle {
             },
         );
         self.crash = None;
+
         let mut actions = vec![Action::Serve(number)];
         let restart_requested = std::mem::take(&mut self.restart_requested);
         if role == Role::Candidate {
@@ -177,12 +184,14 @@ impl Lifecycle {
         else {
             return Vec::new();
         };
-        let generations = self.generations.iter_mut();
-        let before = generations
-            .filter(|(_, state)| matches!(state, State::Serving { order, .. } if *order < last));
-        before
-            .map(|(number, state)| drain(*number, state))
-            .collect()
+
+        let mut actions = Vec::new();
+        for (number, state) in &mut self.generations {
+            if matches!(state, State::Serving { order, .. } if *order < last) {
+                actions.push(drain(*number, state));
+            }
+        }
+        actions
     }
 
     /// The candidate was not ready in time. Generations that take over from no other one have no time limit.
@@ -201,7 +210,10 @@ impl Lifecycle {
         if self.stopping {
             return self.exit_when_empty();
         }
+
         match state {
+            // An exit code means an error that the operator must correct. After a signal, the next
+            // generation may get further, because it refuses the object that caused the crash.
             Some(State::Starting(Role::First)) => match ended.code {
                 Some(code) => vec![Action::Exit(Exit::Failed(code))],
                 None => self.crashed(ended),
@@ -237,6 +249,7 @@ impl Lifecycle {
     /// Shuts down: open connections may finish. A second call kills the generations.
     pub fn stop(&mut self) -> Vec<Action> {
         let again = std::mem::replace(&mut self.stopping, true);
+
         let mut actions = Vec::new();
         for (number, state) in &mut self.generations {
             match state {
@@ -248,6 +261,7 @@ impl Lifecycle {
                 }
             }
         }
+
         actions.extend(self.exit_when_empty());
         actions
     }
@@ -308,17 +322,16 @@ impl Lifecycle {
         Action::Start(self.last, role)
     }
 
+    /// Kills the generations that are starting in `role`.
     fn abandon(&mut self, role: Role) -> Vec<Action> {
-        let starting = self
-            .generations
-            .iter_mut()
-            .filter(|(_, state)| **state == State::Starting(role));
-        starting
-            .map(|(number, state)| {
+        let mut actions = Vec::new();
+        for (number, state) in &mut self.generations {
+            if *state == State::Starting(role) {
                 *state = State::Abandoned;
-                Action::Kill(*number)
-            })
-            .collect()
+                actions.push(Action::Kill(*number));
+            }
+        }
+        actions
     }
 
     fn crashed(&mut self, ended: &Ended) -> Vec<Action> {
@@ -328,6 +341,7 @@ impl Lifecycle {
             n => BACKOFF.delay(n - 1),
         };
         self.crashes = self.crashes.saturating_add(1);
+
         let mut actions = vec![Action::ReplaceIn(delay)];
         if std::mem::take(&mut self.restart_requested) {
             actions.extend(self.restart());

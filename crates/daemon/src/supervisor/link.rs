@@ -14,6 +14,7 @@ use super::handover_state::HandoverState;
 use super::messages::{FromGeneration, SocketRequest, Start, ToGeneration};
 use super::progress::{Progress, SharedProgress};
 
+/// The generation's end of the channel, with what the start message brought.
 #[derive(Debug)]
 pub struct Link {
     channel: Channel,
@@ -22,6 +23,7 @@ pub struct Link {
     state: Option<HandoverState>,
 }
 
+/// Why a request to the supervisor failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
     #[error("this command is internal: run portcullis serve instead")]
@@ -41,11 +43,13 @@ impl Link {
         if !matches!(socket_type(&stdin), Ok(SocketType::SEQPACKET)) {
             return Err(LinkError::NoSupervisor);
         }
+
         let end = stdin
             .as_fd()
             .try_clone_to_owned()
             .map_err(ChannelError::Io)?;
         let channel = Channel::new(end);
+
         let Received {
             message,
             descriptors,
@@ -53,6 +57,8 @@ impl Link {
         let ToGeneration::Start(start) = message else {
             return Err(LinkError::Unexpected);
         };
+
+        // The order of the descriptors is part of the protocol.
         let mut descriptors = descriptors.into_iter();
         let progress = descriptors.next().map(SharedProgress::from);
         let state = descriptors.next().map(HandoverState::from);
@@ -78,10 +84,12 @@ impl Link {
             },
             &[],
         )?;
+
         loop {
             let (ToGeneration::Sockets { listener, more }, descriptors) = self.reply()? else {
                 return Err(LinkError::Unexpected);
             };
+
             let place = listeners
                 .iter()
                 .zip(&mut sockets)
@@ -107,6 +115,7 @@ impl Link {
             },
             &[],
         )?;
+
         let mut sockets = Vec::new();
         while sockets.len() < count.into() {
             let (ToGeneration::QuicSockets { first, secret }, descriptors) = self.reply()? else {
@@ -158,8 +167,10 @@ impl Link {
     /// whether it was sent.
     pub fn send_state(&self, message: &FromGeneration, state: &impl AsFd) -> bool {
         let sent = self.channel.send(message, &[state.as_fd()]);
-        sent.inspect_err(|error| tracing::debug!(%error, "cannot send state to the supervisor"))
-            .is_ok()
+        if let Err(error) = &sent {
+            tracing::debug!(%error, "cannot send state to the supervisor");
+        }
+        sent.is_ok()
     }
 
     /// Records the published snapshot and changes, from which the next generation continues to count.
@@ -177,6 +188,7 @@ impl Link {
     }
 }
 
+/// Receives the supervisor's messages without blocking the control loop.
 #[derive(Debug)]
 pub struct Messages(AsyncChannel);
 

@@ -8,7 +8,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
 use portcullis_base::clock::now;
@@ -20,6 +20,7 @@ use super::memory;
 
 const FOLDER: &str = "crash-marks";
 
+/// The open file with the crash marks of a generation.
 #[derive(Debug)]
 pub struct MarksFile(File);
 
@@ -27,33 +28,44 @@ impl MarksFile {
     /// Installs the marks of this process. Without `inherited` refusals, they come from the files of earlier processes.
     pub fn install(state_dir: Option<&Path>, inherited: Option<&[Refusal]>) -> io::Result<Self> {
         let folder = state_dir.map(|state_dir| state_dir.join(FOLDER));
-        let files = folder
-            .iter()
-            .flat_map(fs::read_dir)
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path());
-        let unlocked = |path: &Path| File::open(path).ok().filter(|file| file.try_lock().is_ok());
-        let left: Vec<_> = files
-            .filter_map(|path| Some((Self(unlocked(&path)?), path)))
-            .collect();
+        let abandoned = folder
+            .as_deref()
+            .map(Self::abandoned_in)
+            .unwrap_or_default();
+
+        // A file that no supervisor has settled is from a process that was killed with it.
         let mut refusals = inherited.unwrap_or_default().to_vec();
-        for (file, _) in left.iter().filter(|_| inherited.is_none()) {
-            crash_marks::merge(&mut refusals, file.refusals(Exit::Killed));
-        }
-        let map = |file: File| Ok::<_, io::Error>((zeroed_words(&file)?, file));
-        let (words, file) = match folder.map(|folder| create_in(&folder).and_then(map)) {
-            Some(Ok(mapped)) => mapped,
-            failed => {
-                if let Some(Err(error)) = failed {
-                    tracing::warn!(%error, "cannot keep crash marks in the state directory");
-                }
-                map(memory::holding("portcullis-crash-marks", &[])?)?
+        if inherited.is_none() {
+            for (file, _) in &abandoned {
+                crash_marks::merge(&mut refusals, file.refusals(Exit::Killed));
             }
-        };
+        }
+
+        let (words, file) = create_mapped(folder.as_deref())?;
         crash_marks::install(words, refusals);
-        left.iter().for_each(|(_, path)| _ = fs::remove_file(path));
+
+        // The new file has the refusals now, so a crash from here on loses none.
+        for (_, path) in &abandoned {
+            let _ = fs::remove_file(path);
+        }
         Ok(Self(file))
+    }
+
+    /// Opens and locks the files in `folder` that no running process holds.
+    fn abandoned_in(folder: &Path) -> Vec<(Self, PathBuf)> {
+        let Ok(entries) = fs::read_dir(folder) else {
+            return Vec::new();
+        };
+
+        let mut abandoned = Vec::new();
+        for path in entries.flatten().map(|entry| entry.path()) {
+            if let Ok(file) = File::open(&path)
+                && file.try_lock().is_ok()
+            {
+                abandoned.push((Self(file), path));
+            }
+        }
+        abandoned
     }
 
     fn read(&self) -> Option<[AtomicU64; WORDS]> {
@@ -82,6 +94,18 @@ impl MarksFile {
     }
 }
 
+/// Maps a new file in `folder` into memory. If that fails, the marks only outlive this process.
+fn create_mapped(folder: Option<&Path>) -> io::Result<(&'static [AtomicU64; WORDS], File)> {
+    let map = |file: File| Ok((zeroed_words(&file)?, file));
+
+    if let Some(folder) = folder {
+        match create_in(folder).and_then(map) {
+            Ok(mapped) => return Ok(mapped),
+            Err(error) => tracing::warn!(%error, "cannot keep crash marks in the state directory"),
+        }
+    }
+    map(memory::holding("portcullis-crash-marks", &[])?)
+}
 fn create_in(folder: &Path) -> io::Result<File> {
     state_files::create_folder(folder)?;
     let file = File::create_new(folder.join(format!("{:016x}", RandomState::new().hash_one(()))))?;

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 /// read requires a new number.
 pub const SUPERVISOR_FORMAT: u32 = 1;
 
+/// A message from a generation to the supervisor.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "says", rename_all = "kebab-case")]
 pub enum FromGeneration {
@@ -59,6 +60,7 @@ pub enum FromGeneration {
     Unknown,
 }
 
+/// A message from the supervisor to a generation.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "says", rename_all = "kebab-case")]
 pub enum ToGeneration {
@@ -111,6 +113,7 @@ pub struct Start {
     pub refusals: Option<Vec<Refusal>>,
 }
 
+/// A listener that a generation wants sockets for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SocketRequest {
     /// The setting with the port.
@@ -124,6 +127,7 @@ pub struct SocketRequest {
     pub is_shared: bool,
 }
 
+/// The purpose of a port, named after its setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Port {

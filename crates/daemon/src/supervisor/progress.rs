@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::memory;
 
+/// The anonymous memory that holds a [`Progress`].
 #[derive(Debug)]
 pub struct SharedProgress(File);
 
@@ -29,7 +30,7 @@ const SIZE: usize = 32;
 /// Size in the first version, which had no count of rejected changes.
 const MIN_SIZE: usize = 24;
 /// How often to read again while the value keeps changing.
-const LOOKS: usize = 8;
+const MAX_READS: usize = 8;
 
 impl SharedProgress {
     pub fn new() -> io::Result<Self> {
@@ -53,7 +54,7 @@ impl SharedProgress {
     pub fn read(&self) -> io::Result<Progress> {
         let mut last = self.read_once()?;
         // A read can overlap a write: repeat it until two reads are equal.
-        for _ in 1..LOOKS {
+        for _ in 1..MAX_READS {
             let again = self.read_once()?;
             if again == last {
                 break;

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::descriptors::{Incoming, Outgoing, Slot};
 use super::sockets::overlap;
 
+/// The `SO_REUSEPORT` group of each address that serves HTTP/3.
 #[derive(Debug, Default)]
 pub struct QuicSockets {
     groups: BTreeMap<SocketAddr, Group>,
@@ -24,15 +25,16 @@ pub struct SavedQuicSockets(BTreeMap<SocketAddr, Group<Slot>>);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Group<Socket = UdpSocket> {
-    /// By number. Sockets are reused, and only closed all at once.
+    /// The index of a socket is its number. Sockets are reused, and only closed all at once.
     sockets: Vec<Socket>,
-    /// By generation.
+    /// The numbers of the sockets of each generation.
     leases: BTreeMap<u64, Range<u16>>,
     /// The first socket of the generation that served last, even if it has crashed. `None` if that has none here.
     accepting: Option<u16>,
     secret: GroupSecret,
 }
 
+/// The sockets of one generation at one address.
 pub struct Lease<'a> {
     /// Number of the first socket.
     pub first: u16,
@@ -41,20 +43,24 @@ pub struct Lease<'a> {
 }
 
 impl QuicSockets {
+    /// Reserves `count` sockets with consecutive numbers, and opens those that the group lacks.
     pub fn lease(
         &mut self,
         generation: u64,
         address: SocketAddr,
         count: u16,
     ) -> io::Result<Lease<'_>> {
+        // With `SO_REUSEPORT`, binding alone would not notice another program on the port.
         if !self.groups.keys().any(|ours| overlap(*ours, address)) {
             steering::check_unused(address)?;
         }
+
         let group = match self.groups.remove(&address) {
             Some(group) => group,
             None => Group::open(address)?,
         };
         let group = self.groups.entry(address).or_insert(group);
+
         let numbers = group
             .find_free(count)
             .ok_or_else(|| io::Error::other("too many sockets"))?;
@@ -62,6 +68,7 @@ impl QuicSockets {
             group.sockets.push(steering::join(address)?);
         }
         group.leases.insert(generation, numbers.clone());
+
         let sockets = &group.sockets[numbers.start.into()..numbers.end.into()];
         Ok(Lease {
             first: numbers.start,
@@ -108,26 +115,14 @@ impl QuicSockets {
 
     pub fn restore(saved: SavedQuicSockets, descriptors: &mut Incoming) -> io::Result<Self> {
         let mut groups = BTreeMap::new();
-        for (
-            address,
-            Group {
-                sockets,
-                leases,
-                accepting,
-                secret,
-            },
-        ) in saved.0
-        {
-            let sockets = descriptors.take_all(sockets)?;
-            groups.insert(
-                address,
-                Group {
-                    sockets,
-                    leases,
-                    accepting,
-                    secret,
-                },
-            );
+        for (address, group) in saved.0 {
+            let restored = Group {
+                sockets: descriptors.take_all(group.sockets)?,
+                leases: group.leases,
+                accepting: group.accepting,
+                secret: group.secret,
+            };
+            groups.insert(address, restored);
         }
         Ok(Self { groups })
     }

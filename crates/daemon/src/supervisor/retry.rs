@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(300));
 
+/// When to try a failed restart again. The default schedules nothing.
 #[derive(Debug, Default)]
 pub struct RestartRetry {
     wanted: bool,

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::descriptors::{Incoming, Outgoing, Slot};
 use super::messages::{Port, SocketRequest};
 
+/// All TCP sockets that the supervisor keeps open.
 #[derive(Debug, Default)]
 pub struct Sockets {
     groups: Vec<Group>,
@@ -43,6 +44,7 @@ pub struct SavedSockets {
     activated: Vec<(String, Slot)>,
 }
 
+/// A port that cannot be opened. Its message says what to do about it.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address} ({}): {source}{}", port.as_str(), advice(*port, address, source))]
 pub struct OpenError {
@@ -57,6 +59,7 @@ fn advice(port: Port, address: &SocketAddr, error: &std::io::Error) -> String {
         Port::HttpPort | Port::HttpsPort | Port::AdminPort => format!(" with --{}", port.as_str()),
         _ => String::new(),
     };
+
     match error.kind() {
         ErrorKind::PermissionDenied if number < 1024 => format!(
             "; ports below 1024 require the capability CAP_NET_BIND_SERVICE: grant it (sudo setcap \
@@ -104,10 +107,11 @@ impl Sockets {
         &self,
         wanted: impl IntoIterator<Item = &'a SocketRequest>,
     ) -> Result<(), OpenError> {
-        wanted.into_iter().try_for_each(|listener| {
+        for listener in wanted {
             self.listen_one(listener)
-                .map_err(|source| OpenError::new(listener, source))
-        })
+                .map_err(|source| OpenError::new(listener, source))?;
+        }
+        Ok(())
     }
 
     /// The sockets of `listener`: at least one, but possibly more or fewer than requested.
@@ -128,6 +132,7 @@ impl Sockets {
             let Some(most) = wanted.max() else {
                 return false;
             };
+
             // Sockets that have listened may have queued connections.
             let used = group
                 .sockets
@@ -150,16 +155,11 @@ impl Sockets {
             groups: Vec::new(),
             activated: Vec::new(),
         };
-        for Group {
-            port,
-            address,
-            sockets,
-        } in &self.groups
-        {
+        for group in &self.groups {
             saved.groups.push(Group {
-                port: *port,
-                address: *address,
-                sockets: descriptors.add_all(sockets),
+                port: group.port,
+                address: group.address,
+                sockets: descriptors.add_all(&group.sockets),
             });
         }
         for ActivatedSocket { name, socket } in &self.activated {
@@ -172,16 +172,11 @@ impl Sockets {
 
     pub fn restore(saved: SavedSockets, descriptors: &mut Incoming) -> std::io::Result<Self> {
         let mut restored = Self::default();
-        for Group {
-            port,
-            address,
-            sockets,
-        } in saved.groups
-        {
+        for group in saved.groups {
             restored.groups.push(Group {
-                port,
-                address,
-                sockets: descriptors.take_all(sockets)?,
+                port: group.port,
+                address: group.address,
+                sockets: descriptors.take_all(group.sockets)?,
             });
         }
         for (name, slot) in saved.activated {
@@ -197,21 +192,26 @@ impl Sockets {
         if let Some(group) = self.groups.iter_mut().find(|group| group.is(wanted)) {
             return group.grow(wanted.sockets);
         }
+
+        // Sockets from systemd take the place of our own.
         let (activated, others): (Vec<_>, _) = self
             .activated
             .drain(..)
             .partition(|activated| is_for(activated, wanted));
         self.activated = others;
+
         let sockets = if !activated.is_empty() {
             activated
                 .into_iter()
                 .map(|activated| activated.socket)
                 .collect()
         } else if wanted.is_shared || self.listens_beside(wanted.address) {
+            // Unlike `bind`, this accepts that something already listens on the port.
             reserve(wanted.address, wanted.sockets)?
         } else {
             bind(wanted.address, wanted.sockets)?
         };
+
         self.groups.push(Group {
             port: wanted.port,
             address: wanted.address,
@@ -227,6 +227,7 @@ impl Sockets {
         if socket_acceptconn(first)? {
             return Ok(());
         }
+
         if wanted.is_shared || self.listens_beside(first.local_addr()?) {
             start(first)
         } else {
