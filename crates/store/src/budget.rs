@@ -191,11 +191,11 @@ impl Store {
         }
 
         let cost = new.measure();
-
         if let Err(refusal) = cost.check_object() {
             self.close(&new);
             self.set_refusal(&key, Some(refusal));
         } else if self.ledger.needs_room(&key, cost) {
+            // Room is given out by age at the end of the batch, not in the order of events.
             self.ledger.wait(new, cost);
         } else {
             self.admit(new, cost);

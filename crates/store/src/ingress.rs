@@ -10,7 +10,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostPattern, shared_name};
 
 use super::objects::{self, Ingress, IngressPath, IngressRule, Kind, PathType};
-use crate::annotations::{self, AnnotationOptions, author_limits};
+use crate::annotations::{self, AnnotationOptions, author_limits, misplaced};
 use crate::guard_annotations;
 use crate::routes::effects::{Effects, HostEffects};
 use crate::routes::references::{Reference, Use};
@@ -40,7 +40,8 @@ pub fn translate(ingress: &Ingress, options: &AnnotationOptions) -> RouteSet {
     translate_with(ingress, options, &[])
 }
 
-/// `shared` are the variables that snippets outside the Ingress assign for it.
+/// Translates an Ingress: its annotations, its rules, `spec.tls`, and then the problems of the
+/// result. `shared` are the variables that snippets outside the Ingress assign for it.
 pub(crate) fn translate_with(
     ingress: &Ingress,
     options: &AnnotationOptions,
@@ -48,27 +49,16 @@ pub(crate) fn translate_with(
 ) -> RouteSet {
     let metadata = &ingress.metadata;
     let object = ObjectRef::new(Kind::Ingress, &metadata.name);
+    let forbidden = forbidden(ingress, &object, options);
 
     // Of an Ingress that the operator's limits forbid, only some annotations are read.
-    let forbidden = forbidden(ingress, &object, options);
-    let remaining = forbidden
-        .as_ref()
-        .map(|_| author_limits::remaining(&metadata.annotations));
-    let annotations::ReadAnnotations {
-        stated,
-        mut references,
-        mut diagnostics,
-        own,
-    } = annotations::read(
-        &object,
-        remaining.as_ref().unwrap_or(&metadata.annotations),
-        options,
-        shared,
-    );
-    diagnostics.extend(annotations::misplaced::among_labels(
-        &object,
-        &metadata.labels,
-    ));
+    let readable = match forbidden {
+        Some(_) => &author_limits::remaining(&metadata.annotations),
+        None => &metadata.annotations,
+    };
+    let read = annotations::read(&object, readable, options, shared);
+    let mut diagnostics = read.diagnostics;
+    diagnostics.extend(misplaced::among_labels(&object, &metadata.labels));
 
     let mut written = group_by_host(ingress);
     if options.limits.forbids_catch_all {
@@ -80,7 +70,7 @@ pub(crate) fn translate_with(
         }
     }
 
-    let (role, mut effects, host_effects) = stated.finish(&written.keys().collect::<Vec<_>>());
+    let (role, mut effects, host_effects) = read.stated.finish(&written.keys().collect::<Vec<_>>());
     if let Some(fallback) = &effects.backend.fallback {
         effects.errors.is_own_backend = has_backend(ingress, fallback);
     }
@@ -107,6 +97,7 @@ pub(crate) fn translate_with(
         .iter()
         .map(|entry| binding(entry, &metadata.name))
         .collect();
+    let mut references = read.references;
     references.extend(certificate_references(&tls));
     references.sort();
     references.dedup();
@@ -128,7 +119,7 @@ pub(crate) fn translate_with(
         tls,
         references: references.into(),
         diagnostics: Box::default(),
-        own_annotations: own.into(),
+        own_annotations: read.own.into(),
         patterns: Default::default(),
     };
 

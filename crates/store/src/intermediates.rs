@@ -60,6 +60,7 @@ impl Intermediates {
             pool.known.remove(0);
         }
         pool.known.push(certificate);
+        debug_assert!(pool.known.len() <= MAX_KNOWN);
     }
 
     /// Adds the CA certificates of a chain to the pool, and records the issuers that it lacks.

@@ -195,7 +195,7 @@ impl Store {
         Some(set)
     }
 
-    /// The variables among `foreign` that a snippet assigns. The snippet of `except` does not count.
+    /// The variables among `foreign` that a snippet assigns, other than the one of `except`.
     fn variables_for(
         &self,
         ingress: &Ingress,

@@ -220,6 +220,8 @@ impl Cluster {
         health: Box<[Arc<EndpointHealth>]>,
         unavailable: Option<&'static str>,
     ) -> Self {
+        debug_assert_eq!(endpoints.len(), health.len());
+
         let is_named = matches!(&*endpoints, [only] if matches!(**only, Endpoint::Name { .. }));
         Self {
             key,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use portcullis_base::names::object::ObjectName;
 
-/// The guards and defaults that a route inherits. `P` is the route policy, which contains this type.
+/// The guards and defaults that a route inherits. `P` is the route policy, which contains them.
 #[derive(Debug, PartialEq)]
 pub struct FromGateway<P> {
     pub gateway: ObjectName,

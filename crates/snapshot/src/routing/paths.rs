@@ -62,7 +62,7 @@ pub struct PathMap<T> {
     /// Regular expressions in order of precedence.
     patterns: Box<[Expression]>,
     texts: Texts,
-    /// The paths that an expression must not match, by the index of its route. Empty for most hosts.
+    /// The paths that an expression must not match, by the index of its route. Usually empty.
     reserved: Box<[Option<Arc<PathMap<()>>>]>,
 }
 

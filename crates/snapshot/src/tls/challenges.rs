@@ -55,7 +55,7 @@ impl Challenges {
                     tls: ChallengeTls::new(&host, text).ok(),
                 },
             };
-            // To validate an IP address, the CA sends its reverse name as SNI (RFC 8738, section 6).
+            // For an IP address, the CA sends its reverse name as SNI (RFC 8738, section 6).
             if let Some(name) = reverse_name(&host) {
                 new.pending.insert(name, challenge.clone());
             }

@@ -145,6 +145,8 @@ impl Snapshot {
             .ok_or(HandshakeError::NoTrust)?;
         let keys = hello.keys(policy);
 
+        // A listener without a Secret of its own can use a file or an issued certificate, but
+        // never the Secret of an Ingress, which belongs to a namespace.
         let mut default = false;
         let mut certificate = if listener.inherits_certificates(sni) {
             let common = sni.and_then(|name| self.common_certificates(name));

@@ -185,6 +185,8 @@ pub(super) fn both_routes(new: &GatewayRoute, old: &GatewayRoute) -> GatewayRout
 
 /// Returns `new` with the host-wide protection of `old` added. Both must be closed forms.
 fn with_host_effects_of(new: &RouteSet, old: &RouteSet) -> RouteSet {
+    debug_assert!(new.is_refused() && old.is_refused());
+
     let own = &*new.host_effects;
     let earlier = &*old.host_effects;
     let client_certificates = match own.client_certificates.secret {

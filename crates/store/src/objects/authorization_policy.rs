@@ -211,7 +211,7 @@ impl Decode for AuthorizationPolicy {
         }
 
         let dry_run = is_dry_run(object, diagnostics);
-        // Without its invalid parts, a rule could match more or less than was meant, so none is kept.
+        // Without its invalid parts, a rule could match other requests than meant, so none is kept.
         let refused = diagnostics.is_refused();
         if refused {
             rules.clear();

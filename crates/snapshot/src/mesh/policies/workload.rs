@@ -221,7 +221,7 @@ impl WorkloadPolicies {
             return Decision::refused(Reason::Denied, Some(&policy.name));
         }
 
-        // Only PeerAuthentications can be missing here. At their strictest they require an identity.
+        // Only a PeerAuthentication can be missing here, which at most requires an identity.
         if connection.principal.is_none()
             && let Some(key) = self.dangling.first()
         {

@@ -179,6 +179,7 @@ fn resolve(path: &str) -> Result<String, PathError> {
     if ends_in_slash {
         out.push('/');
     }
+    debug_assert!(out.starts_with('/'));
     Ok(out)
 }
 
