@@ -33,7 +33,7 @@ const FAILURES: u32 = 3;
 /// Timeout of a check.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay that combines several snapshots.
-const SETTLE: Duration = Duration::from_secs(1);
+const DEBOUNCE: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent checks.
 const MAX_CHECKS: usize = 64;
 
@@ -55,7 +55,8 @@ enum CheckError {
     Timeout,
 }
 
-struct Checked {
+/// An endpoint with its check, and the state that the results update.
+struct CheckTarget {
     cluster: Arc<Cluster>,
     endpoint: Arc<Endpoint>,
     health: Arc<EndpointHealth>,
@@ -64,17 +65,30 @@ struct Checked {
 
 /// Shared by all checks.
 struct Checker {
-    places: Semaphore,
+    permits: Semaphore,
     resolver: Resolver,
 }
 
 /// Stops the checks on drop.
-struct Running {
-    checked: Rc<Checked>,
+struct RunningCheck {
+    target: Rc<CheckTarget>,
     task: AbortHandle,
 }
 
-impl Drop for Running {
+impl RunningCheck {
+    fn start(target: Rc<CheckTarget>, checker: Rc<Checker>) -> Self {
+        let task = match target.cluster.name() {
+            Some(_) => spawn_local(target.clone().watch_name(checker)),
+            None => spawn_local(target.clone().watch(checker)),
+        };
+        Self {
+            target,
+            task: task.abort_handle(),
+        }
+    }
+}
+
+impl Drop for RunningCheck {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -84,62 +98,52 @@ impl Drop for Running {
 pub async fn run(shared: Shared) {
     let mut published = shared.published();
     let checker = Rc::new(Checker {
-        places: Semaphore::new(MAX_CHECKS),
+        permits: Semaphore::new(MAX_CHECKS),
         resolver: Resolver::default(),
     });
     let mut running = HashMap::new();
     loop {
-        running = follow(shared.load().clusters.0.values(), running, &checker);
+        running = update_checks(shared.load().clusters.0.values(), running, &checker);
         if published.changed().await.is_err() {
             return;
         }
-        sleep(SETTLE).await;
+        sleep(DEBOUNCE).await;
     }
 }
 
 /// Starts and stops checks, which the address of their health identifies. Unchanged ones continue.
-fn follow<'a>(
+fn update_checks<'a>(
     clusters: impl IntoIterator<Item = &'a Arc<Cluster>>,
-    mut running: HashMap<usize, Running>,
+    mut running: HashMap<usize, RunningCheck>,
     checker: &Rc<Checker>,
-) -> HashMap<usize, Running> {
+) -> HashMap<usize, RunningCheck> {
     let mut wanted = HashMap::new();
-    for checked in clusters.into_iter().flat_map(checked).map(Rc::new) {
-        let identity = Arc::as_ptr(&checked.health).addr();
-        let goes_on = running
+    for target in clusters.into_iter().flat_map(targets_of).map(Rc::new) {
+        let identity = Arc::as_ptr(&target.health).addr();
+        // The addresses of a name get the options of the cluster that resolves it.
+        let unchanged = running
             .remove(&identity)
-            .filter(|Running { checked: old, .. }| {
-                // The addresses of a name get the options of the cluster that resolves it.
-                old.check == checked.check && old.cluster.balancing == checked.cluster.balancing
+            .filter(|RunningCheck { target: old, .. }| {
+                old.check == target.check && old.cluster.balancing == target.cluster.balancing
             });
-        let start = || {
-            let own = checked.clone();
-            let checker = checker.clone();
-            let task = match checked.cluster.name() {
-                Some(_) => spawn_local(own.watch_name(checker)),
-                None => spawn_local(own.watch(checker)),
-            };
-            Running {
-                checked,
-                task: task.abort_handle(),
-            }
-        };
-        wanted.insert(identity, goes_on.unwrap_or_else(start));
+        let task = unchanged.unwrap_or_else(|| RunningCheck::start(target, checker.clone()));
+        wanted.insert(identity, task);
     }
-    for Running { checked, .. } in running.values() {
-        // Without checks, the endpoint could not recover.
-        checked.health.check_passed();
-        if checked.cluster.name().is_some() {
-            let addresses = checked.cluster.live();
-            (0..)
-                .map_while(|at| addresses.health(at))
-                .for_each(|health| _ = health.check_passed());
+
+    // The remaining checks stop. Their endpoints count as healthy, because they could not recover.
+    for RunningCheck { target, .. } in running.values() {
+        target.health.check_passed();
+        if target.cluster.name().is_some() {
+            let addresses = target.cluster.live();
+            for health in (0..).map_while(|at| addresses.health(at)) {
+                health.check_passed();
+            }
         }
     }
     wanted
 }
 
-fn checked(cluster: &Arc<Cluster>) -> impl Iterator<Item = Checked> {
+fn targets_of(cluster: &Arc<Cluster>) -> impl Iterator<Item = CheckTarget> {
     let endpoints = cluster.check.iter().flat_map(|check| {
         cluster
             .endpoints
@@ -148,7 +152,7 @@ fn checked(cluster: &Arc<Cluster>) -> impl Iterator<Item = Checked> {
             .map(move |(at, endpoint)| (check, at, endpoint))
     });
     endpoints.filter_map(|(check, at, endpoint)| {
-        Some(Checked {
+        Some(CheckTarget {
             cluster: cluster.clone(),
             endpoint: endpoint.clone(),
             health: cluster.health(at)?.clone(),
@@ -157,7 +161,8 @@ fn checked(cluster: &Arc<Cluster>) -> impl Iterator<Item = Checked> {
     })
 }
 
-impl Checked {
+impl CheckTarget {
+    /// Resolves the name at each interval, and keeps a check running for each of its addresses.
     async fn watch_name(self: Rc<Self>, checker: Rc<Checker>) {
         let mut running = HashMap::new();
         loop {
@@ -170,31 +175,33 @@ impl Checked {
                 Ok(_) => self.passed(),
                 Err(error) => self.failed(&CheckError::Name(error.clone())),
             }
-            running = follow(&addresses, running, &checker);
+            running = update_checks(&addresses, running, &checker);
             sleep(self.check.interval).await;
         }
     }
 
     async fn watch(self: Rc<Self>, checker: Rc<Checker>) {
         // Spreads the checks of endpoints that start together.
-        sleep(self.check.interval.min(SETTLE).mul_f64(fastrand::f64())).await;
-        let mut failed = 0;
+        sleep(self.check.interval.min(DEBOUNCE).mul_f64(fastrand::f64())).await;
+
+        let mut failures = 0;
         loop {
             let outcome = {
                 // The semaphore is never closed.
-                let _place = checker.places.acquire().await;
+                let _permit = checker.permits.acquire().await;
                 timeout(TIMEOUT, self.check())
                     .await
                     .unwrap_or(Err(CheckError::Timeout))
             };
+
             match outcome {
                 Ok(()) => {
-                    failed = 0;
+                    failures = 0;
                     self.passed();
                 }
                 Err(error) => {
-                    failed += 1;
-                    if failed >= FAILURES {
+                    failures += 1;
+                    if failures >= FAILURES {
                         self.failed(&error);
                     }
                 }
@@ -225,10 +232,12 @@ impl Checked {
                 http_exchange::status(connect_unix(path).await?, self.request("localhost")?).await?
             }
             other => {
-                self.over_tcp(TcpStream::connect(&*Vec::from_iter(other.addresses())).await?)
-                    .await?
+                let addresses = Vec::from_iter(other.addresses());
+                let tcp = TcpStream::connect(&*addresses).await?;
+                self.over_tcp(tcp).await?
             }
         };
+
         if status.is_success() || status.is_redirection() {
             Ok(())
         } else {

@@ -67,19 +67,25 @@ struct RecordedRelay<'a> {
     relay: Relay<ClientStream, BackendStream>,
     record: &'a mut Record,
     /// Length of the PROXY protocol header.
-    added: u64,
+    header_length: u64,
     started: Instant,
 }
 
 impl Drop for RecordedRelay<'_> {
     fn drop(&mut self) {
         let (received, sent) = self.relay.passed();
+        let mut unsent = if sent > UNTRACKED {
+            self.relay.a.unsent()
+        } else {
+            0
+        };
         // A few bytes may be the FIN or the overhead of TLS.
-        let unsent = (sent > UNTRACKED)
-            .then(|| self.relay.a.unsent())
-            .filter(|unsent| *unsent >= MIN_PROGRESS);
-        self.record.received = received.saturating_sub(self.added);
-        self.record.sent = sent.saturating_sub(unsent.unwrap_or(0));
+        if unsent < MIN_PROGRESS {
+            unsent = 0;
+        }
+
+        self.record.received = received.saturating_sub(self.header_length);
+        self.record.sent = sent.saturating_sub(unsent);
         self.record.upstream = Some(self.started.elapsed());
     }
 }
@@ -99,6 +105,8 @@ async fn relay(
         client: None,
         connection: None,
     });
+
+    // The guard ends the connection, or the attempt to open it, if a new policy denies it.
     let admit = |endpoint: &Endpoint| admit(worker, &guard, target.cluster, false, endpoint);
     let retries = pipeline.settings().retries;
     let connected = {
@@ -117,30 +125,34 @@ async fn relay(
         .await
     };
     record.set_authorization(&guard);
+
     let backend = match connected {
         Ok(backend) => backend,
         Err(error) => {
             tracing::debug!(client = %client.address, %error, "connection not relayed");
             let counted = HostError::new(error.cause(), Some(error.status()));
             record.count_error(counted.with_client(client.address.ip()));
-            return refuse(record, error.status(), error.reason.name(), stats);
+            refuse(record, error.status(), error.reason.name(), stats);
+            return;
         }
     };
     record.status = StatusCode::OK;
     stats.opened.add_one();
     let _open = stats.open.count();
 
+    // The backend first receives the PROXY protocol header, then what was read from the client.
     let started = Instant::now();
     let header = target
         .proxy_header
         .and_then(|version| Some(client.proxied()?.header(version)));
     let header = header.unwrap_or_default();
-    let added = header.len() as u64;
+    let header_length = header.len() as u64;
     let first = if header.is_empty() {
         client.sent
     } else {
         [header, client.sent].concat()
     };
+
     let idle = worker.settings().proxy_stream_timeout;
     let relay = Relay::new(
         (client.stream, first),
@@ -148,12 +160,13 @@ async fn relay(
         &worker.deadlines,
         idle,
     );
-    let RecordedRelay { relay, record, .. } = &mut RecordedRelay {
+    let mut recorded = RecordedRelay {
         relay,
         record,
-        added,
+        header_length,
         started,
     };
+    let RecordedRelay { relay, record, .. } = &mut recorded;
     let ended = poll_fn(|cx| match guard.poll_denied(cx) {
         Poll::Ready(()) => Poll::Ready(Err("policy_changed")),
         Poll::Pending => relay.poll(cx).map_err(|error| match error.kind() {
@@ -162,6 +175,7 @@ async fn relay(
         }),
     })
     .await;
+
     if let Err(reason) = ended {
         record.set_reason(reason);
         // Reset both sides, so that neither takes the data for complete.

@@ -21,13 +21,15 @@ use self::node::Address;
 use crate::exchange::limiter::Limiter;
 use crate::exchange::limiter::pending::Batch;
 
-/// Between two batches.
+/// The pause between two batches.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Between two attempts to connect, and between two checks of the server while there is nothing to count.
+/// The pause between two attempts to connect, and between two checks of the server while there is
+/// nothing to count.
 const LONG_PAUSE: Duration = Duration::from_secs(1);
 /// Longest delay of the exit by the last batch.
 const LAST_BATCH: Duration = Duration::from_secs(1);
 
+/// Whether the last exchange with the server succeeded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Health {
     /// There is no server, or no result yet.
@@ -41,17 +43,18 @@ pub enum Health {
     },
 }
 
-/// The counters have a request once for each of its shared limits.
+/// The state of the exchange. A request counts once for each of its shared limits.
 #[derive(Default)]
 pub struct SharingStatus {
     pub health: watch::Sender<Health>,
     pub shared: Counter,
-    /// The exchange of their batch failed.
+    /// Requests in batches whose exchange failed.
     pub failed: Counter,
-    /// Their batch was full.
+    /// Requests that were left out because their batch was full.
     pub overflow: Counter,
 }
 
+/// The control loop's handle to the thread that shares the counts.
 #[derive(Default)]
 pub struct LimitSharing {
     pub status: Arc<SharingStatus>,
@@ -73,6 +76,7 @@ impl LimitSharing {
         if *self.server.borrow() != *server {
             self.server.send_replace(server.clone());
         }
+
         if self.thread.is_none() && *server != ConfiguredServer::None {
             let task = Task {
                 limiter: limiter.clone(),
@@ -81,6 +85,7 @@ impl LimitSharing {
             };
             self.thread = Some(task.start()?);
         }
+
         limiter
             .pending
             .set_enabled(matches!(server, ConfiguredServer::Usable(_)));
@@ -139,7 +144,7 @@ impl Task {
         }
     }
 
-    /// Returns when the configuration changes or ends.
+    /// Sends batches to `server` until the configuration changes or ends.
     async fn follow(&mut self, server: &Arc<LimitServer>) -> Result<(), watch::error::RecvError> {
         let mut connection = None;
         let mut peers = Vec::new();
@@ -153,12 +158,14 @@ impl Task {
                 connection = self.send(server, connection, &mut peers, &batch).await;
                 checked = Instant::now();
             }
+
             let pause = if connection.is_some() {
                 PAUSE
             } else {
                 LONG_PAUSE
             };
             if let Ok(changed) = timeout(pause, self.servers.changed()).await {
+                // This server still receives what was counted during the pause.
                 if connection.is_some() {
                     self.send(server, connection, &mut peers, &self.limiter.pending.take())
                         .await;
@@ -188,6 +195,7 @@ impl Task {
         let result = timeout(server.timeout, exchange)
             .await
             .unwrap_or(Err(ServerError::Timeout));
+
         self.status.overflow.add(batch.overflow);
         match &result {
             Ok(_) => {

@@ -4,6 +4,7 @@
 mod accept;
 mod connection;
 mod datagrams;
+mod handshake;
 mod housekeeping;
 mod listeners;
 mod mesh_services;
@@ -53,6 +54,7 @@ use super::upstream::Upstream;
 use super::upstream::pool::PoolLimits;
 pub use super::upstream::resolver::ApiServerAddresses;
 
+/// Everything that a worker receives from the thread that starts it.
 pub struct WorkerParts {
     /// Must start with the sockets to listen on.
     pub commands: UnboundedReceiver<Command>,
@@ -61,7 +63,7 @@ pub struct WorkerParts {
     pub access_log: AccessLog,
     pub files: WorkerFiles,
     pub pools: ProcessPools,
-    /// From [`meter::start`].
+    /// The measurements of the thread that [`meter::start`] starts.
     pub memory: watch::Receiver<Reading>,
     /// Shared by all workers.
     pub limiter: Arc<Limiter>,
@@ -74,7 +76,7 @@ pub struct WorkerParts {
     /// Shared by all workers.
     pub spool: Arc<Spool>,
     pub upstream_tls: ClientTls,
-    /// For workloads of the mesh.
+    /// The TLS client for backends that are workloads of the mesh.
     pub mesh_tls: MeshTls,
     /// `None` outside a cluster.
     pub api_server: Option<Arc<ApiServerAddresses>>,
@@ -92,77 +94,71 @@ pub fn run(parts: WorkerParts) -> io::Result<()> {
 }
 
 async fn serve(parts: WorkerParts) -> io::Result<()> {
-    let WorkerParts {
-        commands,
-        shared,
-        stats,
-        access_log,
-        files,
-        memory,
-        spool,
-        providers,
-        ..
-    } = parts;
-    let WorkerParts {
-        limiter,
-        password_cache,
-        untrusted_peers,
-        upstream_tls,
-        mesh_tls,
-        api_server,
-        ..
-    } = parts;
     let deadlines = Deadlines::new();
-    let snapshot = shared.load();
-    // Called only for names and retries, also while the worker reads its own snapshot.
-    let newest = shared.clone();
-    let backends = shared.clone();
+    let snapshot = parts.shared.load();
+    let journal = Journal::new(
+        parts.stats,
+        parts.access_log,
+        deadlines.clone(),
+        &snapshot.settings,
+    );
+
+    // The callbacks load a snapshot themselves, because they can run while the worker reads its own.
+    // Only names and retries need them.
+    let newest = parts.shared.clone();
+    let backends = parts.shared.clone();
     let is_protected = move |address| {
         let snapshot = newest.load();
         snapshot
             .workloads
             .may_guard(address, &snapshot.settings.mesh_root_namespace)
     };
-    let journal = Journal::new(stats, access_log, deadlines.clone(), &snapshot.settings);
-    let upstream = Upstream::new(
-        PoolLimits::new(&snapshot.settings),
-        upstream_tls,
-        deadlines.clone(),
-    )
-    .with_max_idle(files.idle)
-    .with_mesh(mesh_tls)
-    .in_cluster(api_server)
-    .remembering(parts.last_addresses)
-    .protecting_addresses(is_protected)
-    .following(move |key| backends.load().newest_cluster(key).cloned());
+    let limits = PoolLimits::new(&snapshot.settings);
+    let upstream = Upstream::new(limits, parts.upstream_tls, deadlines.clone())
+        .with_max_idle(parts.files.idle)
+        .with_mesh(parts.mesh_tls)
+        .in_cluster(parts.api_server)
+        .remembering(parts.last_addresses)
+        .protecting_addresses(is_protected)
+        .following(move |key| backends.load().newest_cluster(key).cloned());
+
     windows::share_budget(parts.pools.window_growth.clone());
-    let state = WorkerState::new(shared.reader(), deadlines.clone(), journal, parts.pools);
+    let state = WorkerState::new(
+        parts.shared.reader(),
+        deadlines.clone(),
+        journal,
+        parts.pools,
+    );
+    let pipeline = Pipeline::new(
+        state.clone(),
+        upstream,
+        parts.limiter,
+        parts.password_cache,
+        parts.providers,
+        parts.untrusted_peers,
+        parts.spool,
+    );
     let worker = Rc::new(Worker {
-        pipeline: Pipeline::new(
-            state.clone(),
-            upstream,
-            limiter,
-            password_cache,
-            providers,
-            untrusted_peers,
-            spool,
-        ),
+        pipeline,
         state,
         pace: Pace::default(),
         drain: Drain::default(),
     });
+    // This function runs as long as the worker, and must not keep the first snapshot alive.
     drop(snapshot);
-    spawn_local(follow_snapshots(worker.clone(), shared.published()));
+
+    spawn_local(follow_snapshots(worker.clone(), parts.shared.published()));
     let housekeeping = Housekeeping::new(worker.clone());
     spawn_local(async move { deadlines.run(|| housekeeping.tick()).await });
+
     let serving = async {
-        let limit = listen(&worker, commands).await?;
+        let limit = listen(&worker, parts.commands).await?;
         drain(&worker, limit).await;
         Ok(())
     };
     tokio::select! {
         biased;
-        never = shedding::follow(&worker, memory) => match never {},
+        never = shedding::follow(&worker, parts.memory) => match never {},
         served = serving => served,
     }
 }
@@ -176,6 +172,7 @@ async fn drain(worker: &Rc<Worker>, limit: Duration) {
     {
         tokio::time::sleep(TICK / 4).await;
     }
+
     worker.state.journal.flush();
     // The runtime drops the remaining requests.
     worker.state.journal.abort_all("shutdown_timeout");

@@ -20,6 +20,8 @@ use crate::exchange::limiter::{LimitedObject, Slot};
 use crate::exchange::record::Record;
 use crate::pipeline::shared::Pipeline;
 
+/// Relays a connection to the backend of a host, if the rules of its route allow the client.
+///
 /// `sent` was already read from `stream`. `destination` is the original destination, if a load balancer sent it.
 pub async fn pass_through(
     pipeline: &Pipeline,
@@ -36,13 +38,15 @@ pub async fn pass_through(
     };
     let mut record = Record::relayed(&pipeline.worker.journal, protocol, source);
     match (&name, &stream) {
-        (None, ClientStream::Plain(tcp)) => tcp
-            .local_addr()
-            .iter()
-            .for_each(|it| record.set_host(&format!(":{}", it.port()))),
+        (None, ClientStream::Plain(tcp)) => {
+            if let Ok(local) = tcp.local_addr() {
+                record.set_host(&format!(":{}", local.port()));
+            }
+        }
         _ => record.set_host(name.as_ref().map_or("", HostName::as_str)),
     }
     record.route = Some(passthrough.route.clone());
+
     let stats = &pipeline.worker.journal.stats.passed_through;
     let (cluster, route) = match admit(pipeline, &passthrough, None, source, &mut record) {
         Ok(admitted) => admitted,
@@ -52,14 +56,16 @@ pub async fn pass_through(
             record.count_error(
                 HostError::new(Cause::Refusal(reason), Some(status)).with_client(source),
             );
-            return stats.denied.add_one();
+            stats.denied.add_one();
+            return;
         }
     };
-    let tls = route
-        .policy
-        .backend_tls
-        .as_deref()
-        .filter(|_| matches!(stream, ClientStream::Tls(_)));
+
+    // Only a stream that the gateway has decrypted is encrypted again.
+    let tls = match stream {
+        ClientStream::Tls(_) => route.policy.backend_tls.as_deref(),
+        _ => None,
+    };
     let client = Client {
         stream,
         sent,
@@ -75,6 +81,8 @@ pub async fn pass_through(
     relay(pipeline, client, target, stats, &mut record).await;
 }
 
+/// Applies the address lists and limits of the Gateway and then of the route.
+///
 /// Returns the backend, or status and reason for the access log. `clusters` replace those of the snapshot.
 pub fn admit<'a>(
     pipeline: &Pipeline,
@@ -85,12 +93,14 @@ pub fn admit<'a>(
 ) -> Result<(Arc<Cluster>, &'a Route), (StatusCode, Reason)> {
     let settings = pipeline.settings();
     let route = &*passthrough.route;
+    // A restriction that cannot be enforced here closes the route.
     if passthrough.closed_by.is_some() || !settings.settings.unenforced_restrictions.is_empty() {
         return Err((
             StatusCode::SERVICE_UNAVAILABLE,
             Reason::UnsupportedProtection,
         ));
     }
+
     let of_gateway = route
         .policy
         .of_gateway()
@@ -109,13 +119,12 @@ pub fn admit<'a>(
         if let Some(limits) = &policy.limits {
             let slot = pipeline
                 .limiter
-                .admit(limits, object, source, record.started());
-            Slot::add(
-                &mut record.slot,
-                slot.map_err(|it| (it.status(&settings.settings), it.reason()))?,
-            );
+                .admit(limits, object, source, record.started())
+                .map_err(|exceeded| (exceeded.status(&settings.settings), exceeded.reason()))?;
+            Slot::add(&mut record.slot, slot);
         }
     }
+
     let route = match &route.action {
         RouteAction::Split(split) => split.choose().map_or(route, Arc::as_ref),
         _ => route,
@@ -126,7 +135,6 @@ pub fn admit<'a>(
             .with_snapshot(|snapshot| clusters.unwrap_or(&snapshot.clusters).get(key).cloned()),
         _ => None,
     };
-    cluster
-        .zip(Some(route))
-        .ok_or((StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend))
+    let cluster = cluster.ok_or((StatusCode::SERVICE_UNAVAILABLE, Reason::NoBackend))?;
+    Ok((cluster, route))
 }

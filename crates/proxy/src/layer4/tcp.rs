@@ -12,6 +12,8 @@ use crate::client::stream::ClientStream;
 use crate::exchange::record::Record;
 use crate::pipeline::shared::Pipeline;
 
+/// Relays a connection to the backend of a TCP service.
+///
 /// `destination` is the original destination, if a load balancer sent it.
 pub async fn serve_tcp(
     pipeline: &Pipeline,
@@ -23,22 +25,27 @@ pub async fn serve_tcp(
     let source = address.ip().to_canonical();
     let mut record = Record::relayed(&pipeline.worker.journal, LoggedProtocol::Tcp, source);
     record.set_host(&format!(":{port}"));
+
     let settings = pipeline.settings();
     let stats = &pipeline.worker.journal.stats.tcp_services;
     if settings.blocked.contains(source) {
-        return refuse(&mut record, StatusCode::FORBIDDEN, "source_denied", stats);
+        refuse(&mut record, StatusCode::FORBIDDEN, "source_denied", stats);
+        return;
     }
+
     let cluster = pipeline
         .worker
         .with_snapshot(|snapshot| snapshot.clusters.get(&service.cluster).cloned());
     let Some(cluster) = cluster else {
-        return refuse(
+        refuse(
             &mut record,
             StatusCode::SERVICE_UNAVAILABLE,
             "no_backend",
             stats,
         );
+        return;
     };
+
     let client = Client {
         stream: ClientStream::Plain(stream),
         sent: Vec::new(),

@@ -10,13 +10,14 @@ use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Instant;
 
 use http::StatusCode;
 use portcullis_net::connections::OpenConnection;
 use portcullis_net::scratch::with_scratch;
-use portcullis_snapshot::backends::clusters::Endpoint;
+use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::FIRST_PAUSE;
 use portcullis_snapshot::routing::gateways::UdpListener;
 use portcullis_telemetry::access_log::LoggedProtocol;
@@ -37,10 +38,12 @@ use crate::upstream::error::FailureReason;
 
 /// Requested size of the buffers of a socket to a backend. The usual default holds less than 100 full datagrams.
 const BACKEND_BUFFER: usize = 1 << 20;
-/// Reason for the access log.
+/// The reason in the access log if the backend refused a datagram.
 const REFUSED: &str = "upstream_connect_refused";
+/// A session that becomes idle, or whose port closes, has no reason in the access log.
+const ENDED_NORMALLY: &str = "";
 
-/// Client session.
+/// The client's side of a session.
 pub struct UdpClient {
     /// Socket of the service, from which responses are sent.
     pub socket: Rc<RelaySocket>,
@@ -63,33 +66,10 @@ pub async fn serve_udp(
     let mut record = Record::relayed(&worker.journal, LoggedProtocol::Udp, source);
     record.set_host(&format!(":{}", client.port));
     let stats = &worker.journal.stats.udp_services;
-    if pipeline.settings().blocked.contains(source) {
-        return refuse(&mut record, StatusCode::FORBIDDEN, "source_denied", stats);
-    }
-    let local = client.socket.io.local_addr().ok();
-    let cluster = match worker
-        .with_snapshot(|snapshot| snapshot.udp_listeners.find(local?).cloned())
-    {
-        None => worker.with_snapshot(|snapshot| snapshot.streams.udp.get(&client.port).cloned()),
-        Some(UdpListener { route: None, .. }) => None,
-        Some(UdpListener {
-            route: Some(to),
-            clusters,
-            ..
-        }) => {
-            record.route = Some(to.route.clone());
-            match passthrough::admit(pipeline, &to, Some(&clusters), source, &mut record) {
-                Ok((cluster, _)) => Some(cluster),
-                Err((status, reason)) => {
-                    record.status = status;
-                    record.set_reason(reason.name());
-                    return stats.denied.add_one();
-                }
-            }
-        }
+    let Some(cluster) = admit_client(pipeline, &client, &mut record) else {
+        return;
     };
-    // If the service was removed, the port closes soon.
-    let Some(cluster) = cluster else { return };
+
     let guard = worker.exchanges.register(Peer {
         source,
         client: None,
@@ -116,9 +96,11 @@ pub async fn serve_udp(
         ),
         Err(error) => {
             tracing::debug!(client = %client.address, %error, "datagrams not relayed");
-            return refuse(&mut record, error.status(), error.reason.name(), stats);
+            refuse(&mut record, error.status(), error.reason.name(), stats);
+            return;
         }
     };
+
     record.status = StatusCode::OK;
     stats.opened.add_one();
     let _open = stats.open.count();
@@ -133,16 +115,55 @@ pub async fn serve_udp(
         &mut record,
     )
     .await;
+
+    // UDP has no handshake, so the end of the session shows whether the endpoint is healthy.
     match reason {
         REFUSED => choice.failed(FailureReason::ConnectRefused),
-        "" => choice.reached(),
+        ENDED_NORMALLY => choice.reached(),
         _ => {}
     }
     record.upstream = Some(started.elapsed());
     record.set_reason(reason);
 }
 
-/// Returns the reason for the access log. Empty if the session was idle.
+/// Returns the backend of the port, or `None` if there is none or the client is denied.
+fn admit_client(
+    pipeline: &Pipeline,
+    client: &UdpClient,
+    record: &mut Record,
+) -> Option<Arc<Cluster>> {
+    let worker = &pipeline.worker;
+    let stats = &worker.journal.stats.udp_services;
+    let source = client.address.ip().to_canonical();
+    if pipeline.settings().blocked.contains(source) {
+        refuse(record, StatusCode::FORBIDDEN, "source_denied", stats);
+        return None;
+    }
+
+    let local = client.socket.io.local_addr().ok();
+    let listener = worker.with_snapshot(|snapshot| snapshot.udp_listeners.find(local?).cloned());
+    let Some(UdpListener {
+        route, clusters, ..
+    }) = listener
+    else {
+        // The port belongs to no Gateway, but to a UDP service. If that was removed, it closes soon.
+        return worker.with_snapshot(|snapshot| snapshot.streams.udp.get(&client.port).cloned());
+    };
+
+    let target = route?;
+    record.route = Some(target.route.clone());
+    match passthrough::admit(pipeline, &target, Some(&clusters), source, record) {
+        Ok((cluster, _)) => Some(cluster),
+        Err((status, reason)) => {
+            record.status = status;
+            record.set_reason(reason.name());
+            stats.denied.add_one();
+            None
+        }
+    }
+}
+
+/// Runs a session until it ends. Returns the reason for the access log.
 async fn relay(
     pipeline: &Pipeline,
     client: &UdpClient,
@@ -168,20 +189,28 @@ async fn relay(
         received: Cell::new(0),
         sent: Cell::new(0),
     };
-    let ended = poll_fn(
-        |cx| match (guard.poll_denied(cx), connection.is_evicted()) {
-            (Poll::Ready(()), _) => Poll::Ready("policy_changed"),
-            (_, true) => Poll::Ready("crowded_out"),
-            _ => idle_deadline.borrow_mut().poll_passed(cx).map(|()| ""),
-        },
-    );
+
+    let ended = poll_fn(|cx| {
+        if guard.poll_denied(cx).is_ready() {
+            return Poll::Ready("policy_changed");
+        }
+        if connection.is_evicted() {
+            return Poll::Ready("crowded_out");
+        }
+        idle_deadline
+            .borrow_mut()
+            .poll_passed(cx)
+            .map(|()| ENDED_NORMALLY)
+    });
     let reason = tokio::select! {
         biased;
         reason = ended => reason,
         never = backend.count_kernel_drops(&worker.deadlines) => match never {},
         reason = session.run(datagrams) => reason,
     };
-    (record.received, record.sent) = (session.received.get(), session.sent.get());
+
+    record.received = session.received.get();
+    record.sent = session.sent.get();
     reason
 }
 
@@ -220,16 +249,15 @@ impl Session<'_> {
             if result.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused) {
                 return REFUSED;
             }
-            // Some protocols have no replies, such as syslog.
-            if self
-                .in_doubt
-                .get()
-                .is_some_and(|(_, since)| since.elapsed() >= FIRST_PAUSE)
+
+            // Some protocols, such as syslog, have no replies. A time without refusals must do.
+            if let Some((_, since)) = self.in_doubt.get()
+                && since.elapsed() >= FIRST_PAUSE
             {
                 self.reached();
             }
         }
-        ""
+        ENDED_NORMALLY
     }
 
     async fn relay_to_client(&self) -> &'static str {
@@ -243,6 +271,7 @@ impl Session<'_> {
             if ready.is_error() && self.is_refused() {
                 return REFUSED;
             }
+
             match with_scratch(|buffer| self.try_relay_to_client(buffer)) {
                 // Further datagrams wait in the receive buffer meanwhile.
                 Ok(Some(datagram)) => {
@@ -259,7 +288,7 @@ impl Session<'_> {
                 Ok(None) | Err(_) => {}
             }
         }
-        ""
+        ENDED_NORMALLY
     }
 
     /// Takes the error that an ICMP message has left on the socket.
@@ -287,6 +316,7 @@ impl Session<'_> {
         self.backend.note_received();
         self.reached();
         (self.on_datagram)();
+
         let datagram = buffer.get(..length).unwrap_or_default();
         match self
             .client

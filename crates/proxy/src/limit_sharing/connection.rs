@@ -22,6 +22,7 @@ const ROOT_IN_CLUSTER: &str = "portcullis:limits:{all}";
 const MAX_LOADED_NAMESPACES: usize = 1024;
 const MAX_LOADED_CLIENTS: usize = 65_536;
 
+/// Sends batches to a single server or to a cluster.
 pub struct Connection {
     commands: Box<dyn ConnectionLike + Send>,
     /// The key of the set of namespaces, and the start of all others.
@@ -44,6 +45,8 @@ impl Connection {
                 _ => Node::find(server, &[&server.url.servers[..], peers].concat()).await?,
             },
         };
+
+        // An empty batch shows whether the server accepts the script, and whether it is sharded.
         let mut connection = Self {
             commands: Box::new(node.clone()),
             root: ROOT,
@@ -61,10 +64,12 @@ impl Connection {
             }
             other => other?,
         }
+
         connection.load(limiter).await?;
         Ok(connection)
     }
 
+    /// Passes the counts that the server already has to `limiter`.
     async fn load(&mut self, limiter: &Limiter) -> Result<(), ServerError> {
         let mut list = Pipeline::new();
         list.cmd("ZREVRANGE")
@@ -72,6 +77,8 @@ impl Connection {
             .arg(0)
             .arg(MAX_LOADED_NAMESPACES - 1);
         let namespaces = self.call::<Vec<String>>(&list).await?.concat();
+
+        // A client's score is a time on the server's clock, which may differ from ours.
         let [(seconds, microseconds)] =
             self.call::<(u32, u32)>(Pipeline::new().cmd("TIME")).await?[..]
         else {
@@ -80,6 +87,7 @@ impl Connection {
         let server_time =
             Duration::from_secs(seconds.into()) + Duration::from_micros(microseconds.into());
         let now = Instant::now();
+
         let mut read = Pipeline::new();
         for namespace in &namespaces {
             let last = (MAX_LOADED_CLIENTS / namespaces.len()).saturating_sub(1);
@@ -89,20 +97,15 @@ impl Connection {
                 .arg(last)
                 .arg("WITHSCORES");
         }
-        for (namespace, clients) in namespaces
-            .iter()
-            .zip(self.call::<Vec<(Vec<u8>, f64)>>(&read).await?)
-        {
+        let scores = self.call::<Vec<(Vec<u8>, f64)>>(&read).await?;
+
+        for (namespace, clients) in namespaces.iter().zip(scores) {
             for (digest, arrival) in clients {
                 let Ok(digest) = digest.try_into().map(Digest) else {
                     continue;
                 };
-                limiter.merge(
-                    namespace,
-                    digest,
-                    Duration::from_micros(arrival as u64).saturating_sub(server_time),
-                    now,
-                );
+                let ahead = Duration::from_micros(arrival as u64).saturating_sub(server_time);
+                limiter.merge(namespace, digest, ahead, now);
             }
         }
         Ok(())
@@ -126,6 +129,7 @@ impl Connection {
             // Unlike PING, this fails if the server is read-only, full or denies scripts.
             self.call_script(&mut calls, "");
         }
+
         let results = self.call::<Vec<u64>>(&calls).await?;
         let now = Instant::now();
         for ((namespace, clients), times) in batch.namespaces.iter().zip(results) {

@@ -5,6 +5,7 @@ use std::io;
 use portcullis_tls::client::ClientTlsError;
 use redis::{ErrorKind, RedisError};
 
+const MAX_CODE_LENGTH: usize = 20;
 const LACKS_RIGHT: &str =
     "it denies a command or key: give the user the rights in docs/rate-limits.md";
 /// Phrases in the errors of a server, and what they mean.
@@ -36,6 +37,8 @@ const KNOWN_ERRORS: [(&str, &str); 10] = [
     ("OOM ", "it is out of memory: raise its maxmemory"),
 ];
 
+/// A failed exchange with the rate limit server.
+///
 /// Messages contain no text of the server, which can repeat the arguments of a command.
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
@@ -76,18 +79,25 @@ impl From<RedisError> for ServerError {
         {
             return Self::Known(meaning);
         }
+
+        if error.kind() == ErrorKind::AuthenticationFailed {
+            return Self::Password;
+        }
+        if error.kind() == ErrorKind::MasterNameNotFoundBySentinel {
+            return Self::UnknownPrimary;
+        }
+        if error.is_connection_refusal() {
+            return Self::Connect(io::ErrorKind::ConnectionRefused.into());
+        }
+
         match error.code() {
-            _ if error.kind() == ErrorKind::AuthenticationFailed => Self::Password,
-            _ if error.kind() == ErrorKind::MasterNameNotFoundBySentinel => Self::UnknownPrimary,
-            _ if error.is_connection_refusal() => {
-                Self::Connect(io::ErrorKind::ConnectionRefused.into())
-            }
             Some("NOAUTH" | "WRONGPASS") => Self::Password,
             Some("CROSSSLOT" | "MOVED") => Self::Sharded,
+            // Only the code is shown, because the rest can repeat the arguments of a command.
             Some(code) => Self::Rejected(
                 code.chars()
                     .take_while(char::is_ascii_uppercase)
-                    .take(20)
+                    .take(MAX_CODE_LENGTH)
                     .collect(),
             ),
             None if error.is_io_error() => Self::Closed,

@@ -24,6 +24,7 @@ use super::error::ServerError;
 
 const MAX_PEERS: usize = 8;
 
+/// The host and port of a server.
 pub type Address = (String, u16);
 
 thread_local! {
@@ -31,6 +32,7 @@ thread_local! {
     static CLUSTER: RefCell<Option<Arc<LimitServer>>> = const { RefCell::new(None) };
 }
 
+/// A connection to one server. Clones share it.
 #[derive(Clone)]
 pub struct Node {
     commands: MultiplexedConnection,
@@ -64,6 +66,8 @@ impl Node {
             .query_async(self)
             .await
             .unwrap_or_default();
+
+        // Each range has its first and last slot, followed by its nodes.
         let nodes = slots
             .iter()
             .flat_map(|range| range.iter().skip(2))
@@ -102,12 +106,13 @@ impl Node {
         let Some(tls) = &server.tls else {
             return Self::over(tcp).await;
         };
+
         // Servers announce their addresses, and share the certificate for the configured name.
         let mut names = [host]
             .into_iter()
             .chain(server.url.servers.iter().map(|(host, _)| host.as_str()));
         let name = names
-            .find(|it| it.parse::<IpAddr>().is_err())
+            .find(|name| name.parse::<IpAddr>().is_err())
             .unwrap_or(host);
         let peer = tcp.peer_addr()?.ip();
         Self::over(tls.connect(tcp, name, peer, Alpn::None).await?).await
@@ -156,19 +161,22 @@ impl Node {
         name: &str,
     ) -> Result<Self, ServerError> {
         let account = server.account.as_deref();
-        let of_default_user = account.map(|it| Account {
+        let of_default_user = account.map(|account| Account {
             username: None,
-            password: it.password.clone(),
+            password: account.password.clone(),
         });
+
         let mut address = Err(ServerError::Password);
         for account in [None, account, of_default_user.as_ref()] {
-            if matches!(address, Err(ServerError::Password)) {
-                address = match server.tls {
-                    None => ask_sentinel(server, sentinel, account, name).await,
-                    Some(_) => Self::ask_over_tls(server, sentinel, account, name).await,
-                };
+            address = match server.tls {
+                None => ask_sentinel(server, sentinel, account, name).await,
+                Some(_) => Self::ask_over_tls(server, sentinel, account, name).await,
+            };
+            if !matches!(address, Err(ServerError::Password)) {
+                break;
             }
         }
+
         let (host, port) = address?;
         Self::open(server, &host, port)
             .await?
@@ -195,29 +203,32 @@ impl Node {
     }
 }
 
-/// Also checks that the server has the role of the primary.
+fn login_info(account: Option<&Account>) -> RedisConnectionInfo {
+    let info = RedisConnectionInfo::default().set_skip_set_lib_name();
+    let Some(Account { username, password }) = account else {
+        return info;
+    };
+    let info = info.set_password(String::from_utf8_lossy(password));
+    match username {
+        Some(name) => info.set_username(String::from_utf8_lossy(name)),
+        None => info,
+    }
+}
+
+/// Asks a Sentinel for the address of the primary, and checks that this server has that role.
 async fn ask_sentinel(
     server: &LimitServer,
     sentinel: &Address,
     account: Option<&Account>,
     name: &str,
 ) -> Result<Address, ServerError> {
-    let login = |account: Option<&Account>| {
-        let info = RedisConnectionInfo::default().set_skip_set_lib_name();
-        let Some(Account { username, password }) = account else {
-            return info;
-        };
-        let info = info.set_password(String::from_utf8_lossy(password));
-        username.iter().fold(info, |info, name| {
-            info.set_username(String::from_utf8_lossy(name))
-        })
-    };
     let sentinel = sentinel
         .clone()
         .into_connection_info()?
-        .set_redis_settings(login(account));
+        .set_redis_settings(login_info(account));
     let primary = SentinelNodeConnectionInfo::default()
-        .set_redis_connection_info(login(server.account.as_deref()));
+        .set_redis_connection_info(login_info(server.account.as_deref()));
+
     let client = Sentinel::build(vec![sentinel])?
         .async_master_for(name, Some(&primary))
         .await?;

@@ -63,6 +63,7 @@ impl AcceptLoop {
         let Ok(listener) = listener.into_std() else {
             return;
         };
+
         if !closing.includes(self.address) {
             return;
         }
@@ -85,15 +86,17 @@ async fn accept_all(worker: Rc<Worker>, listener: Rc<TcpListener>, kind: Listene
                 tokio::time::sleep(BATCH_PAUSE).await;
             }
         }
+
         while worker.is_full() {
             // If no connection is idle, new ones wait in the kernel's queue.
             if !has_queued(&listener) || !worker.make_room() {
                 tokio::time::sleep(TICK).await;
             }
         }
+
         match listener.accept().await {
             Ok((stream, peer)) => spawn_connection(&worker, stream, peer, kind),
-            Err(error) if is_of_one_connection(&error) => {}
+            Err(error) if affects_one_connection(&error) => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot accept connections, retrying");
                 // Closing an idle connection releases a file descriptor.
@@ -115,8 +118,8 @@ fn spawn_connection(worker: &Rc<Worker>, stream: TcpStream, peer: SocketAddr, ki
     open.spawn(|open| connection::serve(worker.clone(), stream, peer, kind, open));
 }
 
-/// Errors of a single connection, whose client disconnected before it was accepted.
-fn is_of_one_connection(error: &io::Error) -> bool {
+/// Whether the error concerns only one connection, whose client left before it was accepted.
+fn affects_one_connection(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
     matches!(
         error.kind(),

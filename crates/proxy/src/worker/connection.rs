@@ -1,7 +1,6 @@
-//! Serves a client connection: reads the PROXY protocol header, performs the TLS handshake, and starts the server for
-//! the protocol.
+//! Serves a client connection: reads the PROXY protocol header, awaits the TLS handshake, and starts
+//! the server for the protocol.
 
-use std::cell::Cell;
 use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::RawFd;
@@ -12,28 +11,22 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use portcullis_base::clock;
-use portcullis_base::names::{HostName, HostPattern};
+use portcullis_base::names::HostName;
 use portcullis_net::connections::{Evicted, OpenConnection};
 use portcullis_net::drain::DrainWatch;
 use portcullis_net::proxy_protocol::{Proxied, read_header};
 use portcullis_net::subscriber::network_of;
 use portcullis_settings::Settings;
-use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
 use portcullis_snapshot::routing::hosts::PassedHost;
 use portcullis_snapshot::routing::streams::TcpService;
-use portcullis_telemetry::handshake_failures::FailedHost;
-use portcullis_telemetry::host_events::CertificateId;
 use portcullis_tls::accept::{
-    AcceptOutcome, Accepted, HandshakeError, Hello, HelloAction, PassthroughConnection,
-    ServedIdentity, TlsPort, accept,
+    AcceptOutcome, Accepted, HandshakeError, PassthroughConnection, TlsPort,
 };
-use portcullis_tls::hello::Incoming;
 use portcullis_tls::mesh::MeshClient;
 use tokio::net::TcpStream;
 use tokio::task::spawn_local;
 
-use super::plain_http;
 use super::shared::Worker;
 use crate::client::hbone::Hbone;
 use crate::client::http2::limits::Http2Limits;
@@ -74,15 +67,14 @@ pub struct CountedConnection {
 }
 
 impl CountedConnection {
-    /// `network` is that of the client address.
+    /// `network` is the network of the client's address.
     pub fn enter(worker: &Rc<Worker>, network: IpAddr, socket: Option<RawFd>) -> Self {
         worker.stats().connections.enter();
-        let connection =
-            worker
-                .state
-                .budgets
-                .connections
-                .add(network, socket, &worker.state.deadlines);
+        let state = &worker.state;
+        let connection = state
+            .budgets
+            .connections
+            .add(network, socket, &state.deadlines);
         Self {
             worker: worker.clone(),
             connection,
@@ -93,6 +85,7 @@ impl CountedConnection {
     pub fn spawn<F: Future<Output = ()> + 'static>(self, serve: impl FnOnce(Self) -> F) {
         let worker = self.worker.clone();
         let connection = self.connection.clone();
+
         // Boxed, because the runtime moves the future several times.
         let mut serving = Some(pin_in_place(|| serve(self)));
         spawn_local(poll_fn(move |cx| match &mut serving {
@@ -139,6 +132,10 @@ impl Drop for CountedConnection {
     }
 }
 
+/// Serves an accepted TCP connection until it closes.
+///
+/// Every open connection holds this future. The steps stay in one function, and rare ones are boxed,
+/// to keep it small.
 pub async fn serve(
     worker: Rc<Worker>,
     mut stream: TcpStream,
@@ -149,30 +146,28 @@ pub async fn serve(
     let connection = &open.connection;
     connection.set_task().await;
     let settings = worker.state.settings();
-    let has_header = match kind {
-        ListenerKind::Http
-        | ListenerKind::Redirect
-        | ListenerKind::Tls(TlsPort::Https)
-        | ListenerKind::Gateway(_) => settings.use_proxy_protocol,
-        ListenerKind::Tls(TlsPort::Mesh) | ListenerKind::Hbone => false,
-        ListenerKind::Tcp(port) => worker
-            .tcp_service(port)
-            .is_some_and(|service| service.reads_header),
-    };
-    let proxied = if has_header {
+
+    let proxied = if worker.expects_proxy_header(kind, &settings) {
         let header = worker.read_proxy_header(&mut stream, peer, &settings);
         match connection.unless_evicted(header).await {
             Ok(Ok(proxied)) => proxied,
-            Ok(Err(())) => return worker.stats().proxy_headers_refused.add_one(),
+            Ok(Err(())) => {
+                worker.stats().proxy_headers_refused.add_one();
+                return;
+            }
             Err(Evicted) => return,
         }
     } else {
         None
     };
+
+    // Behind a load balancer, the client is the one that the header names.
     let peer = proxied.map_or(peer, |proxied| proxied.client);
     connection.set_network(network_of(peer.ip()));
     let drain = worker.drain.watch_for(connection.clone());
     let destination = proxied.map(|proxied| proxied.destination);
+
+    // Only ports for HTTP or TLS go on from here.
     let (site, tls) = match kind {
         ListenerKind::Http | ListenerKind::Redirect => (SiteKey::Http, None),
         ListenerKind::Tls(port) => (SiteKey::Https, Some(port)),
@@ -215,7 +210,9 @@ pub async fn serve(
             .await;
         }
     };
+
     let port = destination.map(|destination| destination.port());
+    // Plain HTTP starts as HTTP/1. That server returns the stream if it meets the preface of HTTP/2.
     let Some(tls) = tls else {
         let mut client = ClientConnection::new(worker.pipeline.clone(), peer, port, None)
             .at(site)
@@ -223,13 +220,16 @@ pub async fn serve(
         // If the client connected to port 443 of the load balancer, TLS was terminated there.
         client.set_secure(port == Some(443));
         client.only_redirects = kind == ListenerKind::Redirect;
+
         let serving = http1::serve(
             ClientStream::Plain(stream),
             &client,
             &worker.state.deadlines,
             drain,
         );
-        if let Some((stream, read)) = serving.await.filter(|_| settings.use_http2) {
+        if let Some((stream, read)) = serving.await
+            && settings.use_http2
+        {
             let drain = worker.drain.watch_for(connection.clone());
             let stream = stream.resumed(read);
             let limits = Http2Limits::new(&settings);
@@ -238,6 +238,7 @@ pub async fn serve(
         }
         return;
     };
+
     // The future reserves space for each variable that is in scope, even after a move.
     let (stream, mesh_client, client, is_http2) = match pin_in_place(|| {
         worker.handshake(
@@ -263,6 +264,7 @@ pub async fn serve(
                     )
                     .await;
             }
+
             let mesh_client = accepted.identity.client.clone();
             let client =
                 ClientConnection::new(worker.pipeline.clone(), peer, port, Some(accepted.identity));
@@ -280,6 +282,7 @@ pub async fn serve(
         }
         Some(AcceptOutcome::Challenged) | None => return,
     };
+
     let mesh_client = mesh_client.map(|client| (client, drain.connection.clone()));
     if is_http2 {
         let mut serving = Box::pin(http2::serve(
@@ -315,8 +318,10 @@ async fn serve_tunnels(
         .state
         .with_snapshot(|snapshot| snapshot.hbone.clone())
     else {
-        return worker.count_failure(&HandshakeError::NoTrust, None);
+        worker.count_failure(&HandshakeError::NoTrust, None);
+        return;
     };
+
     match worker
         .limit_handshake(
             pin!(worker.pace.run(pin!(tls.accept(stream)))),
@@ -328,6 +333,7 @@ async fn serve_tunnels(
         Ok((stream, client)) => {
             worker.stats().handshakes_full.add_one();
             let stream = ClientStream::Tls(stream);
+
             let tunnels = Hbone::new(
                 worker.clone(),
                 worker.state.clone(),
@@ -345,13 +351,31 @@ async fn serve_tunnels(
 }
 
 impl Worker {
+    /// Whether the connections of a listener start with a PROXY protocol header.
+    #[inline]
+    fn expects_proxy_header(&self, kind: ListenerKind, settings: &Settings) -> bool {
+        match kind {
+            ListenerKind::Http
+            | ListenerKind::Redirect
+            | ListenerKind::Tls(TlsPort::Https)
+            | ListenerKind::Gateway(_) => settings.use_proxy_protocol,
+            ListenerKind::Tls(TlsPort::Mesh) | ListenerKind::Hbone => false,
+            ListenerKind::Tcp(port) => self
+                .tcp_service(port)
+                .is_some_and(|service| service.reads_header),
+        }
+    }
+
     /// The backend of a TLSRoute, if the listener terminates TLS for one.
     fn backend_without_http(&self, site: SiteKey, accepted: &Accepted) -> Option<PassedHost> {
         accepted.identity.listener.as_ref()?;
         let sni = accepted.identity.sni.as_ref().map(HostName::as_str);
         self.state.with_snapshot(|snapshot| {
             let listener = snapshot.listener(site, sni)?;
-            (listener.mode == ListenerMode::TlsTerminate).then(|| listener.backend(sni))?
+            if listener.mode != ListenerMode::TlsTerminate {
+                return None;
+            }
+            listener.backend(sni)
         })
     }
 
@@ -373,140 +397,17 @@ impl Worker {
             .deadlines
             .timeout(settings.proxy_protocol_header_timeout, read_header(stream))
             .await;
+
         let trusted = &settings.proxy_real_ip_cidr;
-        let believed = trusted.is_empty() || is_trusted(peer.ip(), trusted);
+        let is_peer_trusted = trusted.is_empty() || is_trusted(peer.ip(), trusted);
         match header {
-            Ok(Ok(proxied)) => Ok(proxied.filter(|_| believed)),
+            Ok(Ok(proxied)) if is_peer_trusted => Ok(proxied),
+            Ok(Ok(_)) => Ok(None),
             Ok(Err(error)) => {
                 tracing::debug!(%peer, %error, "connection closed");
                 Err(())
             }
             Err(_) => Err(()),
-        }
-    }
-
-    /// Returns `None` after counting a failure. `destination` is that of the PROXY protocol header.
-    async fn handshake(
-        &self,
-        stream: TcpStream,
-        (client, destination): (IpAddr, Option<SocketAddr>),
-        port: TlsPort,
-        site: SiteKey,
-        settings: &Settings,
-        connection: &OpenConnection,
-    ) -> Option<AcceptOutcome<PassedHost>> {
-        let passes = |snapshot: &Snapshot| {
-            settings.enable_ssl_passthrough
-                || snapshot
-                    .gateways
-                    .site(site)
-                    .is_some_and(|site| site.has_passthrough())
-        };
-        let may_pass = port == TlsPort::Https && self.state.with_snapshot(passes);
-        let needs_local = self
-            .state
-            .with_snapshot(|snapshot| snapshot.address_certificates.has_several());
-        let local = needs_local
-            .then(|| Some(destination.or_else(|| stream.local_addr().ok())?.ip()))
-            .flatten();
-        let host = Cell::new(None);
-        let certificate = Cell::new(None);
-        let decide = |hello: &Hello<'_>| {
-            let snapshot = self.state.snapshot();
-            if let Some(challenge) = snapshot
-                .challenges
-                .as_ref()
-                .and_then(|acme| acme.on_hello(hello))
-            {
-                return Ok(HelloAction::Challenge(challenge));
-            }
-            host.set(
-                snapshot
-                    .host_pattern(site, hello.server_name().as_deref())
-                    .cloned(),
-            );
-            let passed = if may_pass {
-                snapshot.passthrough(site, hello)?
-            } else {
-                None
-            };
-            if let Some(passed) = passed {
-                return Ok(HelloAction::Passthrough(passed));
-            }
-            let answer = snapshot.answer(port, site, hello, local, clock::seconds());
-            if let (Some(acme), TlsPort::Https) = (&snapshot.challenges, port) {
-                acme.on_answer(hello, &answer, client);
-            }
-            let parameters = answer?;
-            certificate.set(Some(CertificateId::of(
-                &parameters.identity.certificate.pair.digest,
-            )));
-            Ok(HelloAction::Handshake(parameters))
-        };
-        let handshake = pin!(async {
-            let plaintext = match accept(Incoming::new(stream, may_pass), decide).await {
-                Err(HandshakeError::Plaintext(plaintext)) if port == TlsPort::Https => plaintext,
-                outcome => return outcome,
-            };
-            // Errors do not matter, because the connection closes anyway.
-            let _ = Box::pin(plain_http::reject(*plaintext, &self.state.deadlines)).await;
-            Err(HandshakeError::NotTls)
-        });
-        let outcome = self
-            .limit_handshake(pin!(self.pace.run(handshake)), settings, connection)
-            .await;
-        let host = match &outcome {
-            Err(HandshakeError::ObsoleteVersion(name)) => self.host_of(site, name.as_ref()),
-            _ => host.take(),
-        };
-        let failure = outcome
-            .as_ref()
-            .err()
-            .inspect(|error| self.count_failure(error, host.as_ref()));
-        if let Some(host) = host {
-            let is_resumed =
-                matches!(&outcome, Ok(AcceptOutcome::Accepted(accepted)) if accepted.resumed);
-            let presented = certificate.get().filter(|_| !is_resumed);
-            self.state.journal.host_events().add_handshake(
-                host,
-                presented,
-                failure.map(HandshakeError::cause),
-            );
-        }
-        outcome.ok()
-    }
-
-    /// The configured host that a server name matches.
-    pub(super) fn host_of(&self, site: SiteKey, name: Option<&HostName>) -> Option<HostPattern> {
-        let name = name?.as_str();
-        self.state
-            .with_snapshot(|snapshot| snapshot.host_pattern(site, Some(name)).cloned())
-    }
-
-    pub(super) fn count_failure(&self, error: &HandshakeError, host: Option<&HostPattern>) {
-        let cause = error.cause();
-        self.stats().handshakes_failed.count(cause, host);
-        if !matches!(error, HandshakeError::Closed(_)) {
-            tracing::debug!(cause = %cause.name(), host = %FailedHost::of(host), %error, "handshake failed");
-        }
-    }
-
-    /// Counts the handshake and applies its timeout. Until its first request, the connection can be evicted.
-    pub(super) async fn limit_handshake<T>(
-        &self,
-        handshake: Pin<&mut impl Future<Output = Result<T, HandshakeError>>>,
-        settings: &Settings,
-        connection: &OpenConnection,
-    ) -> Result<T, HandshakeError> {
-        let _counted = self.stats().handshakes.count();
-        let handshake = self
-            .state
-            .deadlines
-            .timeout(settings.tls_handshake_timeout, handshake);
-        match connection.unless_evicted(handshake).await {
-            Ok(Ok(result)) => result.inspect(|_| connection.set_idle()),
-            Ok(Err(_)) => Err(HandshakeError::Timeout),
-            Err(Evicted) => Err(HandshakeError::CrowdedOut),
         }
     }
 
@@ -523,9 +424,11 @@ impl Worker {
         let Some((client, connection)) = client else {
             return serving.await;
         };
-        let left = client.not_after().saturating_sub(clock::seconds() + NOTICE);
+
+        let until_notice = client.not_after().saturating_sub(clock::seconds() + NOTICE);
         // Boxed, to keep the connections of other clients small.
-        let mut notice = Box::pin(tokio::time::sleep(Duration::from_secs(left)));
+        let mut notice = Box::pin(tokio::time::sleep(Duration::from_secs(until_notice)));
+
         let source = peer.ip().to_canonical();
         let guard = self.state.exchanges.register(Peer {
             source,
@@ -540,6 +443,7 @@ impl Worker {
         {
             return;
         }
+
         poll_fn(|cx| {
             if notice.as_mut().poll(cx).is_ready() {
                 connection.retire();
@@ -551,38 +455,6 @@ impl Worker {
             }
         })
         .await;
-    }
-
-    pub(super) fn count_handshake(&self, identity: &ServedIdentity, resumed: bool, stapled: bool) {
-        let stats = self.stats();
-        if identity.default && identity.sni.is_some() {
-            stats.sni_no_match.add_one();
-        }
-        if resumed {
-            return stats.handshakes_resumed.add_one();
-        }
-        stats.handshakes_full.add_one();
-        identity.certificate.handshakes.add_one();
-        match (identity.default, identity.known) {
-            (true, true) => stats.default_for_host.add_one(),
-            (true, false) => stats.default_for_others.add_one(),
-            (false, _) => {}
-        }
-        self.count_staple(identity, stapled);
-    }
-
-    fn count_staple(&self, identity: &ServedIdentity, stapled: bool) {
-        let pair = &identity.certificate.pair;
-        if stapled {
-            self.stats().handshakes_stapled.add_one();
-            return;
-        }
-        if pair.ocsp_responder.is_some() {
-            self.stats().handshakes_unstapled.add_one();
-        }
-        if pair.must_staple {
-            self.stats().must_staple_unstapled.add_one();
-        }
     }
 }
 

@@ -52,6 +52,7 @@ impl Datagrams {
             port,
             sessions: Rc::default(),
         };
+
         let task = spawn_local(async move {
             tokio::join!(
                 service.receive(),
@@ -79,13 +80,13 @@ struct Service {
     budget: Rc<QueueBudget>,
     socket: Rc<RelaySocket>,
     port: u16,
-    /// By client address.
+    /// The open sessions, by client address.
     sessions: Rc<RefCell<AHashMap<SocketAddr, SessionQueue>>>,
 }
 
 struct SessionQueue {
     sender: UnboundedSender<Queued>,
-    /// Limits the channel.
+    /// Limits the bytes in the channel, which has no bound of its own.
     share: Rc<QueueShare>,
 }
 
@@ -109,11 +110,8 @@ impl Service {
     }
 
     fn dispatch(&self, client: SocketAddr, datagram: &[u8]) {
-        if let Some(session) = self
-            .sessions
-            .borrow()
-            .get(&client)
-            .filter(|it| !it.sender.is_closed())
+        if let Some(session) = self.sessions.borrow().get(&client)
+            && !session.sender.is_closed()
         {
             if let Some(datagram) = session.share.hold(datagram) {
                 // The channel is open.
@@ -133,8 +131,10 @@ impl Service {
         };
         if worker.is_full() && !worker.make_room() {
             first.finish();
-            return worker.stats().udp_dropped.connection_limit.add_one();
+            worker.stats().udp_dropped.connection_limit.add_one();
+            return;
         }
+
         let (sender, datagrams) = unbounded_channel();
         // The channel is open.
         let _ = sender.send(first);
@@ -145,6 +145,7 @@ impl Service {
                 share: share.clone(),
             },
         );
+
         worker.stats().accepted.add_one();
         worker.state.deadlines.wake();
         let open = CountedConnection::enter(&worker, network_of(address.ip()), None);
@@ -154,6 +155,7 @@ impl Service {
             port: self.port,
             share,
         };
+
         let sessions = Rc::downgrade(&self.sessions);
         spawn_local(async move {
             serve_udp(&worker.pipeline, client, datagrams, open.connection()).await;

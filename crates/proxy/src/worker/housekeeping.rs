@@ -16,6 +16,7 @@ use crate::pipeline::access::grants;
 /// Interval for closing idle connections to backends, and for checking the credentials of open exchanges.
 const SWEEP: Duration = Duration::from_secs(1);
 
+/// The work that a worker does at each tick of its clock.
 pub struct Housekeeping {
     worker: Rc<Worker>,
     swept: Cell<Tick>,
@@ -35,12 +36,14 @@ impl Housekeeping {
         let upstream = &self.worker.pipeline.upstream;
         state.journal.flush();
         self.worker.pipeline.refresh();
+
         let wall_clock = clock::seconds();
         let revision = state.with_snapshot(|snapshot| {
             state.exchanges.reauthorize(snapshot, wall_clock);
             snapshot.revision
         });
         state.exchanges.flush(&self.worker.stats().policies);
+
         let now = state.deadlines.now();
         if now.since(self.swept.get()) >= SWEEP {
             self.swept.set(now);
@@ -55,10 +58,12 @@ impl Housekeeping {
             .stats()
             .upstream_idle
             .set(upstream.idle() as u64);
-        let is_due = !upstream.is_empty()
+
+        // With nothing to sweep and nothing that expires, an idle worker need not wake.
+        let needs_sweep = !upstream.is_empty()
             || !state.budgets.is_empty()
             || state.exchanges.has_unchecked_grants(revision);
-        let sweep = is_due.then_some(SWEEP);
+        let sweep = needs_sweep.then_some(SWEEP);
         sweep
             .into_iter()
             .chain(state.exchanges.time_to_next_expiry(wall_clock))

@@ -18,11 +18,13 @@ use super::quic::QuicEndpoints;
 use super::shared::Worker;
 use crate::layer4::udp::queue::QueueBudget;
 
+/// A listening TCP socket of one worker, and how its connections are served.
 pub struct WorkerListener {
     pub socket: TcpListener,
     pub kind: ListenerKind,
 }
 
+/// An instruction of the control loop to a worker.
 pub enum Command {
     Listen(WorkerListener),
     /// Closes the listeners with this address. Their connections stay open.
@@ -50,6 +52,7 @@ pub async fn listen(
     let mut datagrams: Vec<Datagrams> = Vec::new();
     let queues = QueueBudget::new(worker.state.journal.stats.clone());
     let quic = QuicEndpoints::default();
+
     let (closing, limit) = loop {
         match commands.recv().await {
             Some(Command::Listen(WorkerListener { socket, kind })) => {
@@ -64,18 +67,16 @@ pub async fn listen(
             Some(Command::ListenUdp(socket, port)) => {
                 datagrams.push(Datagrams::start(worker, &queues, socket, port)?);
             }
-            Some(Command::CloseUdp(address)) => datagrams.retain(|it| it.address != address),
+            Some(Command::CloseUdp(address)) => {
+                datagrams.retain(|service| service.address != address)
+            }
             Some(Command::ListenQuic(socket, snapshots)) => {
                 quic.start(worker, socket, snapshots)?
             }
             Some(Command::FindBusy(time, reply)) => {
                 let state = &worker.state;
-                let _ = reply.send(
-                    state
-                        .budgets
-                        .connections
-                        .is_any_busy_since(state.deadlines.now().before(time)),
-                );
+                let since = state.deadlines.now().before(time);
+                let _ = reply.send(state.budgets.connections.is_any_busy_since(since));
             }
             Some(Command::Retire) => worker.drain.start(),
             Some(Command::Drain(closing, limit)) => break (closing, limit),
@@ -83,6 +84,8 @@ pub async fn listen(
             None => break (Closing::All, Duration::ZERO),
         }
     };
+
+    // Sockets that stay open pass to the next generation.
     if closing != Closing::All {
         worker.drain.set_restart();
     }

@@ -34,6 +34,7 @@ impl Services for Worker {
                 .and_then(|own| own.identity.as_ref());
             admission::tunnel(snapshot, address).filter(|via| Some(&via.peer) != own)
         });
+
         let timeout = self.state.settings().proxy_connect_timeout;
         let opened = self
             .pipeline
@@ -49,17 +50,15 @@ impl Services for Worker {
         guard: &ExchangeGuard,
     ) -> Result<BackendStream, TunnelRefusal> {
         let cluster = self.state.with_snapshot(|snapshot| {
-            Some(
-                snapshot
-                    .mesh_services
-                    .port(&tunnel.service, tunnel.address.port())?
-                    .cluster
-                    .clone(),
-            )
+            let port = snapshot
+                .mesh_services
+                .port(&tunnel.service, tunnel.address.port())?;
+            Some(port.cluster.clone())
         });
         let cluster = cluster.ok_or_else(|| {
             TunnelRefusal::unavailable("the port of the Service no longer exists")
         })?;
+
         let admit = |endpoint: &Endpoint| admit(&self.state, guard, &cluster, false, endpoint);
         let settings = self.pipeline.waypoint_settings();
         let timeout = settings.settings.proxy_connect_timeout;
@@ -83,16 +82,11 @@ impl Services for Worker {
             None,
         );
         client.tunnel = Some(tunnel);
+
         let drain = self.drain.watch();
         if is_http2 {
-            http2::serve(
-                &self.state,
-                stream,
-                client,
-                Http2Limits::new(&self.state.settings()),
-                drain,
-            )
-            .await;
+            let limits = Http2Limits::new(&self.state.settings());
+            http2::serve(&self.state, stream, client, limits, drain).await;
         } else {
             http1::serve(stream, &client, &self.state.deadlines, drain).await;
         }

@@ -18,14 +18,15 @@ use crate::exchange::budgets::memory::{Pressure, Reading};
 /// Bytes per second with which each worker, and the kernel, can fill buffers.
 const FILL_RATE: f64 = (1 << 30) as f64;
 const MIN_PAUSE: Duration = Duration::from_millis(5);
-/// Also the interval for what changes slowly: the limit, other processes, and sockets far from the limit.
+/// The longest pause is also the interval for what changes slowly: the limit, other processes, and
+/// sockets far from the limit.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// A smaller change of the machine's socket buffers is no reason to measure each socket, in bytes.
 const SOCKETS_CHANGED: u64 = 1 << 20;
-/// Without pressure, free pages are released at most this often, when half of at least [`CROWD`] connections and
+/// Without pressure, free pages are released at most this often, when half of at least [`MIN_PEAK_FOR_RELEASE`] connections and
 /// requests have ended.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
-const CROWD: u64 = 16;
+const MIN_PEAK_FOR_RELEASE: u64 = 16;
 /// Under pressure, half of the growth of the last one to two periods is added, up to this fraction of the limit.
 const TREND_PERIOD: Duration = Duration::from_millis(250);
 const MAX_TREND: u64 = 3;
@@ -40,17 +41,41 @@ struct Meter {
     workers: Vec<Arc<WorkerStats>>,
     others: OtherProcesses,
     stats: Arc<MemoryStats>,
-    /// When the sockets are measured next in any case, and the buffers of the machine at the last time.
+    /// When the sockets are measured next, at the latest.
     sockets_due: Instant,
+    /// The bytes in all socket buffers of the machine when the sockets were last measured.
     machine_sockets: u64,
     limit_due: Instant,
+    /// When free pages were last returned to the kernel.
     released: Instant,
     /// The most connections and requests since then.
     peak: u64,
-    /// The memory at the start of the previous and of the current period, and when that one started.
-    trend: ([u64; 2], Instant),
-    /// The highest pressure that was logged, and when there last was any.
-    logged: (Pressure, Instant),
+    trend: Trend,
+    /// The highest pressure that was logged since memory became scarce.
+    logged_pressure: Pressure,
+    last_under_pressure: Instant,
+}
+
+/// The used bytes at the start of the last two periods of [`TREND_PERIOD`].
+struct Trend {
+    earlier: u64,
+    recent: u64,
+    period_start: Instant,
+}
+
+impl Trend {
+    /// Notes a measurement, and returns the growth over the last one to two periods.
+    fn update(&mut self, used: u64) -> u64 {
+        let growth = used.saturating_sub(self.earlier);
+        if self.period_start.elapsed() >= TREND_PERIOD {
+            *self = Self {
+                earlier: self.recent,
+                recent: used,
+                period_start: Instant::now(),
+            };
+        }
+        growth
+    }
 }
 
 /// Starts the thread, which ends when all receivers are dropped.
@@ -63,9 +88,10 @@ pub fn start(
 ) -> io::Result<watch::Receiver<Reading>> {
     let stats = Arc::<MemoryStats>::default();
     let now = Instant::now();
-    workers
-        .iter()
-        .for_each(|worker| _ = worker.overload.memory.set(stats.clone()));
+    for worker in &workers {
+        _ = worker.overload.memory.set(stats.clone());
+    }
+
     let mut meter = Meter {
         probe: MemoryProbe::open(),
         shared,
@@ -77,9 +103,15 @@ pub fn start(
         limit_due: now,
         released: now,
         peak: 0,
-        trend: ([u64::MAX; 2], now),
-        logged: (Pressure::None, now),
+        trend: Trend {
+            earlier: u64::MAX,
+            recent: u64::MAX,
+            period_start: now,
+        },
+        logged_pressure: Pressure::None,
+        last_under_pressure: now,
     };
+
     let (sender, receiver) = watch::channel(meter.measure());
     thread::Builder::new()
         .name("memory".into())
@@ -99,9 +131,11 @@ impl Meter {
                 readings.send_replace(reading);
             }
             self.log(&reading);
-            // After the workers have the reading, because this can take long.
+
+            // This can take long, so the workers get the reading first.
             if self.should_release(pressure) {
-                (self.released, self.peak) = (Instant::now(), self.open());
+                self.released = Instant::now();
+                self.peak = self.open();
                 memory::release_free_pages();
             }
             thread::sleep(self.pause(&reading, started.elapsed()));
@@ -113,32 +147,22 @@ impl Meter {
         if started >= self.limit_due {
             self.limit_due = started + MAX_PAUSE;
             self.others.find();
-            // Reading fails while no descriptor is free.
-            let known = || Some(self.stats.limit.get()).filter(|limit| *limit > 0);
-            let limit = self
-                .shared
-                .load()
-                .settings
-                .memory_limit
-                .or_else(memory::limit)
-                .or_else(known);
-            let most = Reading::unlimited().limit;
-            self.stats.limit.set(limit.unwrap_or(most).min(most));
+            self.stats.limit.set(self.read_limit());
         }
+
         let limit = self.stats.limit.get();
         let machine = self.probe.machine_sockets();
         self.stats.resident.set(self.probe.resident());
         self.stats.other_processes.set(self.others.memory());
+
+        // Measuring each of our sockets is expensive. The total of the machine shows whether they can
+        // have changed enough to matter.
         let at_most = self.stats.used() + machine.saturating_sub(self.machine_sockets);
         let has_changed = machine.abs_diff(self.machine_sockets) > SOCKETS_CHANGED;
         if started >= self.sockets_due
             || has_changed && Pressure::of(at_most, limit) > Pressure::None
         {
-            self.stats.sockets.set(self.probe.sockets());
-            self.machine_sockets = machine;
-            self.others.publish(self.stats.sockets.get());
-            // At most 1 % of a core.
-            self.sockets_due = started + MAX_PAUSE.max(started.elapsed() * 100).min(30 * MAX_PAUSE);
+            self.measure_sockets(machine, started);
         }
 
         let mut reading = Reading {
@@ -158,14 +182,30 @@ impl Meter {
         reading
     }
 
+    /// Returns `memory-limit`, or else the limit that the system sets, in bytes.
+    fn read_limit(&self) -> u64 {
+        // Reading fails while no descriptor is free.
+        let last_known = || Some(self.stats.limit.get()).filter(|limit| *limit > 0);
+        let configured = self.shared.load().settings.memory_limit;
+        let limit = configured.or_else(memory::limit).or_else(last_known);
+        let unlimited = Reading::unlimited().limit;
+        limit.unwrap_or(unlimited).min(unlimited)
+    }
+
+    fn measure_sockets(&mut self, machine_sockets: u64, started: Instant) {
+        self.stats.sockets.set(self.probe.sockets());
+        self.machine_sockets = machine_sockets;
+        self.others.publish(self.stats.sockets.get());
+        // Regular measurements take at most 1 % of a core.
+        self.sockets_due = started + MAX_PAUSE.max(started.elapsed() * 100).min(30 * MAX_PAUSE);
+    }
+
+    /// Under pressure, adds the expected growth to `used`, so that the workers act in time.
     fn with_trend(&mut self, used: u64, limit: u64) -> u64 {
-        let ([earlier, recent], since) = self.trend;
-        if since.elapsed() >= TREND_PERIOD {
-            self.trend = ([recent, used], Instant::now());
-        }
-        let growth = used.saturating_sub(earlier);
-        let expected =
-            used + (growth / 2 + 4 * growth.saturating_sub(limit / BURST)).min(limit / MAX_TREND);
+        let growth = self.trend.update(used);
+        let burst = growth.saturating_sub(limit / BURST);
+        let expected = used + (growth / 2 + 4 * burst).min(limit / MAX_TREND);
+
         match Pressure::of(used, limit) {
             Pressure::None => used,
             // An expectation alone closes no connection that makes progress.
@@ -176,17 +216,19 @@ impl Meter {
         }
     }
 
+    /// Whether to return the allocator's free pages to the kernel now.
     fn should_release(&mut self, pressure: Pressure) -> bool {
         let open = self.open();
         self.peak = self.peak.max(open);
         match pressure {
             Pressure::ClosingConnections if self.peak > 0 => true,
-            Pressure::None if self.peak < CROWD || open > self.peak / 2 => false,
+            Pressure::None if self.peak < MIN_PEAK_FOR_RELEASE || open > self.peak / 2 => false,
             Pressure::None => self.released.elapsed() >= RELEASE_INTERVAL,
             _ => self.released.elapsed() >= MAX_PAUSE,
         }
     }
 
+    /// The number of connections and requests of all workers.
     fn open(&self) -> u64 {
         self.workers
             .iter()
@@ -194,9 +236,11 @@ impl Meter {
             .sum()
     }
 
+    /// The time in which traffic could use half of the memory that is left.
     fn pause(&self, reading: &Reading, worked: Duration) -> Duration {
         let left = reading.limit.saturating_sub(reading.used) as f64;
         let seconds = left / 2.0 / (FILL_RATE * (reading.workers + 1) as f64);
+
         // Clients must connect first.
         let shortest = if self.open() == 0 {
             20 * MIN_PAUSE
@@ -211,11 +255,11 @@ impl Meter {
     }
 
     fn log(&mut self, reading: &Reading) {
-        let (pressure, (highest, last)) = (reading.pressure(), &mut self.logged);
+        let pressure = reading.pressure();
         let used_mib = self.stats.used() >> 20;
         let limit_mib = reading.limit >> 20;
-        if pressure > *highest {
-            *highest = pressure;
+        if pressure > self.logged_pressure {
+            self.logged_pressure = pressure;
             let effect = pressure.effect();
             tracing::warn!(
                 used_mib,
@@ -224,10 +268,13 @@ impl Meter {
                 "memory is scarce: raise memory-limit or add replicas"
             );
         }
+
         if pressure > Pressure::None {
-            *last = Instant::now();
-        } else if *highest > Pressure::None && last.elapsed() >= CALM {
-            *highest = Pressure::None;
+            self.last_under_pressure = Instant::now();
+        } else if self.logged_pressure > Pressure::None
+            && self.last_under_pressure.elapsed() >= CALM
+        {
+            self.logged_pressure = Pressure::None;
             tracing::info!(used_mib, limit_mib, "memory is no longer scarce");
         }
     }

@@ -19,13 +19,12 @@ const MAX_FIELDS: usize = 64;
 const LINGER: Duration = Duration::from_secs(1);
 const MAX_DISCARDED: u64 = 256 * 1024;
 
-pub async fn reject(
-    Plaintext {
+/// Reads the request head, responds with 400, and lingers so that the response arrives.
+pub async fn reject(plaintext: Plaintext, deadlines: &Deadlines) -> io::Result<()> {
+    let Plaintext {
         mut stream,
         mut received,
-    }: Plaintext,
-    deadlines: &Deadlines,
-) -> io::Result<()> {
+    } = plaintext;
     let response = loop {
         match reply(&received) {
             Reply::Response(response) => break response,
@@ -34,15 +33,12 @@ pub async fn reject(
         }
         let room = MAX_HEAD.saturating_sub(received.len());
         received.reserve(room);
-        if (&mut stream)
-            .take(room as u64)
-            .read_buf(&mut received)
-            .await?
-            == 0
-        {
+        let mut limited = (&mut stream).take(room as u64);
+        if limited.read_buf(&mut received).await? == 0 {
             return Ok(());
         }
     };
+
     stream.write_all(response.as_bytes()).await?;
     stream.shutdown().await?;
     let _ = deadlines
@@ -66,6 +62,7 @@ fn reply(received: &[u8]) -> Reply {
         Err(_) if request.version.is_none() => return Reply::NotHttp,
         _ => {}
     }
+
     let url = url(&request).unwrap_or_else(|| "https:// instead of http://".into());
     let body = format!("plain HTTP was sent to an HTTPS port: use {url}\n");
     Reply::Response(format!(

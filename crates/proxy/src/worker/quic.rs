@@ -92,6 +92,7 @@ async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_acceptin
             }
             admit(&worker, attempt, &started)
         });
+
         match receiving.await {
             Ok(losses) => {
                 stats.quic.dropped.add(losses.dropped);
@@ -110,6 +111,7 @@ async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_acceptin
 fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) -> bool {
     let stats = worker.stats();
     let settings = worker.state.settings();
+
     // Packets with forged addresses must not take the place of others.
     let threshold = RETRY_THRESHOLD.min(settings.max_handshakes / 2) as u64;
     let is_busy = stats.handshakes.get() + started.get() >= threshold || worker.is_full();
@@ -118,10 +120,12 @@ fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) -> bool {
         attempt.retry();
         return false;
     }
-    // The client repeats its packet.
+
+    // The packet is dropped, and the client will repeat it.
     if worker.has_many_handshakes() || worker.is_full() && !worker.make_room() {
         return false;
     }
+
     stats.accepted.add_one();
     worker.state.deadlines.wake();
     started.set(started.get() + 1);
@@ -135,6 +139,8 @@ async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
     let peer = attempt.peer();
     let counted = open.connection();
     counted.set_task().await;
+
+    // The block keeps the state of the handshake out of the future of an established connection.
     let mut server = {
         let mut handshake = QuicHandshake::default();
         let steps = async {
@@ -151,9 +157,11 @@ async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
             Ok(established) => established,
             Err(error) => {
                 let host = worker.host_of(SiteKey::Https, handshake.into_server_name().as_ref());
-                return worker.count_failure(&error, host.as_ref());
+                worker.count_failure(&error, host.as_ref());
+                return;
             }
         };
+
         worker.count_handshake(&tls.identity, tls.resumed, tls.stapled);
         worker.stats().quic.established.add_one();
         let client = ClientConnection::new(worker.pipeline.clone(), peer, None, Some(tls.identity))

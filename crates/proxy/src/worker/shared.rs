@@ -9,10 +9,11 @@ use portcullis_telemetry::worker_stats::WorkerStats;
 use crate::exchange::worker_state::WorkerState;
 use crate::pipeline::shared::Pipeline;
 
+/// One data-plane thread, as its listeners and connections see it.
 pub struct Worker {
     pub state: Rc<WorkerState>,
     pub pipeline: Rc<Pipeline>,
-    /// Of handshakes over TCP. Those over QUIC run in the task of their endpoint.
+    /// Makes handshakes over TCP take turns. Those over QUIC run in the task of their endpoint.
     pub pace: Pace,
     pub drain: Drain,
 }
@@ -23,10 +24,10 @@ impl Worker {
     }
 
     pub fn is_full(&self) -> bool {
-        self.state.budgets.is_full(
-            self.state
-                .with_snapshot(|snapshot| snapshot.settings.max_connections),
-        )
+        let max_connections = self
+            .state
+            .with_snapshot(|snapshot| snapshot.settings.max_connections);
+        self.state.budgets.is_full(max_connections)
     }
 
     /// Whether new handshakes should wait, because memory is scarce and `max-handshakes` are in progress.

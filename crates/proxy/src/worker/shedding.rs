@@ -21,12 +21,12 @@ const MIN_IDLE: Duration = Duration::from_secs(5);
 
 struct Shedder<'a> {
     worker: &'a Worker,
-    /// From the last survey; the next one to close is last.
+    /// The connections that the last survey found. The next one to close is last.
     candidates: Vec<(Footprint, Weak<OpenConnection>)>,
     /// Their sum, in bytes.
     held: usize,
-    /// When the last survey ended, and how long it took.
-    surveyed: (Instant, Duration),
+    survey_ended: Instant,
+    survey_duration: Duration,
     closing: Vec<Closing>,
 }
 
@@ -43,7 +43,8 @@ pub async fn follow(worker: &Worker, mut readings: watch::Receiver<Reading>) -> 
         worker,
         candidates: Vec::new(),
         held: 0,
-        surveyed: (Instant::now(), Duration::ZERO),
+        survey_ended: Instant::now(),
+        survey_duration: Duration::ZERO,
         closing: Vec::new(),
     };
     loop {
@@ -60,16 +61,21 @@ impl Shedder<'_> {
         let budgets = &self.worker.state.budgets;
         let mut pressure = reading.pressure();
         let kept = reading.kept();
+
         if pressure < Pressure::FewIdleConnections {
-            (self.candidates, self.closing, self.held) = (Vec::new(), Vec::new(), 0);
+            self.candidates = Vec::new();
+            self.closing = Vec::new();
+            self.held = 0;
         } else {
             self.close_idle(kept / OPEN);
             self.survey(&reading);
             let held_by_others = reading.of_connections.saturating_sub(self.last_reported());
+            // A worker that does not cause the shortage only makes its buffers smaller.
             if !reading.is_caused_by(self.held, held_by_others as usize) {
                 pressure = Pressure::SmallBuffers;
             }
         }
+
         if pressure == Pressure::ClosingConnections {
             self.close_largest(&reading, kept);
         }
@@ -93,37 +99,35 @@ impl Shedder<'_> {
         }
     }
 
+    /// Measures the memory of each connection, unless the last survey is too recent.
     fn survey(&mut self, reading: &Reading) {
-        let (started, (ended, took)) = (Instant::now(), self.surveyed);
+        let started = Instant::now();
+        let took = self.survey_duration;
         // The last survey cannot close the connections that arrived since.
         let rest = if reading.is_critical() {
             took.min(MIN_REST)
         } else {
             (took * REST).clamp(MIN_REST, MAX_REST)
         };
-        if started < ended + rest {
+        if started < self.survey_ended + rest {
             return;
         }
-        self.candidates = self.worker.state.budgets.connections.footprints();
-        self.worker
-            .state
-            .exchanges
-            .divide_memory(&self.worker.state.budgets);
+
+        let state = &self.worker.state;
+        self.candidates = state.budgets.connections.footprints();
+        state.exchanges.divide_memory(&state.budgets);
         self.held = self
             .candidates
             .iter()
             .map(|(footprint, _)| footprint.bytes)
             .sum();
-        self.surveyed = (Instant::now(), started.elapsed());
+        self.survey_ended = Instant::now();
+        self.survey_duration = started.elapsed();
     }
 
-    /// Frees this worker's part of what lies above the step before.
-    fn close_largest(&mut self, reading: &Reading, kept: usize) {
-        let now = Instant::now();
-        self.closing.retain_mut(|closing| {
-            closing.connection.strong_count() > 0
-                || *closing.gone.get_or_insert(now) > reading.released
-        });
+    /// This worker's share of the bytes above the previous level of pressure. Workers share them in
+    /// proportion to what each could close.
+    fn bytes_to_free(&self, reading: &Reading, kept: usize) -> usize {
         let own = (self.held - kept) as u64;
         let of_others = reading
             .closable
@@ -131,20 +135,33 @@ impl Shedder<'_> {
         let excess = reading
             .used
             .saturating_sub(Pressure::FewRequests.starts_at(reading.limit));
-        let wanted = (excess as f64 * own as f64 / (own + of_others) as f64) as usize;
+        (excess as f64 * own as f64 / (own + of_others) as f64) as usize
+    }
+
+    /// Closes connections until this worker has freed its share.
+    fn close_largest(&mut self, reading: &Reading, kept: usize) {
+        // The reading includes a closed connection until free pages are released after its end. Its
+        // bytes count as freed, so that no second connection is closed for them.
+        let now = Instant::now();
+        self.closing.retain_mut(|closing| {
+            closing.connection.strong_count() > 0
+                || *closing.gone.get_or_insert(now) > reading.released
+        });
         let mut freed: usize = self.closing.iter().map(|closing| closing.bytes).sum();
+
+        let wanted = self.bytes_to_free(reading, kept);
         let budgets = &self.worker.state.budgets;
         while let Some((Footprint { bytes, .. }, connection)) = self
             .candidates
             .pop_if(|(next, _)| freed < wanted && reading.allows_closing(next, self.held))
         {
             self.held -= bytes;
-            let Some(open) = connection
-                .upgrade()
-                .filter(|open| budgets.connections.shed(open))
-            else {
+            let Some(open) = connection.upgrade() else {
                 continue;
             };
+            if !budgets.connections.shed(&open) {
+                continue;
+            }
             budgets.count(Shedding::Connection);
             freed += bytes;
             self.closing.push(Closing {

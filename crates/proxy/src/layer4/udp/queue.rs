@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use portcullis_telemetry::worker_stats::WorkerStats;
 
-/// For all sessions of a worker.
+/// The limit for all sessions of a worker together.
 const MAX_BYTES: usize = 16 << 20;
 /// A session may hold this fraction of the free bytes. Its limit shrinks as others fill their queues, so that room is
 /// left for sessions with short queues.
@@ -14,7 +14,7 @@ const SHARE_DIVISOR: usize = 4;
 /// Bytes for the allocation and the queue entry of a datagram, which may be empty.
 const OVERHEAD: usize = 64;
 
-/// Budget of a worker.
+/// The bytes that the UDP sessions of a worker may still queue.
 pub struct QueueBudget {
     free: Cell<usize>,
     stats: Arc<WorkerStats>,
@@ -61,6 +61,8 @@ impl QueueShare {
     }
 }
 
+/// A datagram that waits to be sent.
+///
 /// Counts as lost with its session if it is dropped without [`finish`](Self::finish).
 pub struct Queued {
     bytes: Box<[u8]>,
@@ -81,7 +83,8 @@ impl Queued {
 
 impl Drop for Queued {
     fn drop(&mut self) {
-        let (QueueShare { budget, used }, cost) = (&*self.share, self.bytes.len() + OVERHEAD);
+        let QueueShare { budget, used } = &*self.share;
+        let cost = self.bytes.len() + OVERHEAD;
         used.set(used.get() - cost);
         budget.free.set(budget.free.get() + cost);
         if !self.is_finished {

@@ -12,6 +12,7 @@ use socket2::SockRef;
 use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 
+/// The socket of a UDP service, or of one session to its backend.
 pub struct RelaySocket {
     pub io: UdpSocket,
     stats: Arc<WorkerStats>,
@@ -55,10 +56,8 @@ impl RelaySocket {
 
     fn read_counter(&self) {
         if let Some(total) = udp::dropped(&self.io) {
-            self.stats
-                .udp_dropped
-                .buffer_full
-                .add(total.wrapping_sub(self.dropped.replace(total)).into());
+            let new_drops = total.wrapping_sub(self.dropped.replace(total));
+            self.stats.udp_dropped.buffer_full.add(new_drops.into());
         }
     }
 }

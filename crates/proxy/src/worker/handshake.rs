@@ -1,0 +1,211 @@
+//! The TLS handshake of a client: asks the current snapshot for the certificate, applies the time
+//! limit, and counts the outcome.
+
+use std::cell::Cell;
+use std::net::{IpAddr, SocketAddr};
+use std::pin::{Pin, pin};
+
+use portcullis_base::clock;
+use portcullis_base::names::{HostName, HostPattern};
+use portcullis_net::connections::{Evicted, OpenConnection};
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_snapshot::routing::hosts::PassedHost;
+use portcullis_telemetry::handshake_failures::FailedHost;
+use portcullis_telemetry::host_events::CertificateId;
+use portcullis_tls::accept::{
+    AcceptOutcome, HandshakeError, Hello, HelloAction, ServedIdentity, TlsPort, accept,
+};
+use portcullis_tls::hello::Incoming;
+use tokio::net::TcpStream;
+
+use super::plain_http;
+use super::shared::Worker;
+
+impl Worker {
+    /// Reads the ClientHello, and then finishes the handshake, answers an ACME challenge or hands the
+    /// connection over for passthrough. Returns `None` after counting a failure.
+    ///
+    /// `destination` is the address in the PROXY protocol header.
+    pub(super) async fn handshake(
+        &self,
+        stream: TcpStream,
+        (client, destination): (IpAddr, Option<SocketAddr>),
+        port: TlsPort,
+        site: SiteKey,
+        settings: &Settings,
+        connection: &OpenConnection,
+    ) -> Option<AcceptOutcome<PassedHost>> {
+        let has_passthrough = |snapshot: &Snapshot| {
+            settings.enable_ssl_passthrough
+                || snapshot
+                    .gateways
+                    .site(site)
+                    .is_some_and(|site| site.has_passthrough())
+        };
+        let may_pass = port == TlsPort::Https && self.state.with_snapshot(has_passthrough);
+
+        // The local address costs a system call, so it is read only if it can select the certificate.
+        let selects_by_address = self
+            .state
+            .with_snapshot(|snapshot| snapshot.address_certificates.has_several());
+        let local = if selects_by_address {
+            let address = destination.or_else(|| stream.local_addr().ok());
+            address.map(|address| address.ip())
+        } else {
+            None
+        };
+
+        // `decide` runs inside the handshake, and leaves these behind for the statistics.
+        let host = Cell::new(None);
+        let certificate = Cell::new(None);
+        let decide = |hello: &Hello<'_>| {
+            let snapshot = self.state.snapshot();
+            if let Some(acme) = &snapshot.challenges
+                && let Some(challenge) = acme.on_hello(hello)
+            {
+                return Ok(HelloAction::Challenge(challenge));
+            }
+
+            host.set(
+                snapshot
+                    .host_pattern(site, hello.server_name().as_deref())
+                    .cloned(),
+            );
+            if may_pass && let Some(passed) = snapshot.passthrough(site, hello)? {
+                return Ok(HelloAction::Passthrough(passed));
+            }
+
+            let answer = snapshot.answer(port, site, hello, local, clock::seconds());
+            if let (Some(acme), TlsPort::Https) = (&snapshot.challenges, port) {
+                acme.on_answer(hello, &answer, client);
+            }
+            let parameters = answer?;
+            certificate.set(Some(CertificateId::of(
+                &parameters.identity.certificate.pair.digest,
+            )));
+            Ok(HelloAction::Handshake(parameters))
+        };
+
+        let handshake = pin!(async {
+            let plaintext = match accept(Incoming::new(stream, may_pass), decide).await {
+                Err(HandshakeError::Plaintext(plaintext)) if port == TlsPort::Https => plaintext,
+                outcome => return outcome,
+            };
+            // Errors do not matter, because the connection closes anyway.
+            let _ = Box::pin(plain_http::reject(*plaintext, &self.state.deadlines)).await;
+            Err(HandshakeError::NotTls)
+        });
+        let outcome = self
+            .limit_handshake(pin!(self.pace.run(handshake)), settings, connection)
+            .await;
+
+        let host = match &outcome {
+            // Such a ClientHello is rejected before `decide` sees it.
+            Err(HandshakeError::ObsoleteVersion(name)) => self.host_of(site, name.as_ref()),
+            _ => host.take(),
+        };
+        self.record_outcome(&outcome, host, certificate.get());
+        outcome.ok()
+    }
+
+    /// Counts a failure, and adds the handshake to the events of its host.
+    #[inline]
+    fn record_outcome(
+        &self,
+        outcome: &Result<AcceptOutcome<PassedHost>, HandshakeError>,
+        host: Option<HostPattern>,
+        selected: Option<CertificateId>,
+    ) {
+        let failure = outcome.as_ref().err();
+        if let Some(error) = failure {
+            self.count_failure(error, host.as_ref());
+        }
+
+        let Some(host) = host else { return };
+        let presented = match outcome {
+            // A resumed session has no Certificate message.
+            Ok(AcceptOutcome::Accepted(accepted)) if accepted.resumed => None,
+            _ => selected,
+        };
+        self.state.journal.host_events().add_handshake(
+            host,
+            presented,
+            failure.map(HandshakeError::cause),
+        );
+    }
+
+    /// The configured host that a server name matches.
+    pub(super) fn host_of(&self, site: SiteKey, name: Option<&HostName>) -> Option<HostPattern> {
+        let name = name?.as_str();
+        self.state
+            .with_snapshot(|snapshot| snapshot.host_pattern(site, Some(name)).cloned())
+    }
+
+    pub(super) fn count_failure(&self, error: &HandshakeError, host: Option<&HostPattern>) {
+        let cause = error.cause();
+        self.stats().handshakes_failed.count(cause, host);
+        if !matches!(error, HandshakeError::Closed(_)) {
+            tracing::debug!(cause = %cause.name(), host = %FailedHost::of(host), %error, "handshake failed");
+        }
+    }
+
+    /// Counts the handshake and applies its timeout. Until its first request, the connection can be evicted.
+    pub(super) async fn limit_handshake<T>(
+        &self,
+        handshake: Pin<&mut impl Future<Output = Result<T, HandshakeError>>>,
+        settings: &Settings,
+        connection: &OpenConnection,
+    ) -> Result<T, HandshakeError> {
+        let _counted = self.stats().handshakes.count();
+        let handshake = self
+            .state
+            .deadlines
+            .timeout(settings.tls_handshake_timeout, handshake);
+        match connection.unless_evicted(handshake).await {
+            Ok(Ok(result)) => {
+                if result.is_ok() {
+                    connection.set_idle();
+                }
+                result
+            }
+            Ok(Err(_)) => Err(HandshakeError::Timeout),
+            Err(Evicted) => Err(HandshakeError::CrowdedOut),
+        }
+    }
+
+    pub(super) fn count_handshake(&self, identity: &ServedIdentity, resumed: bool, stapled: bool) {
+        let stats = self.stats();
+        if identity.default && identity.sni.is_some() {
+            stats.sni_no_match.add_one();
+        }
+        if resumed {
+            stats.handshakes_resumed.add_one();
+            return;
+        }
+
+        stats.handshakes_full.add_one();
+        identity.certificate.handshakes.add_one();
+        match (identity.default, identity.known) {
+            (true, true) => stats.default_for_host.add_one(),
+            (true, false) => stats.default_for_others.add_one(),
+            (false, _) => {}
+        }
+        self.count_staple(identity, stapled);
+    }
+
+    fn count_staple(&self, identity: &ServedIdentity, stapled: bool) {
+        let pair = &identity.certificate.pair;
+        if stapled {
+            self.stats().handshakes_stapled.add_one();
+            return;
+        }
+        if pair.ocsp_responder.is_some() {
+            self.stats().handshakes_unstapled.add_one();
+        }
+        if pair.must_staple {
+            self.stats().must_staple_unstapled.add_one();
+        }
+    }
+}
