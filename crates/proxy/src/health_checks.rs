@@ -26,7 +26,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, spawn_local};
 use tokio::time::{sleep, timeout};
 
-use crate::upstream::resolver::Resolver;
+use crate::upstream::resolver::NameResolver;
 
 /// Consecutive failed checks after which an endpoint is unhealthy.
 const FAILURES: u32 = 3;
@@ -66,7 +66,7 @@ struct CheckTarget {
 /// Shared by all checks.
 struct Checker {
     permits: Semaphore,
-    resolver: Resolver,
+    resolver: NameResolver,
 }
 
 /// Stops the checks on drop.
@@ -99,7 +99,7 @@ pub async fn run(shared: Shared) {
     let mut published = shared.published();
     let checker = Rc::new(Checker {
         permits: Semaphore::new(MAX_CHECKS),
-        resolver: Resolver::default(),
+        resolver: NameResolver::default(),
     });
     let mut running = HashMap::new();
     loop {

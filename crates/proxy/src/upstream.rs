@@ -3,6 +3,9 @@
 //!
 //! Each worker has one [`Upstream`]. Invariant: a request that a backend may have processed is sent again only if its
 //! method is idempotent or the [retry policy](retries) is configured to do so.
+//!
+//! Start at [`Upstream::forward`], the loop over the attempts of a request. `choice` selects the
+//! endpoint, `pool` and `multiplexed` hold the connections, and `http1` and `http2` speak on them.
 
 mod addresses;
 pub mod admission;
@@ -67,10 +70,10 @@ use portcullis_tls::spiffe::SpiffeId;
 use self::addresses::FindCluster;
 use self::body::ResponseBody;
 use self::bound::{Binding, BoundConnections};
-use self::choice::outcome::{RequestTimeout, Waiting};
+use self::choice::outcome::{AbandonmentGuard, RequestTimeout};
 use self::choice::{Attempts, Choice, Preference};
 use self::connect::Connector;
-use self::error::{FailureReason, Retry, UpstreamError, connect_timeout};
+use self::error::{FailureReason, Retry, UpstreamError, connect_timeout, no_endpoint};
 use self::head::OutgoingHead;
 use self::http1::connection::{IdleCheck, UpstreamConnection};
 use self::multiplexed::connection::SharedConnection;
@@ -81,7 +84,7 @@ use self::replay::{AttemptBody, Replay};
 use self::resolver::ApiServerAddresses;
 use self::retries::{Failure, Retries};
 use self::stream::BackendStream;
-use self::timer::{Patience, Timeouts};
+use self::timer::{ResponseWait, Timeouts};
 use super::exchange::headers::X_ACCEL_REDIRECT;
 use super::exchange::headers::client_fields::ClientFields;
 use super::exchange::in_place::pin_in_place;
@@ -92,6 +95,7 @@ use crate::exchange::upload_body::UploadBody;
 /// Authorizes the client for an endpoint, and returns the transport.
 pub type Admit<'a> = dyn Fn(&Endpoint) -> Result<Transport, UpstreamError> + 'a;
 
+/// What the mesh requires of a connection to an endpoint.
 #[derive(Clone, Debug, Default)]
 pub struct Transport {
     /// HBONE tunnel to the workload.
@@ -100,6 +104,7 @@ pub struct Transport {
     pub identity: Option<SpiffeId>,
 }
 
+/// The backend of a request, with the options of its route.
 #[derive(Clone, Copy)]
 pub struct SelectedBackend<'a> {
     pub cluster: &'a Cluster,
@@ -116,11 +121,11 @@ struct Attempt<'a> {
     key: &'a PoolKey,
     choice: &'a Choice<'a>,
     policy: &'a RoutePolicy,
-    /// For an idle HTTP/1.1 connection. `None` requires a new one.
+    /// How an idle HTTP/1.1 connection is checked before its reuse. `None` requires a new one.
     check: Option<IdleCheck>,
     /// See [`Attempts::too_late`].
     too_late: u32,
-    patience: Patience<'a>,
+    response_wait: ResponseWait<'a>,
 }
 
 /// Connections of a worker to all backends.
@@ -133,7 +138,7 @@ pub struct Upstream {
     bound: RefCell<Vec<Weak<Pools>>>,
     /// Limit for the idle connections of all pools.
     max_idle: usize,
-    /// Connections that were opened since it was last applied.
+    /// Connections that were opened since `max_idle` was last applied.
     opened: Cell<usize>,
     tls: ClientTls,
     mesh: MeshTls,
@@ -181,6 +186,7 @@ impl Upstream {
         }
     }
 
+    /// Shares the last addresses of names, which stay in use while DNS fails.
     #[must_use]
     pub fn remembering(mut self, addresses: Arc<LastAddresses>) -> Self {
         self.connector.resolver.last = addresses;
@@ -220,24 +226,18 @@ impl Upstream {
         request: &mut Request<B>,
         interim: Option<&Interim>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        // Passed by reference, because each `async fn` on the way would store a value twice.
+        // The request is passed by reference, because each `async fn` on the way would store it twice.
         let (parts, body) = mem::take(request).into_parts();
         if parts.method == Method::CONNECT {
             return Err(FailureReason::Method.into());
         }
-        let RoutePolicy {
-            persistence,
-            keeps_case,
-            is_tolerant,
-            ..
-        } = *backend.policy;
         let head = OutgoingHead {
             parts: &parts,
             client_fields,
             interim,
-            persistence,
-            keeps_case,
-            is_tolerant,
+            persistence: backend.policy.persistence,
+            keeps_case: backend.policy.keeps_case,
+            is_tolerant: backend.policy.is_tolerant,
         };
         let SelectedBackend {
             cluster: configured,
@@ -245,61 +245,61 @@ impl Upstream {
             preference,
             stats,
         } = backend;
+
+        // The endpoints of a backend that is a name are the addresses that it has now.
         let mut live = match configured.name() {
             None => LiveCluster::Configured(configured),
             Some(_) => Box::pin(self.live(configured, policy.connect_timeout, admit)).await?,
         };
+
+        // A login with NTLM or Negotiate ties the client to one endpoint and to connections of its own.
         let binding = Binding::of(head, bound, configured, preference);
         let preference = binding
             .as_ref()
             .map_or(preference, |binding| binding.preference());
+
         let mut tried = Attempts::default();
         let started = self.deadlines.now();
         let mut check = Some(idle_check(&parts.method, &body));
         let body = Replay::new(body);
         loop {
+            // Select an endpoint. Policies differ between endpoints, so each attempt is authorized.
             let cluster = &*live;
             let Some(mut choice) = tried.next(cluster, preference) else {
-                return Err(FailureReason::NoEndpoint(
-                    cluster.unavailable.unwrap_or("no endpoint"),
-                )
-                .into());
+                return Err(no_endpoint(cluster));
             };
             choice.stats = stats;
             let endpoint = choice.endpoint;
             let transport = admit(endpoint)?;
             self.connector.check(endpoint)?;
-            let key = self.key(endpoint, transport, policy, head);
-            let of_login = binding
+
+            let key = self.pool_key(endpoint, transport, policy, head);
+            let login_pools = binding
                 .as_ref()
                 .and_then(|binding| binding.pools(&key, || self.bound_pools()));
-            let pools = of_login.as_deref().unwrap_or(&self.pools);
+            let pools = login_pools.as_deref().unwrap_or(&self.pools);
             let may_move = &|| {
                 parts.method.is_idempotent()
                     && body.is_possible()
-                    && self.without(configured, endpoint).is_some()
+                    && self.newer_without(configured, endpoint).is_some()
             };
-            let timeouts = Timeouts {
-                send: policy.send_timeout,
-                read: policy.read_timeout,
-            };
-            let patience = Patience {
-                timeouts,
-                health: choice.health(),
-                may_move,
-            };
-            let too_late = tried.too_late;
             let attempt = Attempt {
                 pools,
                 key: &key,
                 choice: &choice,
                 policy,
                 check,
-                too_late,
-                patience,
+                too_late: tried.too_late,
+                response_wait: ResponseWait {
+                    timeouts: Timeouts::of(policy),
+                    health: choice.health(),
+                    may_move,
+                },
             };
+
+            // The block keeps the outcome out of the future during the delay.
             let (delay, newer) = {
-                let waiting = Waiting::start(&choice, &self.deadlines);
+                let waiting = AbandonmentGuard::start(&choice, &self.deadlines);
                 let outcome = match (retries.rule, key.protocol) {
                     (None, PoolProtocol::Http1) => {
                         self.send_http1(&attempt, head, body.start()).await
@@ -313,9 +313,11 @@ impl Upstream {
                     }
                 };
                 waiting.end();
+
+                // Report the outcome to the health of the endpoint. Most requests return here.
                 let failure = match &outcome {
                     Ok(response) => {
-                        choice.answered(response, key.protocol, client_fields);
+                        choice.record_response(response, key.protocol, client_fields);
                         if let Some(binding) = &binding {
                             binding.answered(response);
                         }
@@ -328,20 +330,24 @@ impl Upstream {
                         Failure::Status(response.status())
                     }
                     Err(error) => {
-                        choice.broke(error, client_fields);
+                        choice.record_error(error, client_fields);
                         Failure::Error(error)
                     }
                 };
+
                 if configured.name().is_some()
                     && outcome.as_ref().is_err_and(UpstreamError::is_unreachable)
                 {
                     // The name may have moved. Otherwise the first error stands.
                     let _ = Box::pin(self.connector.resolver.resolve(configured)).await;
                 }
+
+                // If the endpoint has left the backend meanwhile, a retry chooses among the new ones.
                 let elapsed = self.deadlines.now().since(started);
-                let newer = self
-                    .without(configured, endpoint)
-                    .inspect(|_| tried.forget_endpoints());
+                let newer = self.newer_without(configured, endpoint);
+                if newer.is_some() {
+                    tried.forget_endpoints();
+                }
                 let next = newer.as_deref().unwrap_or(cluster);
                 let Some(delay) = retries.plan(failure, &parts.method, next, &mut tried, elapsed)
                 else {
@@ -351,14 +357,17 @@ impl Upstream {
                     tracing::debug!(%endpoint, %failure, "cannot retry: the request body is too large to keep");
                     return outcome;
                 }
+
                 tracing::debug!(%endpoint, %failure, "retrying request");
-                // If one idle connection is stale, others probably are too.
+                // After an error the retry opens a new connection: if one idle connection is stale,
+                // others probably are too.
                 check = outcome.is_ok().then_some(IdleCheck::Thorough);
                 if let Ok(response) = outcome {
                     response.into_body().discard(&self.deadlines);
                 }
                 (delay, newer)
             };
+
             if let Some(newer) = newer {
                 live = LiveCluster::Newer(newer);
             }
@@ -372,9 +381,13 @@ impl Upstream {
     pub fn sweep(&self) {
         self.pools.sweep();
         self.connector.tunnels.sweep();
-        self.bound
-            .borrow_mut()
-            .retain(|pools| pools.upgrade().inspect(|pools| pools.sweep()).is_some());
+        self.bound.borrow_mut().retain(|pools| {
+            let Some(pools) = pools.upgrade() else {
+                return false;
+            };
+            pools.sweep();
+            true
+        });
     }
 
     /// Whether there are no connections to sweep.
@@ -393,6 +406,8 @@ impl Upstream {
         pools
     }
 
+    /// Sends one attempt in either version of HTTP, within the backend timeout of an HTTPRoute.
+    ///
     /// `started` is the start of the first attempt. The caller of [`Self::forward`] enforces the request timeout.
     async fn send_within<B: UploadBody>(
         &self,
@@ -410,13 +425,12 @@ impl Upstream {
                 PoolProtocol::Http2 => self.send_http2(attempt, head, body).await,
             }
         });
+
         let Some(rule) = rule else { return sent.await };
-        let choice = attempt.choice;
-        let client = head.client_fields;
         let deadlines = &self.deadlines;
         let overdue = RequestTimeout {
-            choice,
-            client,
+            choice: attempt.choice,
+            client: head.client_fields,
             deadlines,
             started,
             timeout: rule.request_timeout,
@@ -443,21 +457,23 @@ impl Upstream {
             check,
             ..
         } = attempt;
+
         let stack = pools.http1.stack(key);
         let idle = check.and_then(|check| stack.take(check)).filter(|idle| {
-            // A new connection would lack the login of a bound one.
+            // A congested tunnel is replaced, unless it carries a login that a new one would lack.
             !(idle.stream.is_congested() && ptr::eq(pools, &self.pools))
         });
         let connection = match idle {
             Some(connection) => connection,
             None => Box::pin(self.connect(key, choice, policy)).await?,
         };
+
         http1::send(
             connection,
             stack,
             head,
             body,
-            &attempt.patience,
+            &attempt.response_wait,
             &self.deadlines,
         )
         .await
@@ -478,6 +494,8 @@ impl Upstream {
             ..
         } = attempt;
         body.keep_unsent();
+
+        // The size of the upload determines which connections have enough window for it.
         let length = match body.size_hint().exact() {
             // gRPC calls state no length, but most arrive whole. Reading a body would send `100 Continue`.
             None if !head.parts.headers.contains(header::EXPECT) => {
@@ -490,16 +508,13 @@ impl Upstream {
             Some(length) => UploadSize::Exact(length),
             None => UploadSize::Unknown,
         };
+
         let size = http2::HeadSize::of(head.parts);
-        // A backend may take only a few requests on each connection, so each repetition moves to the front of one.
-        let position = if too_late < 2 {
-            u32::MAX
-        } else {
-            128_u32.checked_shr(too_late).unwrap_or(0)
-        };
+        let position = max_earlier_streams(too_late);
         let may_use = |open: &SharedConnection| {
             size.is_safe(open.max_header_list()) && open.streams() <= position
         };
+
         let connect = async || {
             let dial = choice.dial(&self.deadlines, policy.connect_timeout);
             dial.conclude(self.connect_http2(key).await)
@@ -508,12 +523,13 @@ impl Upstream {
             .http2
             .lease(key, upload, policy.connect_timeout, may_use, connect)
             .await?;
+
         let scheme = if key.tls.is_some() {
             Scheme::HTTPS
         } else {
             Scheme::HTTP
         };
-        http2::send(lease, head, &scheme, body, &attempt.patience).await
+        http2::send(lease, head, &scheme, body, &attempt.response_wait).await
     }
 
     async fn connect_http2(&self, key: &PoolKey) -> Result<Rc<SharedConnection>, UpstreamError> {
@@ -555,7 +571,8 @@ impl Upstream {
         stream.unwrap_or_else(|_| Err(connect_timeout()))
     }
 
-    fn key(
+    /// Describes the connection that the request needs. Requests with equal keys share connections.
+    fn pool_key(
         &self,
         endpoint: &Endpoint,
         transport: Transport,
@@ -571,29 +588,43 @@ impl Upstream {
             BackendProtocol::H2c => (PoolProtocol::Http2, false),
             BackendProtocol::Grpcs => (PoolProtocol::Http2, true),
         };
+
+        if !secured {
+            return PoolKey {
+                endpoint: endpoint.clone(),
+                tls: None,
+                protocol,
+                via: transport.tunnel,
+            };
+        }
+
         let stated = policy.backend_tls.as_deref();
-        let tls = || match (policy.backend_mtls, stated) {
+        let tls = match (policy.backend_mtls, stated) {
             (true, _) => self.mesh.to(transport.identity.as_ref()),
             (false, Some(stated)) => stated.tls.clone(),
             (false, None) => self.tls.clone(),
         };
-        let name = || {
-            stated
-                .and_then(|stated| stated.name.clone())
-                .unwrap_or_else(|| server_name(head.parts))
-        };
-        let tls = secured.then(|| TlsIdentity {
-            tls: tls(),
-            server_name: name(),
-        });
-        // HBONE tunnels are only used for plain connections.
-        let via = transport.tunnel.filter(|_| tls.is_none());
+        let stated_name = stated.and_then(|stated| stated.name.clone());
+        let server_name = stated_name.unwrap_or_else(|| server_name(head.parts));
         PoolKey {
             endpoint: endpoint.clone(),
-            tls,
+            tls: Some(TlsIdentity { tls, server_name }),
             protocol,
-            via,
+            // HBONE tunnels are only used for plain connections.
+            via: None,
         }
+    }
+}
+
+/// How many streams a connection may have had before a request that GOAWAYs have excluded `too_late`
+/// times. A backend may take only a few requests on each connection, so each repetition moves
+/// closer to the front of one.
+#[inline]
+fn max_earlier_streams(too_late: u32) -> u32 {
+    if too_late < 2 {
+        u32::MAX
+    } else {
+        128_u32.checked_shr(too_late).unwrap_or(0)
     }
 }
 
@@ -602,7 +633,7 @@ fn restore_head<B: Default>(request: &mut Request<B>, parts: &RequestParts) {
     *request = Request::from_parts(parts.clone(), B::default());
 }
 
-/// The thorough check costs a system call.
+/// The thorough check costs a system call, which a request that can be repeated does not need.
 fn idle_check(method: &Method, body: &impl Body) -> IdleCheck {
     if method.is_idempotent() && body.is_end_stream() {
         IdleCheck::Cheap

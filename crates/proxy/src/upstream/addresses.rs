@@ -33,13 +33,15 @@ impl Upstream {
         if let Some(current) = resolver.current(cluster) {
             return Ok(LiveCluster::Newer(current));
         }
-        let Some(choice) = cluster
-            .name()
-            .and_then(|_| Attempts::relayed().next(cluster, None))
-        else {
+        if cluster.name().is_none() {
+            return Ok(LiveCluster::Configured(cluster));
+        }
+
+        let Some(choice) = Attempts::relayed().next(cluster, None) else {
             return Ok(LiveCluster::Configured(cluster));
         };
         admit(choice.endpoint)?;
+
         let lookup = async {
             let dial = choice.dial(&self.deadlines, timeout);
             dial.conclude(resolver.resolve(cluster).await)
@@ -51,7 +53,7 @@ impl Upstream {
     }
 
     /// The newest form of `configured`, if `endpoint` has left it.
-    pub(super) fn without(
+    pub(super) fn newer_without(
         &self,
         configured: &Cluster,
         endpoint: &Endpoint,
@@ -96,26 +98,23 @@ impl Upstream {
     ) -> Option<Result<Vec<SocketAddr>, UpstreamError>> {
         let resolver = &self.connector.resolver;
         resolver.api_server.as_ref()?;
+
         let owner = ObjectName::new(namespace.clone(), host);
-        let found = self
-            .addresses_of(
-                &owner,
-                &Endpoint::Name {
-                    host: host.into(),
-                    port,
-                },
-                Duration::MAX,
-            )
-            .await;
-        Some(found.and_then(|mut addresses| {
-            addresses.retain(|address| !(resolver.is_protected)(address.ip()));
+        let endpoint = Endpoint::Name {
+            host: host.into(),
+            port,
+        };
+        let mut addresses = match self.addresses_of(&owner, &endpoint, Duration::MAX).await {
+            Ok(addresses) => addresses,
+            Err(error) => return Some(Err(error)),
+        };
+
+        addresses.retain(|address| !(resolver.is_protected)(address.ip()));
+        if addresses.is_empty() {
             let denial = FailureReason::Denied(policies::Reason::Undecidable);
-            if addresses.is_empty() {
-                Err(denial.into())
-            } else {
-                Ok(addresses)
-            }
-        }))
+            return Some(Err(denial.into()));
+        }
+        Some(Ok(addresses))
     }
 
     async fn addresses_of(

@@ -11,6 +11,8 @@ use super::error::{FailureReason, UpstreamError};
 use crate::exchange::guards::{Denial, ExchangeGuard};
 use crate::exchange::worker_state::WorkerState;
 
+/// Applies the mesh policies of `endpoint` to the client, and takes a slot at the backend.
+///
 /// ExternalName endpoints are authorized by the policies of the Service's namespace, as addresses without a pod; if
 /// the name resolves to a pod, connecting fails. `mtls` requires the identity of the workload in its certificate.
 pub fn admit(
@@ -25,27 +27,31 @@ pub fn admit(
         tracing::debug!(%endpoint, ?denial, "denied by policy");
         FailureReason::Denied(denial.reason)
     };
+
     worker.with_snapshot(|snapshot| {
         guard
             .check_waypoint(snapshot, &cluster.key.service)
             .map_err(denied)?;
+
         let decision = guard.authorize(snapshot, address, &cluster.key.service.namespace);
+        // The guard learns the name of the endpoint even if the client is denied.
         match endpoint {
             Endpoint::Address(_) => {}
             Endpoint::Resolved(resolved) => guard.set_named(resolved.name()),
             Endpoint::Name { .. } | Endpoint::Unix(_) => guard.set_named(endpoint.clone()),
         }
         decision.map_err(denied)?;
+
+        let max_connections = snapshot.settings.max_connections;
         guard
-            .hold(|| {
-                worker
-                    .budgets
-                    .admit(&cluster.key, snapshot.settings.max_connections)
-            })
+            .hold(|| worker.budgets.admit(&cluster.key, max_connections))
             .map_err(FailureReason::Exhausted)?;
-        let workload = mtls
-            .then(|| snapshot.workloads.only_at(address.ip()))
-            .flatten();
+
+        let workload = if mtls {
+            snapshot.workloads.only_at(address.ip())
+        } else {
+            None
+        };
         Ok(Transport {
             tunnel: tunnel(snapshot, address),
             identity: workload.cloned(),

@@ -25,9 +25,10 @@ use crate::exchange::upload_body::UploadBody;
 
 /// Bytes of a discarded body that are read, so that its connection can be reused.
 pub const MAX_DRAINED: usize = 64 << 10;
-/// Time for that.
+/// The time limit for reading them.
 pub const DRAIN_TIME: Duration = Duration::from_secs(1);
 
+/// The body of a backend's response, possibly wrapped in a buffer, a rate limit or a filter.
 pub enum ResponseBody<B> {
     Empty,
     Full(Bytes),
@@ -53,10 +54,9 @@ impl<B: UploadBody> ResponseBody<B> {
             Self::Buffered(buffered) => {
                 // Without room, the backend waits for the client.
                 let _ = buffered.poll_fill(cx);
-                buffered
-                    .source
-                    .iter_mut()
-                    .for_each(|source| source.drive_upload(cx));
+                if let Some(source) = &mut buffered.source {
+                    source.drive_upload(cx);
+                }
             }
             Self::Throttled(throttled) => throttled.0.drive_upload(cx),
             Self::Substituted(substituted) => substituted.0.drive_upload(cx),
@@ -64,12 +64,10 @@ impl<B: UploadBody> ResponseBody<B> {
         }
     }
 
+    /// Reads the body ahead of the client from now on.
     pub fn buffer(&mut self, open: Box<OpenFile>) {
-        *self = Self::Buffered(Box::new(Buffered::new(
-            mem::replace(self, Self::Empty),
-            None,
-            open,
-        )));
+        let source = mem::replace(self, Self::Empty);
+        *self = Self::Buffered(Box::new(Buffered::new(source, None, open)));
     }
 
     /// Limits the rate. Tunnels are not limited.
@@ -102,20 +100,25 @@ impl<B: UploadBody> ResponseBody<B> {
             Self::Http1(body) => body.release_request(),
             Self::Http2(body) => body.release_request(),
             Self::Buffered(buffered) => {
-                return buffered
-                    .source
-                    .take()
-                    .unwrap_or(Self::Empty)
-                    .discard(deadlines);
+                if let Some(source) = buffered.source.take() {
+                    source.discard(deadlines);
+                }
+                return;
             }
             Self::Throttled(throttled) => {
-                return mem::replace(&mut throttled.0, Self::Empty).discard(deadlines);
+                mem::replace(&mut throttled.0, Self::Empty).discard(deadlines);
+                return;
             }
             Self::Substituted(substituted) => {
-                return mem::replace(&mut substituted.0, Self::Empty).discard(deadlines);
+                mem::replace(&mut substituted.0, Self::Empty).discard(deadlines);
+                return;
             }
             Self::Empty | Self::Full(_) | Self::Upgraded(_) => false,
         };
+        if !is_sent {
+            return;
+        }
+
         let mut read = 0;
         let mut drain = move |cx: &mut Context<'_>| {
             while read <= MAX_DRAINED
@@ -125,7 +128,8 @@ impl<B: UploadBody> ResponseBody<B> {
             }
             Poll::Ready(())
         };
-        if is_sent && drain(&mut Context::from_waker(Waker::noop())).is_pending() {
+        // A body that has already arrived needs no task.
+        if drain(&mut Context::from_waker(Waker::noop())).is_pending() {
             tokio::task::spawn_local(deadlines.timeout(DRAIN_TIME, poll_fn(drain)));
         }
     }
@@ -172,6 +176,8 @@ impl<B: UploadBody> Body for ResponseBody<B> {
                         other => return Poll::Ready(other),
                     }
                 }
+
+                // The upload must go on while the response waits for its rate.
                 let data = throttle.poll_data(cx);
                 if data.is_pending() {
                     body.drive_upload(cx);

@@ -71,6 +71,7 @@ impl<'a> Binding<'a> {
         if !has_credentials && owner.is_none_or(|owner| owner.0.get().is_none()) {
             return None;
         }
+
         let owner = owner.map(|owner| &**owner.0.get_or_init(Box::default));
         let backend = SelectedEndpoints {
             key: &cluster.key,
@@ -87,10 +88,12 @@ impl<'a> Binding<'a> {
         .with_endpoint()
     }
 
+    /// Looks for an earlier login of the client at this backend. `None` if no login is involved.
     #[cold]
     fn with_endpoint(mut self) -> Option<Box<Self>> {
         if let Some(owner) = self.owner {
             let logins = owner.borrow();
+            // Without credentials, only a direct client can go on using an open connection.
             let may_follow = |login: &&Login| self.proxied.is_none() && !login.pools.is_empty();
             let login = logins.iter().find(|login| self.is_for(login));
             let login = login.filter(|login| self.has_credentials || may_follow(login));
@@ -123,9 +126,12 @@ impl<'a> Binding<'a> {
         {
             return Some(login.pools.clone());
         }
+
         if !self.has_credentials {
             return None;
         }
+
+        // A new login replaces the client's earlier one at this backend.
         logins.retain(|login| !self.is_for(login));
         if logins.len() >= MAX_LOGINS {
             logins.remove(0);
@@ -143,9 +149,9 @@ impl<'a> Binding<'a> {
 
     /// Behind a proxy, ends the login unless the response asks for its next step.
     pub fn answered<B>(&self, response: &Response<B>) {
-        if let Some(owner) = self
-            .owner
-            .filter(|_| self.proxied.is_some() && !continues_login(response))
+        if let Some(owner) = self.owner
+            && self.proxied.is_some()
+            && !continues_login(response)
         {
             owner.borrow_mut().retain(|login| !self.is_for(login));
         }
@@ -157,20 +163,20 @@ impl Preference for SelectedEndpoints<'_> {
         let of_login = cluster
             .endpoints
             .iter()
-            .position(|it| Some(&**it) == self.of_login.as_ref());
-        of_login
-            .filter(|at| !tried(*at))
-            .or_else(|| match self.otherwise {
-                Some(preference) => preference.choose(cluster, tried),
-                None => {
-                    let turn = cluster.pick()?;
-                    (turn..cluster.endpoints.len())
-                        .chain(0..turn)
-                        .find(|at| !tried(*at))
-                        .or(of_login)
-                        .or(Some(turn))
-                }
-            })
+            .position(|endpoint| Some(&**endpoint) == self.of_login.as_ref());
+        if let Some(at) = of_login
+            && !tried(at)
+        {
+            return Some(at);
+        }
+        if let Some(preference) = self.otherwise {
+            return preference.choose(cluster, tried);
+        }
+
+        let turn = cluster.pick()?;
+        let mut round_robin = (turn..cluster.endpoints.len()).chain(0..turn);
+        let untried = round_robin.find(|at| !tried(*at));
+        Some(untried.or(of_login).unwrap_or(turn))
     }
 }
 
@@ -188,7 +194,7 @@ fn has_bound_scheme(text: &[u8]) -> bool {
     let text = text.trim_ascii_start();
     let starts_with = |name: &str| {
         text.get(..name.len())
-            .is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()))
+            .is_some_and(|start| start.eq_ignore_ascii_case(name.as_bytes()))
     };
     SCHEMES.into_iter().any(starts_with)
 }

@@ -41,9 +41,11 @@ pub trait Preference {
     }
 }
 
+/// The endpoint of one attempt. Its outcome is reported through this value.
 pub struct Choice<'a> {
     pub endpoint: &'a Arc<Endpoint>,
     cluster: &'a Cluster,
+    /// The position of the endpoint in the cluster.
     at: usize,
     trial: Trial,
     role: Role,
@@ -65,7 +67,7 @@ pub struct Dial<'a> {
 /// Endpoints that were tried for a request.
 #[derive(Default)]
 pub struct Attempts {
-    /// Position in the cluster.
+    /// The position of the last endpoint in the cluster.
     last: Option<usize>,
     /// Positions before `last`.
     earlier: Vec<usize>,
@@ -124,20 +126,18 @@ impl<'a> Choice<'a> {
     }
 
     fn connected(&self) {
-        if self
-            .cluster
-            .health(self.at)
-            .is_some_and(|health| health.connected())
+        if let Some(health) = self.health()
+            && health.connected()
         {
             tracing::info!(backend = %self.cluster.key, endpoint = %self.endpoint, "endpoint is reachable again");
         }
     }
 
+    /// Records a failed attempt to connect.
     pub fn failed(&self, reason: FailureReason) {
-        let failed = |health: &Arc<EndpointHealth>| {
-            health.connect_failed(self.trial, Moment::now(), clock::now())
-        };
-        if self.cluster.health(self.at).is_some_and(failed) {
+        if let Some(health) = self.health()
+            && health.connect_failed(self.trial, Moment::now(), clock::now())
+        {
             self.cluster.failures.add_one();
             let backend = &self.cluster.key;
             let endpoint = self.endpoint;
@@ -181,9 +181,10 @@ impl Attempts {
         }
     }
 
-    /// For a newer form of the cluster, whose endpoints have other positions.
+    /// Prepares for a newer form of the cluster, whose endpoints have other positions.
     pub fn forget_endpoints(&mut self) {
-        (self.last, self.earlier) = (None, Vec::new());
+        self.last = None;
+        self.earlier = Vec::new();
     }
 
     pub fn has_untried(&self, cluster: &Cluster) -> bool {

@@ -13,21 +13,21 @@ use tokio::net::TcpStream;
 
 use super::error::{FailureReason, Retry, UpstreamError};
 use super::pool::{PoolKey, PoolProtocol};
-use super::resolver::Resolver;
+use super::resolver::NameResolver;
 use super::stream::BackendStream;
 use super::tcp::connect_address;
 use super::tunnel::Tunnels;
 
-/// One per worker.
+/// Opens the backend connections of one worker.
 pub struct Connector {
-    pub resolver: Resolver,
+    pub resolver: NameResolver,
     pub tunnels: Tunnels,
 }
 
 impl Connector {
     pub fn new(deadlines: Deadlines) -> Self {
         Self {
-            resolver: Resolver::default(),
+            resolver: NameResolver::default(),
             tunnels: Tunnels::new(deadlines),
         }
     }
@@ -56,6 +56,7 @@ impl Connector {
             // Boxed, to keep the future of TCP connections small.
             return Box::pin(open_unix(path)).await;
         }
+
         let (tcp, address) = connect_tcp(&key.endpoint)
             .await
             .map_err(|error| error.retry(Retry::Safe))?;
@@ -63,6 +64,7 @@ impl Connector {
             // A new frame cannot overtake data in the kernel.
             limit_unsent(&tcp);
         }
+
         let Some(identity) = &key.tls else {
             return Ok(BackendStream::Tcp(tcp));
         };
@@ -80,6 +82,7 @@ impl Connector {
     }
 }
 
+/// Tries the addresses in turn. Only a Unix socket has none, and it gets here only with TLS.
 async fn connect_tcp(endpoint: &Endpoint) -> Result<(TcpStream, SocketAddr), UpstreamError> {
     let mut first_error = None;
     for address in endpoint.addresses() {

@@ -18,19 +18,21 @@ use portcullis_base::outgoing::lookup;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-/// For addresses from the C library, which returns no TTL.
+/// The TTL of addresses from the C library, which returns none.
 const SYSTEM_TTL: Duration = Duration::from_secs(5);
 /// After this time without an answer, the next server is asked too.
 const NEXT_SERVER: Duration = Duration::from_secs(1);
 /// The wait for the other family, because some servers drop queries for IPv6 addresses.
 const OTHER_FAMILY: Duration = Duration::from_millis(500);
 
+/// The result of a successful lookup.
 pub struct Found {
     /// At least one. The first is in the preferred family.
     pub addresses: Vec<SocketAddr>,
     pub ttl: Duration,
 }
 
+/// Why a lookup returned no address.
 #[derive(Debug, thiserror::Error)]
 pub enum LookupError {
     #[error("{0}")]
@@ -56,19 +58,18 @@ pub async fn look_up(host: &str, port: u16) -> Result<Found, LookupError> {
     {
         return Ok(found);
     }
+
     // The system can have other sources than DNS, such as mDNS.
-    match lookup::addresses(host, port)
+    let addresses = lookup::addresses(host, port)
         .await
-        .map_err(LookupError::Absent)?
-    {
-        addresses if addresses.is_empty() => {
-            Err(LookupError::Absent(io::ErrorKind::NotFound.into()))
-        }
-        addresses => Ok(Found {
-            addresses,
-            ttl: SYSTEM_TTL,
-        }),
+        .map_err(LookupError::Absent)?;
+    if addresses.is_empty() {
+        return Err(LookupError::Absent(io::ErrorKind::NotFound.into()));
     }
+    Ok(Found {
+        addresses,
+        ttl: SYSTEM_TTL,
+    })
 }
 
 /// Blocks. `None` if the system does not use DNS for `host`.
@@ -76,6 +77,7 @@ fn servers_for(host: &str) -> Option<(Name, Servers)> {
     if host.parse::<IpAddr>().is_ok() || is_within(host.trim_end_matches('.'), "localhost") {
         return None;
     }
+
     let name = Name::from_ascii(host).ok()?;
     let hosts = Hosts::from_system().unwrap_or_default();
     let is_listed = |kind| {
@@ -83,9 +85,34 @@ fn servers_for(host: &str) -> Option<(Name, Servers)> {
             .lookup_static_host(&Query::query(name.clone(), kind))
             .is_some()
     };
-    let is_local = is_listed(RecordType::A) || is_listed(RecordType::AAAA);
-    let (config, options) = system_conf::read_system_conf().ok().filter(|_| !is_local)?;
+    if is_listed(RecordType::A) || is_listed(RecordType::AAAA) {
+        return None;
+    }
+
+    let (config, options) = system_conf::read_system_conf().ok()?;
     Some((name, Servers(config, options)))
+}
+
+impl Found {
+    /// `None` if the records have no address.
+    fn in_records(records: &[Record], port: u16) -> Option<Self> {
+        let mut addresses: Vec<_> = records
+            .iter()
+            .filter_map(|record| record.data.ip_addr())
+            .map(|address| SocketAddr::new(address, port))
+            .collect();
+        if addresses.is_empty() {
+            return None;
+        }
+        addresses.sort_by_cached_key(|address| (!has_route(*address), address.is_ipv6()));
+
+        // A CNAME can expire before the addresses.
+        let ttl = records.iter().map(|record| record.ttl).min()?;
+        Some(Self {
+            addresses,
+            ttl: Duration::from_secs(ttl.into()),
+        })
+    }
 }
 
 impl Servers {
@@ -93,6 +120,30 @@ impl Servers {
     /// and never leave a server that is down.
     pub async fn search(self, name: &Name, port: u16) -> Result<Option<Found>, LookupError> {
         let candidates = self.candidates(name);
+        let mut servers = self.into_resolvers()?;
+
+        let mut failure = None;
+        for name in candidates {
+            match ask_in_turn(&servers, &name).await {
+                Ok((at, records)) => {
+                    // The server that has answered is asked first for the next candidate.
+                    servers.rotate_left(at);
+                    if let Some(found) = Found::in_records(&records, port) {
+                        return Ok(Some(found));
+                    }
+                }
+                Err(error) => failure = Some(error),
+            }
+        }
+
+        match failure {
+            Some(error) => Err(error),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns one resolver for each server, without a cache or a search list.
+    fn into_resolvers(self) -> Result<Vec<TokioResolver>, LookupError> {
         let Self(config, mut options) = self;
         options.use_hosts_file = ResolveHosts::Never;
         options.cache_size = 0;
@@ -102,56 +153,30 @@ impl Servers {
             builder
                 .with_options(options.clone())
                 .build()
-                .map_err(|it| LookupError::Failed(it.to_string()))
+                .map_err(|error| LookupError::Failed(error.to_string()))
         });
-        let (mut servers, mut failure) = (servers.collect::<Result<Vec<_>, _>>()?, None);
-        for name in candidates {
-            let records = match ask_in_turn(&servers, &name).await {
-                Ok((at, records)) => {
-                    servers.rotate_left(at);
-                    records
-                }
-                Err(error) => {
-                    failure = Some(error);
-                    continue;
-                }
-            };
-            let addresses = records.iter().filter_map(|record| record.data.ip_addr());
-            let mut addresses: Vec<_> = addresses
-                .map(|address| SocketAddr::new(address, port))
-                .collect();
-            addresses.sort_by_cached_key(|address| (!has_route(*address), address.is_ipv6()));
-            // A CNAME can expire before the addresses.
-            if let Some(ttl) = records
-                .iter()
-                .map(|record| record.ttl)
-                .min()
-                .filter(|_| !addresses.is_empty())
-            {
-                return Ok(Some(Found {
-                    addresses,
-                    ttl: Duration::from_secs(ttl.into()),
-                }));
-            }
-        }
-        failure.map_or(Ok(None), Err)
+        servers.collect()
     }
 
-    /// In the order of resolv.conf(5).
+    /// The absolute names to try, in the order of resolv.conf(5).
     fn candidates(&self, name: &Name) -> Vec<Name> {
         let Self(config, options) = self;
-        let own_domain = config.domain().filter(|_| config.search().is_empty());
-        let domains = config
-            .search()
-            .iter()
-            .chain(own_domain)
-            .filter(|_| !name.is_fqdn());
-        let mut all: Vec<_> = domains
-            .filter_map(|domain| name.clone().append_domain(domain).ok())
-            .collect();
+        let mut all = Vec::new();
+        if !name.is_fqdn() {
+            let own_domain = if config.search().is_empty() {
+                config.domain()
+            } else {
+                None
+            };
+            let domains = config.search().iter().chain(own_domain);
+            all.extend(domains.filter_map(|domain| name.clone().append_domain(domain).ok()));
+        }
+
         let is_first = usize::from(name.num_labels()) > options.ndots;
         all.insert(if is_first { 0 } else { all.len() }, name.clone());
-        all.iter_mut().for_each(|name| name.set_fqdn(true));
+        for name in &mut all {
+            name.set_fqdn(true);
+        }
         all
     }
 }
@@ -173,32 +198,36 @@ async fn ask_in_turn(
             Ok(Some(Ok(answer))) => return Ok(answer),
             Ok(Some(Err(error))) => failure = error,
             Ok(None) => return Err(failure),
+            // The slow server can still answer while the next one is asked.
             Err(_) => {}
         }
     }
 }
 
-/// Empty if the name has no address.
+/// Queries both address families. The result is empty if the name has no address.
 async fn ask(server: &TokioResolver, name: &Name) -> Result<Vec<Record>, LookupError> {
     let queries = [RecordType::A, RecordType::AAAA].map(|kind| server.lookup(name.clone(), kind));
     let mut queries = FuturesUnordered::from_iter(queries);
+
     let mut records = Vec::new();
     let mut failure = None;
-    let mut patience = Duration::MAX;
-    while let Ok(Some(outcome)) = timeout(patience, queries.next()).await {
+    let mut time_limit = Duration::MAX;
+    while let Ok(Some(outcome)) = timeout(time_limit, queries.next()).await {
         match outcome {
             Ok(lookup) => {
                 records.extend_from_slice(lookup.answers());
-                patience = OTHER_FAMILY;
+                time_limit = OTHER_FAMILY;
             }
-            Err(error) if error.is_nx_domain() => patience = OTHER_FAMILY,
+            Err(error) if error.is_nx_domain() => time_limit = OTHER_FAMILY,
             Err(error) if error.is_no_records_found() => {}
             Err(error) => failure = Some(LookupError::Failed(error.to_string())),
         }
     }
-    failure
-        .filter(|_| records.is_empty())
-        .map_or(Ok(records), Err)
+
+    match failure {
+        Some(error) if records.is_empty() => Err(error),
+        _ => Ok(records),
+    }
 }
 
 /// Connecting a UDP socket sends nothing.

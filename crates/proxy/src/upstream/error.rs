@@ -7,6 +7,7 @@ use http::StatusCode;
 use portcullis_base::backend_tls_fault::TlsFault;
 use portcullis_http::http2::ErrorCode;
 use portcullis_snapshot::backends::address_rule::Reserved;
+use portcullis_snapshot::backends::clusters::Cluster;
 use portcullis_snapshot::mesh::policies;
 use portcullis_telemetry::reasons::{Cause, Reason};
 use portcullis_tls::client::{ClientTlsError, fault_in};
@@ -17,6 +18,7 @@ use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::budgets::Exhausted;
 use crate::exchange::chunked::ChunkError;
 
+/// A failed attempt to reach a backend, and whether the request can be sent again.
 #[derive(Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct UpstreamError {
@@ -39,6 +41,7 @@ impl UpstreamError {
         }
     }
 
+    /// Adds the source. If a TLS fault broke the connection, that becomes the reason.
     pub fn caused_by(mut self, source: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         let source = source.into();
         if matches!(
@@ -51,7 +54,7 @@ impl UpstreamError {
         self
     }
 
-    /// For the list of recent errors.
+    /// The cause under which the list of recent errors shows it.
     pub fn cause(&self) -> Cause {
         if let FailureReason::TlsFailed(fault) = self.reason {
             Cause::BackendTls(fault)
@@ -123,16 +126,19 @@ impl UpstreamError {
             Errno::NOMEM,
             Errno::ADDRNOTAVAIL,
         ];
+
         let cause = self
             .source
             .as_deref()
             .and_then(|source| source.downcast_ref::<io::Error>());
-        matches!(
-            self.reason,
-            ConnectFailed | ConnectRefused | ConnectTimeout | NameNotFound
-        ) && !cause
+        let is_local = cause
             .and_then(Errno::from_io_error)
-            .is_some_and(|errno| LOCAL.contains(&errno))
+            .is_some_and(|errno| LOCAL.contains(&errno));
+        !is_local
+            && matches!(
+                self.reason,
+                ConnectFailed | ConnectRefused | ConnectTimeout | NameNotFound
+            )
     }
 
     pub fn retry(mut self, retry: Retry) -> Self {
@@ -183,6 +189,10 @@ pub fn connect_timeout() -> UpstreamError {
     UpstreamError::new(FailureReason::ConnectTimeout).retry(Retry::Safe)
 }
 
+#[cold]
+pub fn no_endpoint(cluster: &Cluster) -> UpstreamError {
+    FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into()
+}
 impl From<FailureReason> for UpstreamError {
     fn from(reason: FailureReason) -> Self {
         Self::new(reason)

@@ -7,6 +7,7 @@ use portcullis_snapshot::routing::hosts::Persistence;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::interim::Interim;
 
+/// What each attempt needs to encode the head of its request.
 #[derive(Clone, Copy)]
 pub struct OutgoingHead<'a> {
     pub parts: &'a RequestParts,

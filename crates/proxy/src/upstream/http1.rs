@@ -33,7 +33,7 @@ use super::head::OutgoingHead;
 use super::interim::PendingHead;
 use super::pool::Stack;
 use super::replay::AttemptBody;
-use super::timer::{ExchangeTimer, Patience};
+use super::timer::{ExchangeTimer, ResponseWait};
 use super::upgraded::Upgraded;
 use crate::exchange::chunked::ChunkDecoder;
 use crate::exchange::field_case::respell;
@@ -49,28 +49,30 @@ pub async fn send<B: UploadBody>(
     stack: Rc<Stack>,
     request: OutgoingHead<'_>,
     body: AttemptBody<B>,
-    patience: &Patience<'_>,
+    response_wait: &ResponseWait<'_>,
     deadlines: &Deadlines,
 ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
     let framing = request::RequestFraming::of(&body);
     connection.output.reset();
-    let expect = request::encode(request, framing, &mut connection.output.head);
+    let expects_continue = request::encode(request, framing, &mut connection.output.head);
     if request.keeps_case {
         respell(&mut connection.output.head, request.parts.extensions.get());
     }
-    let expectation = if expect {
-        patience.expectation(deadlines)
+
+    let expectation = if expects_continue {
+        response_wait.expectation(deadlines)
     } else {
         None
     };
     let mut exchange = Http1Exchange {
         upload: Http1Upload::new(body, framing, expectation.is_some(), connection.is_reused()),
         connection,
-        timer: ExchangeTimer::new(deadlines, patience.timeouts),
+        timer: ExchangeTimer::new(deadlines, response_wait.timeouts),
         stack,
         send_error: None,
     };
-    let mut pending = PendingHead::new(request.interim, expectation, patience);
+
+    let mut pending = PendingHead::new(request.interim, expectation, response_wait);
     let mut reader = HeadReader::new(request.keeps_case, request.is_tolerant);
     let mut head = match poll_fn(|cx| {
         exchange.poll_head(&mut pending, &mut reader, &request.parts.method, cx)
@@ -80,14 +82,17 @@ pub async fn send<B: UploadBody>(
         Ok(head) => head,
         Err(error) => return Err(error.on_connection(exchange.connection.is_reused())),
     };
+
     let mut response = if head.status == StatusCode::SWITCHING_PROTOCOLS {
-        upgrade(exchange, head, request.parts, patience.timeouts.read)?
+        upgrade(exchange, head, request.parts, response_wait.timeouts.read)?
     } else {
         if request.persistence != Persistence::KeepAlive {
             head.keep_alive = None;
         }
         respond(exchange, head, request.is_tolerant)
     };
+
+    // The client's side uses these to restore the case of field names and the reason phrase.
     if let Some(received) = reader.received.take() {
         response.extensions_mut().insert(*received);
     }
@@ -97,6 +102,7 @@ pub async fn send<B: UploadBody>(
     Ok(response)
 }
 
+/// Builds the response. If its whole body has arrived, the connection returns to the pool at once.
 fn respond<B: UploadBody>(
     mut exchange: Http1Exchange<B>,
     head: ResponseHead,
@@ -121,12 +127,9 @@ fn respond<B: UploadBody>(
                 ResponseBody::Full(data)
             }
             _ => {
-                exchange.connection.expect(length);
-                ResponseBody::Http1(Http1ResponseBody::new(
-                    exchange,
-                    BodyDecoder::Length(length),
-                    keep_alive,
-                ))
+                exchange.connection.expect_body(length);
+                let decoder = BodyDecoder::Length(length);
+                ResponseBody::Http1(Http1ResponseBody::new(exchange, decoder, keep_alive))
             }
         },
         ResponseFraming::Chunked(hop_by_hop) => {
@@ -134,24 +137,26 @@ fn respond<B: UploadBody>(
                 BodyDecoder::Chunked(ChunkDecoder::of_response(is_tolerant).without(hop_by_hop));
             ResponseBody::Http1(Http1ResponseBody::new(exchange, decoder, keep_alive))
         }
-        ResponseFraming::Close => ResponseBody::Http1(Http1ResponseBody::new(
-            exchange,
-            BodyDecoder::Close { is_tolerant },
-            None,
-        )),
+        ResponseFraming::Close => {
+            let decoder = BodyDecoder::Close { is_tolerant };
+            ResponseBody::Http1(Http1ResponseBody::new(exchange, decoder, None))
+        }
     };
+
     let mut response = Response::new(body);
     *response.status_mut() = status;
     *response.headers_mut() = headers;
     response
 }
 
+/// Validates a 101 response, and turns the connection into its body.
 fn upgrade<B: UploadBody>(
     exchange: Http1Exchange<B>,
     head: ResponseHead,
     request: &RequestParts,
     idle_timeout: Duration,
 ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
+    // A server may switch only to a protocol that the client offered (RFC 9110, section 7.8).
     if !upgrade::is_offered(&request.headers) {
         return Err(FailureReason::InvalidResponse("unexpected 101").into());
     }
@@ -160,6 +165,7 @@ fn upgrade<B: UploadBody>(
             FailureReason::InvalidResponse("101 for a protocol that was not offered").into(),
         );
     }
+
     // An HTTP/1.1 client has chosen the key, and verifies the response itself.
     if request.version >= Version::HTTP_2
         && !websocket::is_accepted(&request.headers, &head.headers)
@@ -171,6 +177,7 @@ fn upgrade<B: UploadBody>(
     if exchange.upload.state() != UploadState::Done {
         return Err(FailureReason::InvalidResponse("101 before the end of the request").into());
     }
+
     let UpstreamConnection { stream, input, .. } = *exchange.connection;
     let upgraded = Upgraded {
         stream,

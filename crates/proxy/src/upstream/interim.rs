@@ -5,7 +5,7 @@ use portcullis_base::fields::Fields;
 use portcullis_net::deadlines::Deadline;
 
 use super::error::UpstreamError;
-use super::timer::{ExchangeTimer, Patience};
+use super::timer::{ExchangeTimer, ResponseWait};
 use crate::exchange::interim::Interim;
 
 /// State while waiting for a response head.
@@ -18,7 +18,7 @@ pub struct PendingHead<'a> {
     sink: Option<&'a Interim>,
     /// Sends the body after this time, even without `100 Continue`.
     pub expectation: Option<Deadline>,
-    pub patience: &'a Patience<'a>,
+    pub response_wait: &'a ResponseWait<'a>,
 }
 
 impl<'a> PendingHead<'a> {
@@ -26,14 +26,14 @@ impl<'a> PendingHead<'a> {
     pub fn new(
         sink: Option<&'a Interim>,
         expectation: Option<Deadline>,
-        patience: &'a Patience<'a>,
+        response_wait: &'a ResponseWait<'a>,
     ) -> Self {
         Self {
             interim: 0,
             has_started: false,
             sink,
             expectation,
-            patience,
+            response_wait,
         }
     }
 
@@ -47,7 +47,7 @@ impl<'a> PendingHead<'a> {
         self.interim += 1;
         timer.check_interim(self.interim)?;
         if status == StatusCode::CONTINUE {
-            self.patience.set_ignores_expect(false);
+            self.response_wait.set_ignores_expect(false);
         } else {
             self.has_started = true;
             if let Some(sink) = self.sink {

@@ -84,17 +84,19 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
         let find = || {
             let mut connections = host.connections.borrow_mut();
             // One that has outlived its time closes with its last stream.
-            connections.retain(|it| it.is_open() && !it.has_outlived(self.lifetime.get()));
+            connections.retain(|open| open.is_open() && !open.has_outlived(self.lifetime.get()));
             let free = connections
                 .iter()
-                .find(|it| it.has_room(upload) && may_use(it))?;
+                .find(|open| open.has_room(upload) && may_use(open))?;
             Some(Lease::take(free.clone(), upload))
         };
         if let Some(lease) = find() {
             return Ok(lease);
         }
+
         let dial = async {
             let _dialing = host.dialing.lock().await;
+            // The previous holder of the lock may have opened a connection with room.
             if let Some(lease) = find() {
                 return Ok(lease);
             }
@@ -105,12 +107,14 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
             host.established.set(host.established.get() + 1);
             Ok(Lease::take(connection, upload))
         };
+
         // Boxed, to keep the future of the common case small.
         Box::pin(async {
             let mut dial = pin!(dial);
             let mut deadline = self.deadlines.deadline(timeout);
             let mut established = host.established.get();
             poll_fn(|cx| {
+                // The queue moves, so the time spent in it is no sign of a dead backend.
                 if established != host.established.get() {
                     established = host.established.get();
                     deadline.reset(timeout);
@@ -145,8 +149,12 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
         let now = self.deadlines.now();
         for host in self.hosts.borrow().values() {
             host.connections.borrow_mut().retain(|connection| {
-                connection.idle(now).is_none()
-                    || std::mem::replace(left, left.saturating_sub(1)) > 0
+                if connection.idle(now).is_none() {
+                    return true;
+                }
+                let is_kept = *left > 0;
+                *left = left.saturating_sub(1);
+                is_kept
             });
         }
     }

@@ -49,6 +49,7 @@ pub struct TlsIdentity {
     pub server_name: Box<str>,
 }
 
+/// What is spoken on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum PoolProtocol {
     Http1,
@@ -57,7 +58,7 @@ pub enum PoolProtocol {
     Opaque,
 }
 
-/// Per worker.
+/// The `upstream-keepalive-*` settings, which apply to each worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PoolLimits {
     pub idle_timeout: Duration,
@@ -86,6 +87,7 @@ impl Default for PoolLimits {
     }
 }
 
+/// The idle connections, in one stack for each key.
 pub struct Pool {
     stacks: RefCell<AHashMap<PoolKey, Rc<Stack>>>,
     shared: Rc<Shared>,
@@ -181,16 +183,17 @@ impl Pool {
 
     /// Closes idle connections beyond `left`, spare ones first, and subtracts the others from it.
     pub fn keep_idle(&self, left: &mut usize) {
+        // The first round leaves each endpoint one connection.
         for kept in [1, 0] {
-            for stack in self
-                .stacks
-                .borrow()
-                .values()
-                .take_while(|_| self.idle() > *left)
-            {
-                let excess = self.idle() - *left;
-                stack
-                    .change(|idle| drop(idle.drain(..excess.min(idle.len().saturating_sub(kept)))));
+            for stack in self.stacks.borrow().values() {
+                let excess = self.idle().saturating_sub(*left);
+                if excess == 0 {
+                    break;
+                }
+                stack.change(|idle| {
+                    let closable = idle.len().saturating_sub(kept);
+                    idle.drain(..excess.min(closable));
+                });
             }
         }
         *left -= self.idle();
@@ -210,6 +213,7 @@ impl Stack {
             if check == IdleCheck::Thorough && !self.shared.is_bound && self.may_be_closing() {
                 return None;
             }
+
             let Idle {
                 mut connection,
                 since,
@@ -263,14 +267,15 @@ impl Stack {
                 excess = excess
                     .max(idle.partition_point(|entry| shared.age(entry.since) > SHRINK_AFTER));
             }
+
             // The oldest connections are first.
-            idle.drain(
-                ..if limits.max_idle == 0 {
-                    idle.len()
-                } else {
-                    excess.min(spare)
-                },
-            );
+            let closed = if limits.max_idle == 0 {
+                idle.len()
+            } else {
+                excess.min(spare)
+            };
+            idle.drain(..closed);
+
             idle.retain_mut(|entry| {
                 let age = shared.age(entry.since);
                 if age > SHRINK_AFTER {

@@ -5,18 +5,19 @@ use portcullis_net::deadlines::Deadlines;
 use super::multiplexed::MultiplexedPool;
 use super::pool::{Pool, PoolKey, PoolLimits};
 
+/// A pool for each version of HTTP.
 pub struct Pools {
     pub http1: Pool,
     pub http2: MultiplexedPool<PoolKey>,
 }
 
 impl Pools {
-    /// For all clients of a worker.
+    /// Creates the pools that all clients of a worker share.
     pub fn shared(limits: PoolLimits, deadlines: &Deadlines) -> Self {
         Self::with(Pool::new(limits, deadlines.clone()), deadlines)
     }
 
-    /// For the login of one client. It does not compete with other clients for `limits.max_idle`.
+    /// Creates the pools for one client's login. They do not count towards `limits.max_idle`.
     pub fn bound(limits: PoolLimits, deadlines: &Deadlines) -> Self {
         Self::with(
             Pool::bound(limits.idle_timeout, deadlines.clone()),

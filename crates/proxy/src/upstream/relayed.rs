@@ -10,7 +10,7 @@ use tokio::net::UdpSocket;
 
 use super::choice::{Attempts, Choice};
 use super::connect::needs_address;
-use super::error::{FailureReason, UpstreamError};
+use super::error::{FailureReason, UpstreamError, no_endpoint};
 use super::pool::{PoolKey, PoolProtocol, TlsIdentity};
 use super::retries::Retries;
 use super::stream::BackendStream;
@@ -30,16 +30,16 @@ impl Upstream {
         let mut tried = Attempts::relayed();
         loop {
             let Some(choice) = tried.next(cluster, None) else {
-                return Err(FailureReason::NoEndpoint(
-                    cluster.unavailable.unwrap_or("no endpoint"),
-                )
-                .into());
+                return Err(no_endpoint(cluster));
             };
-            let via = admit(choice.endpoint)?.tunnel.filter(|_| tls.is_none());
+            let tunnel = admit(choice.endpoint)?.tunnel;
+            // HBONE tunnels are only used for plain connections.
+            let via = if tls.is_none() { tunnel } else { None };
             self.connector.check(choice.endpoint)?;
-            let tls = tls.map(|it| TlsIdentity {
-                tls: it.tls.clone(),
-                server_name: it.name.clone().unwrap_or_default(),
+
+            let tls = tls.map(|stated| TlsIdentity {
+                tls: stated.tls.clone(),
+                server_name: stated.name.clone().unwrap_or_default(),
             });
             let key = PoolKey {
                 endpoint: (**choice.endpoint).clone(),
@@ -51,6 +51,7 @@ impl Upstream {
                 Ok(stream) => return Ok(stream),
                 Err(error) => error,
             };
+
             // A node proxy that refuses a stream or closes its connection can accept the tunnel on another one.
             let may_repeat = error.reason == FailureReason::Http2;
             if tried.tries >= retries.limit(cluster) || !(may_repeat || tried.has_untried(cluster))
@@ -86,13 +87,12 @@ impl Upstream {
         admit: &Admit<'_>,
     ) -> Result<(UdpSocket, Choice<'a>), UpstreamError> {
         let Some(choice) = Attempts::relayed().next(cluster, None) else {
-            return Err(
-                FailureReason::NoEndpoint(cluster.unavailable.unwrap_or("no endpoint")).into(),
-            );
+            return Err(no_endpoint(cluster));
         };
         // Datagrams cannot use a tunnel.
         admit(choice.endpoint)?;
         self.connector.check(choice.endpoint)?;
+
         let address = choice
             .endpoint
             .addresses()

@@ -79,11 +79,10 @@ impl<B: UploadBody> Replay<B> {
     /// Requires [`Self::is_possible`], and that the body of the previous attempt is no longer read.
     #[inline]
     pub fn start(&self) -> AttemptBody<B> {
-        AttemptBody(
-            self.0
-                .clone()
-                .inspect(|source| source.borrow_mut().rewind()),
-        )
+        if let Some(source) = &self.0 {
+            source.borrow_mut().rewind();
+        }
+        AttemptBody(self.0.clone())
     }
 }
 
@@ -101,7 +100,8 @@ impl<B: UploadBody> Source<B> {
             Kept::Copy(kept) if !kept.is_empty() => self.unread = kept.clone(),
             Kept::Whole(whole) => {
                 self.body = whole.duplicate().unwrap_or_default();
-                (self.has_ended, self.unread) = (false, Frames::default());
+                self.has_ended = false;
+                self.unread = Frames::default();
             }
             Kept::Copy(_) | Kept::Lost => {}
         }
@@ -117,6 +117,7 @@ impl<B: UploadBody> Source<B> {
         if self.has_ended {
             return Poll::Ready(None);
         }
+
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         match &frame {
             Some(Ok(frame)) => self.keep(frame),
@@ -154,14 +155,14 @@ impl<B: UploadBody> Source<B> {
         let Kept::Copy(kept) = &mut self.kept else {
             return;
         };
-        match frame.data_ref() {
-            Some(data)
-                if kept.data.len() + if self.counts_sent { 0 } else { data.len() } > MAX_KEPT =>
-            {
-                self.kept = Kept::Lost
+        if let Some(data) = frame.data_ref() {
+            let counted = if self.counts_sent { 0 } else { data.len() };
+            if kept.data.len() + counted > MAX_KEPT {
+                self.kept = Kept::Lost;
+                return;
             }
-            _ => kept.push(frame),
         }
+        kept.push(frame);
     }
 
     fn is_end_stream(&self) -> bool {
@@ -188,10 +189,11 @@ impl Frames {
     }
 
     fn pop(&mut self) -> Option<Frame<Bytes>> {
-        self.data
-            .pop()
-            .map(Frame::data)
-            .or_else(|| self.trailers.take().map(|it| Frame::trailers(*it)))
+        self.data.pop().map(Frame::data).or_else(|| {
+            self.trailers
+                .take()
+                .map(|trailers| Frame::trailers(*trailers))
+        })
     }
 }
 
@@ -199,9 +201,9 @@ impl<B: UploadBody> AttemptBody<B> {
     /// Also keeps the piece that waits for flow control. An HTTP/2 server with the default window can then refuse a
     /// request of any size.
     pub fn keep_unsent(&self) {
-        self.0
-            .iter()
-            .for_each(|source| source.borrow_mut().counts_sent = true);
+        if let Some(source) = &self.0 {
+            source.borrow_mut().counts_sent = true;
+        }
     }
 
     /// Takes the start of the body as far as it has arrived, without waiting. Returns the length if that is all of it.

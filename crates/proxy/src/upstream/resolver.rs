@@ -22,7 +22,9 @@ use portcullis_base::outgoing::lookup::addresses_blocking;
 use portcullis_net::interfaces;
 use portcullis_snapshot::backends::address_rule::{Reserved, judge};
 use portcullis_snapshot::backends::clusters::balancing::Balancing;
-use portcullis_snapshot::backends::clusters::resolution::{Answer, LiveCluster, Unresolved};
+use portcullis_snapshot::backends::clusters::resolution::{
+    Answer, LiveCluster, Resolution, Unresolved,
+};
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey, Endpoint};
 use portcullis_snapshot::backends::endpoint_health::{FailureKind, Moment};
 use portcullis_snapshot::backends::endpoint_host::EndpointHost;
@@ -42,9 +44,9 @@ const MAX_TTL: Duration = Duration::from_secs(30);
 /// Requests use an answer this long after its expiry, while it is renewed. Later ones wait for the lookup.
 const GRACE: Duration = Duration::from_secs(2);
 /// They wait at most this long, and then use the old answer until the lookup ends.
-const PATIENCE: Duration = Duration::from_secs(1);
+const MAX_WAIT: Duration = Duration::from_secs(1);
 /// A lookup that takes this much longer counts as an outage. That leaves time for two silent servers.
-const SILENCE: Duration = Duration::from_secs(2);
+const OUTAGE_AFTER: Duration = Duration::from_secs(2);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Names of URLs. When full, the table is cleared.
 const MAX_NAMES: usize = 1024;
@@ -65,8 +67,8 @@ pub struct ApiServerAddresses {
 pub type IsProtected = dyn Fn(IpAddr) -> bool;
 type Source = dyn Fn(EndpointHost, u16) -> LocalBoxFuture<'static, Result<Found, LookupError>>;
 
-/// One per worker.
-pub struct Resolver {
+/// Resolves the names of backends for one worker. The answers are stored in the shared clusters.
+pub struct NameResolver {
     source: Rc<Source>,
     /// The backends of URLs, by namespace.
     named: RefCell<AHashMap<(Arc<str>, Endpoint), Cluster>>,
@@ -77,7 +79,7 @@ pub struct Resolver {
     pub api_server: Option<Arc<ApiServerAddresses>>,
 }
 
-impl Default for Resolver {
+impl Default for NameResolver {
     fn default() -> Self {
         Self {
             source: Rc::new(|host, port| Box::pin(async move { dns::look_up(&host, port).await })),
@@ -90,7 +92,7 @@ impl Default for Resolver {
     }
 }
 
-impl Resolver {
+impl NameResolver {
     /// The backend for a URL of `owner`. Those of one namespace share their addresses.
     pub fn backend_of(&self, owner: &ObjectName, endpoint: &Endpoint, ejects: bool) -> Cluster {
         let key = Arc::new(ClusterKey {
@@ -99,6 +101,7 @@ impl Resolver {
             by_service: false,
         });
         let new = || Cluster::new(key.clone(), [Arc::new(endpoint.clone())], None);
+
         let mut named = self.named.borrow_mut();
         if named.len() >= MAX_NAMES {
             named.clear();
@@ -118,9 +121,9 @@ impl Resolver {
         let (.., resolution) = cluster.name()?;
         let answer = resolution.answer.load();
         let now = Moment::now();
-        let (answer, addresses) = answer
-            .as_ref()
-            .and_then(|it| Some((it, it.addresses.as_ref().ok()?)))?;
+        let answer = answer.as_ref()?;
+        let addresses = answer.addresses.as_ref().ok()?;
+
         if is_due(answer, now)
             && let Ok(lock) = resolution.lookup.clone().try_lock_owned()
         {
@@ -140,8 +143,10 @@ impl Resolver {
             .is_none_or(|answer| is_due(answer, Moment::now()))
         {
             self.renew(cluster, lock);
+            // The lookup holds the lock until there is an answer to use.
             drop(resolution.lookup.lock().await);
         }
+
         match resolution
             .answer
             .load()
@@ -155,6 +160,7 @@ impl Resolver {
             Some(Err(Unresolved::Refused(reserved))) => {
                 Err(FailureReason::AddressRefused(*reserved).into())
             }
+            // No lookup was started, because the namespace has too many.
             None => Err(FailureReason::Exhausted(Exhausted::Backend).into()),
         }
     }
@@ -170,9 +176,15 @@ impl Resolver {
         else {
             return;
         };
-        let api_server = self.api_server.clone().filter(|_| host.is_of_tenant());
+
+        let api_server = if host.is_of_tenant() {
+            self.api_server.clone()
+        } else {
+            None
+        };
         let found = (self.source)(host.clone(), port);
         let is_protected = self.is_protected.clone();
+
         let lookup = async move {
             let _share = share;
             let found = timeout(LOOKUP_TIMEOUT, found).await;
@@ -183,9 +195,10 @@ impl Resolver {
                     let judged = spawn_blocking(move || permitted(addresses, &api_server)).await;
                     judged
                         .unwrap_or_else(|error| Err(error.into()))
-                        .map_err(|it| LookupError::Failed(it.to_string()))?
+                        .map_err(|error| LookupError::Failed(error.to_string()))?
                 }
             };
+
             // If none were left, connecting reports the denial.
             if let Ok(addresses) = &mut addresses
                 && !addresses.iter().all(|address| is_protected(address.ip()))
@@ -212,6 +225,7 @@ fn is_due(answer: &Answer, now: Moment) -> bool {
             && answer.addresses.as_ref().is_ok_and(is_unreachable)
 }
 
+/// The permitted addresses of a name, or why the address rule has left none.
 type Judged = Result<Vec<SocketAddr>, Reserved>;
 
 /// Stores the result of `lookup` as the answer for `cluster`. Known addresses outlive a failure.
@@ -224,79 +238,127 @@ async fn publish(
     let Some((host, port, resolution)) = cluster.name() else {
         return;
     };
-    let store = |addresses, ttl| {
+    let name = NameRecord {
+        cluster: &cluster,
+        host,
+        port,
+        resolution,
+        last: &last,
+    };
+
+    let mut lookup = Box::pin(lookup);
+    if let Ok(outcome) = timeout(MAX_WAIT, &mut lookup).await {
+        name.store_outcome(outcome);
+        return;
+    }
+
+    // The lookup is slow. If there are known addresses, the waiting requests go on with them.
+    let uses_known = name.extend_known();
+    if uses_known {
+        drop(lock);
+    }
+
+    let outcome = match timeout(OUTAGE_AFTER, &mut lookup).await {
+        Ok(outcome) => outcome,
+        Err(_) => {
+            if uses_known {
+                name.report_outage(&LookupError::silent());
+            }
+            lookup.await
+        }
+    };
+    name.store_outcome(outcome);
+}
+
+/// The places where the addresses of one name are kept.
+struct NameRecord<'a> {
+    cluster: &'a Cluster,
+    host: &'a EndpointHost,
+    port: u16,
+    resolution: &'a Resolution,
+    last: &'a LastAddresses,
+}
+
+impl NameRecord<'_> {
+    /// The addresses of the cluster's last answer, or else the last ones that were seen for the name.
+    fn known(&self) -> Option<Arc<Cluster>> {
+        match self.cluster.live() {
+            LiveCluster::Newer(known) => Some(known),
+            LiveCluster::Configured(_) => {
+                let addresses = self.last.get(self.host, self.port)?;
+                Some(self.cluster_with(&addresses))
+            }
+        }
+    }
+
+    fn cluster_with(&self, addresses: &[SocketAddr]) -> Arc<Cluster> {
+        Arc::new(self.cluster.resolved_to(self.host, addresses))
+    }
+
+    /// Keeps the known addresses valid for as long as a lookup can take. Returns whether there are any.
+    fn extend_known(&self) -> bool {
+        let Some(known) = self.known() else {
+            return false;
+        };
+        // With both times in the future, no second lookup becomes due.
+        let end = Moment::now().after(LOOKUP_TIMEOUT);
+        let answer = Answer {
+            addresses: Ok(known),
+            received: end,
+            expires: end,
+        };
+        self.resolution.answer.store(Some(Arc::new(answer)));
+        true
+    }
+
+    fn store_outcome(&self, outcome: Result<(Judged, Duration), LookupError>) {
+        match (outcome, self.known()) {
+            (Ok((judged, ttl)), _) => {
+                self.last
+                    .set(self.host, self.port, judged.as_deref().unwrap_or_default());
+                let addresses = judged
+                    .map(|addresses| self.cluster_with(&addresses))
+                    .map_err(Unresolved::Refused);
+                self.store(addresses, ttl.clamp(MIN_TTL, MAX_TTL));
+            }
+            // A failure of the server says nothing about the name.
+            (Err(error @ LookupError::Failed(_)), Some(known)) => {
+                self.report_outage(&error);
+                self.store(Ok(known), GRACE);
+            }
+            (Err(error), _) => {
+                self.last.set(self.host, self.port, &[]);
+                self.store(Err(Unresolved::NotFound(error.to_string().into())), MIN_TTL);
+            }
+        }
+    }
+
+    fn store(&self, addresses: Result<Arc<Cluster>, Unresolved>, ttl: Duration) {
         let now = Moment::now();
-        resolution.answer.store(Some(Arc::new(Answer {
+        let answer = Answer {
             addresses,
             received: now,
             expires: now.after(ttl),
-        })));
-    };
-    let known = || match cluster.live() {
-        LiveCluster::Newer(known) => Some(known),
-        LiveCluster::Configured(_) => {
-            Some(Arc::new(cluster.resolved_to(host, &last.get(host, port)?)))
-        }
-    };
-    let report = |error: &LookupError| {
-        let backend = &cluster.key;
-        let name = &**host;
+        };
+        self.resolution.answer.store(Some(Arc::new(answer)));
+    }
+
+    fn report_outage(&self, error: &LookupError) {
+        let backend = &self.cluster.key;
+        let name = &**self.host;
         tracing::warn!(%backend, name, %error, "cannot resolve a name, so its last addresses stay in use");
-        last.fail(host, port, &error.to_string(), clock::now());
-    };
-    let mut lookup = Box::pin(lookup);
-    let mut lock = Some(lock);
-    let outcome = match timeout(PATIENCE, &mut lookup).await {
-        Ok(outcome) => outcome,
-        Err(_) => {
-            if let Some(known) = known() {
-                let end = Moment::now().after(LOOKUP_TIMEOUT);
-                resolution.answer.store(Some(Arc::new(Answer {
-                    addresses: Ok(known),
-                    received: end,
-                    expires: end,
-                })));
-                drop(lock.take());
-            }
-            match timeout(SILENCE, &mut lookup).await {
-                Ok(outcome) => outcome,
-                Err(_) => {
-                    if lock.is_none() {
-                        report(&LookupError::silent());
-                    }
-                    lookup.await
-                }
-            }
-        }
-    };
-    match (outcome, known()) {
-        (Ok((addresses, ttl)), _) => {
-            last.set(host, port, addresses.as_deref().unwrap_or_default());
-            let addresses =
-                addresses.map(|addresses| Arc::new(cluster.resolved_to(host, &addresses)));
-            store(
-                addresses.map_err(Unresolved::Refused),
-                ttl.clamp(MIN_TTL, MAX_TTL),
-            );
-        }
-        (Err(error @ LookupError::Failed(_)), Some(known)) => {
-            report(&error);
-            store(Ok(known), GRACE);
-        }
-        (Err(error), _) => {
-            last.set(host, port, &[]);
-            store(Err(Unresolved::NotFound(error.to_string().into())), MIN_TTL);
-        }
+        self.last
+            .fail(self.host, self.port, &error.to_string(), clock::now());
     }
 }
 
 /// Blocks. Omits the addresses that the rule refuses; the inner error means that none is left.
-fn permitted(mut found: Vec<SocketAddr>, api_server: &ApiServerAddresses) -> io::Result<Judged> {
+fn permitted(found: Vec<SocketAddr>, api_server: &ApiServerAddresses) -> io::Result<Judged> {
     let ApiServerAddresses { configured, listed } = api_server;
     // Other ports cannot match, so their names need no lookup.
     let configured = configured
         .iter()
-        .filter(|(_, port)| found.iter().any(|it| it.port() == *port));
+        .filter(|(_, port)| found.iter().any(|address| address.port() == *port));
     let mut api_server = Vec::clone(&listed.load());
     api_server.extend(
         configured
@@ -304,11 +366,17 @@ fn permitted(mut found: Vec<SocketAddr>, api_server: &ApiServerAddresses) -> io:
             .flatten(),
     );
     let own = interfaces::addresses()?;
+
+    let mut allowed = Vec::new();
     let mut refusal = None;
-    found.retain(|address| {
-        judge(*address, &own, &api_server)
-            .inspect_err(|it| refusal = Some(*it))
-            .is_ok()
-    });
-    Ok(refusal.filter(|_| found.is_empty()).map_or(Ok(found), Err))
+    for address in found {
+        match judge(address, &own, &api_server) {
+            Ok(()) => allowed.push(address),
+            Err(reserved) => refusal = Some(reserved),
+        }
+    }
+    Ok(match refusal {
+        Some(reserved) if allowed.is_empty() => Err(reserved),
+        _ => Ok(allowed),
+    })
 }

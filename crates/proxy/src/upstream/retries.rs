@@ -17,6 +17,7 @@ pub const MAX_TRIES: usize = 16;
 /// Attempts after graceful GOAWAYs. A burst needs several if each connection accepts only a few requests.
 const MAX_HANDOVERS: u32 = 32;
 
+/// The retry policy of a request: the `proxy-next-upstream*` options, and the rule of an HTTPRoute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retries<'a> {
     /// Maximum number of attempts, without those of `rule`. 0 means one per endpoint.
@@ -41,6 +42,20 @@ pub enum Failure<'a> {
     /// One that the policy [lists](Retries::lists).
     Status(StatusCode),
     Error(&'a UpstreamError),
+}
+
+impl Failure<'_> {
+    /// Where the next attempt may go.
+    fn next_endpoint(self) -> NextEndpoint {
+        match self {
+            Self::Status(_) => NextEndpoint::Other,
+            Self::Error(error) if error.is_stale => NextEndpoint::Same,
+            Self::Error(error) => match error.reason.phase() {
+                Phase::Connect | Phase::Tls => NextEndpoint::Other,
+                Phase::Send | Phase::Response => NextEndpoint::Any,
+            },
+        }
+    }
 }
 
 impl fmt::Display for Failure<'_> {
@@ -71,7 +86,7 @@ impl<'a> Retries<'a> {
             timeout: settings.proxy_next_upstream_timeout,
             ..Self::default()
         };
-        retries.after(&settings.proxy_next_upstream)
+        retries.with_causes(&settings.proxy_next_upstream)
     }
 
     /// Applies the overrides of a route.
@@ -92,7 +107,7 @@ impl<'a> Retries<'a> {
         rules
             .causes
             .as_ref()
-            .map_or(retries, |causes| retries.after(causes))
+            .map_or(retries, |causes| retries.with_causes(causes))
     }
 
     /// Limits `tries` to requests that no backend has processed.
@@ -105,7 +120,8 @@ impl<'a> Retries<'a> {
         }
     }
 
-    fn after(self, causes: &[NextUpstream]) -> Self {
+    /// Applies the causes that `proxy-next-upstream` lists.
+    fn with_causes(self, causes: &[NextUpstream]) -> Self {
         let has = |cause| causes.contains(&cause);
         let bits = STATUSES
             .iter()
@@ -150,23 +166,21 @@ impl<'a> Retries<'a> {
         tried: &mut Attempts,
         elapsed: Duration,
     ) -> Option<Duration> {
+        // The backend has not processed a request that its graceful GOAWAY excludes (RFC 9113, section
+        // 8.7). That is no failure, so it uses up none of the tries.
         if let Failure::Error(error) = failure
             && error.is_handover()
             && tried.handovers < MAX_HANDOVERS
         {
             tried.too_late += u32::from(error.came_too_late());
-            (tried.tries, tried.handovers) = (tried.tries.saturating_sub(1), tried.handovers + 1);
+            tried.tries = tried.tries.saturating_sub(1);
+            tried.handovers += 1;
             tried.next = NextEndpoint::Same;
             return Some(Duration::ZERO);
         }
-        let next = match failure {
-            Failure::Status(_) => NextEndpoint::Other,
-            Failure::Error(error) if error.is_stale => NextEndpoint::Same,
-            Failure::Error(error) => match error.reason.phase() {
-                Phase::Connect | Phase::Tls => NextEndpoint::Other,
-                Phase::Send | Phase::Response => NextEndpoint::Any,
-            },
-        };
+
+        // The retries of `proxy-next-upstream` follow at once.
+        let next = failure.next_endpoint();
         let has_endpoint = match failure {
             // The response is of more use than the error of an endpoint that is known to be unreachable.
             Failure::Status(_) => tried.has_usable_untried(cluster),
@@ -181,10 +195,14 @@ impl<'a> Retries<'a> {
             tried.next = next;
             return Some(Duration::ZERO);
         }
-        let rule = self
-            .rule
-            .filter(|rule| tried.rule_retries < rule.retries && rule_covers(failure, method))?;
-        (tried.tries, tried.rule_retries) = (0, tried.rule_retries + 1);
+
+        // Those of an HTTPRoute follow after a backoff, each with new tries.
+        let rule = self.rule?;
+        if tried.rule_retries >= rule.retries || !rule_covers(failure, method) {
+            return None;
+        }
+        tried.tries = 0;
+        tried.rule_retries += 1;
         // After the backoff, the same endpoint may succeed.
         tried.next = if next == NextEndpoint::Other {
             NextEndpoint::Any

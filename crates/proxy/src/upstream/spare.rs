@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 use bytes::BytesMut;
 
-/// In bytes.
+/// The size of a small buffer, in bytes.
 pub const SMALL: usize = 8 * 1024;
 
 thread_local! {

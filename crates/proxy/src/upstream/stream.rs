@@ -18,6 +18,7 @@ use tokio::net::{TcpStream, UnixStream};
 use super::timer::Awaited;
 use super::tunnel::BackendTunnel;
 
+/// The byte stream to a backend, whatever carries it.
 pub enum BackendStream {
     Tcp(TcpStream),
     Tls(Box<SecuredStream>),
@@ -56,6 +57,7 @@ impl BackendStream {
         if !matches!(self, Self::Tcp(_)) && !self.is_quiet() {
             return false;
         }
+
         let socket = match &*self {
             Self::Tcp(tcp) => tcp.as_fd(),
             Self::Tls(secured) => secured.tls.get_ref().0.as_fd(),
@@ -91,7 +93,9 @@ impl Awaited for BackendStream {
 /// The kernel would keep the rest of an aborted upload for minutes if the backend does not read.
 impl Drop for BackendStream {
     fn drop(&mut self) {
-        if let Some(socket) = self.socket().filter(|socket| socket.unsent() > UNTRACKED) {
+        if let Some(socket) = self.socket()
+            && socket.unsent() > UNTRACKED
+        {
             // Fails only if the connection is already closed.
             let _ = socket.set_zero_linger();
         }

@@ -17,6 +17,7 @@ const TURN: usize = 1 << 20;
 const COMPARISONS: usize = 1 << 20;
 const COMPARISONS_PER_BYTE: usize = 32;
 
+/// The state of `sub_filter` for one response body.
 pub struct Substitution {
     /// The texts in lower case, with their replacements. The first one wins at each position.
     pairs: Vec<(Vec<u8>, Vec<u8>)>,
@@ -29,6 +30,7 @@ pub struct Substitution {
     needs_input: bool,
     is_ended: bool,
     trailers: Option<Frame<Bytes>>,
+    /// An estimate of the bytes handled since the task last yielded. See [`TURN`].
     work: usize,
     comparisons_left: usize,
     consumed: u64,
@@ -45,29 +47,26 @@ impl Substitution {
     /// Texts ignore the case of ASCII letters. Empty ones are skipped.
     pub fn new(mut pairs: Vec<(Vec<u8>, Vec<u8>)>, is_once: bool) -> Self {
         pairs.retain(|(text, _)| !text.is_empty());
-        pairs
-            .iter_mut()
-            .for_each(|(text, _)| text.make_ascii_lowercase());
+        for (text, _) in &mut pairs {
+            text.make_ascii_lowercase();
+        }
+
         let is_start = |byte: u8| {
             pairs
                 .iter()
                 .any(|(text, _)| text.first() == Some(&byte.to_ascii_lowercase()))
         };
         let starts = std::array::from_fn(|byte| u8::try_from(byte).is_ok_and(is_start));
-        let input = Bytes::new();
-        let needs_input = true;
-        let is_ended = false;
-        let trailers = None;
-        let work = 0;
+
         Self {
             pairs,
             is_once,
             starts,
-            input,
-            needs_input,
-            is_ended,
-            trailers,
-            work,
+            input: Bytes::new(),
+            needs_input: true,
+            is_ended: false,
+            trailers: None,
+            work: 0,
             comparisons_left: COMPARISONS,
             consumed: 0,
         }
@@ -93,22 +92,15 @@ impl Substitution {
                 self.work = 0;
                 ready!(pin!(tokio::task::yield_now()).poll(cx));
             }
+
             if self.needs_input && !self.is_ended {
                 let frame = ready!(Pin::new(&mut *body).poll_frame(cx)).transpose()?;
-                self.consumed += frame
-                    .as_ref()
-                    .and_then(Frame::data_ref)
-                    .map_or(0, Bytes::len) as u64;
-                match frame.map(Frame::into_data) {
-                    Some(Ok(data)) if self.input.is_empty() => self.input = data,
-                    Some(Ok(data)) => self.input = [take(&mut self.input), data].concat().into(),
-                    Some(Err(trailers)) => (self.trailers, self.is_ended) = (Some(trailers), true),
-                    None => self.is_ended = true,
-                }
+                self.add_input(frame);
             }
             if self.is_ended && self.input.is_empty() {
                 return Poll::Ready(self.trailers.take().map(Ok));
             }
+
             let output = self.replace();
             if !output.is_empty() {
                 return Poll::Ready(Some(Ok(Frame::data(output))));
@@ -116,10 +108,30 @@ impl Substitution {
         }
     }
 
-    /// Consumes the start of the input.
+    /// `None` is the end of the body.
+    fn add_input(&mut self, frame: Option<Frame<Bytes>>) {
+        match frame.map(Frame::into_data) {
+            Some(Ok(data)) => {
+                self.consumed += data.len() as u64;
+                self.input = if self.input.is_empty() {
+                    data
+                } else {
+                    [take(&mut self.input), data].concat().into()
+                };
+            }
+            Some(Err(trailers)) => {
+                self.trailers = Some(trailers);
+                self.is_ended = true;
+            }
+            None => self.is_ended = true,
+        }
+    }
+
+    /// Consumes the start of the input, and returns it with the texts replaced.
     fn replace(&mut self) -> Bytes {
         self.needs_input = true;
-        if self.comparisons_left == 0 && !take(&mut self.pairs).is_empty() {
+        if self.comparisons_left == 0 && !self.pairs.is_empty() {
+            self.pairs = Vec::new();
             tracing::warn!(
                 "sub_filter takes too much work, so the rest of a response stays unchanged: use shorter texts"
             );
@@ -127,21 +139,25 @@ impl Substitution {
         if self.pairs.is_empty() {
             return take(&mut self.input);
         }
+
         let mut output = Vec::new();
         while !self.input.is_empty()
             && output.len() < PIECE
             && self.work < TURN
             && self.comparisons_left > 0
         {
+            // Bytes with which no text starts are copied without a comparison.
             let is_plain = |byte: &&u8| self.starts.get(usize::from(**byte)) != Some(&true);
             let plain = self.input.iter().take(PIECE).take_while(is_plain).count();
-            let length = match if plain > 0 {
+            let found = if plain > 0 {
                 Found::Nothing
             } else {
                 self.find()
-            } {
+            };
+            let length = match found {
                 Found::Start => {
-                    // A part would keep the whole buffer of the connection.
+                    // The rest waits for the next frame. As a slice, it would keep the whole buffer of
+                    // the connection.
                     self.input = Bytes::copy_from_slice(&self.input);
                     return output.into();
                 }
@@ -151,14 +167,17 @@ impl Substitution {
                     plain.max(1)
                 }
             };
+
             self.input.advance(length);
             self.work += 8 + length;
+            // Progress earns further comparisons, unless they have run out.
             if self.comparisons_left > 0 {
                 self.comparisons_left = self
                     .comparisons_left
                     .saturating_add(COMPARISONS_PER_BYTE * length);
             }
         }
+
         self.work += output.len();
         self.needs_input = self.input.is_empty();
         output.into()

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use portcullis_net::deadlines::{Deadline, Deadlines, TICK};
 use portcullis_snapshot::access::limits::DownloadRate;
 
+/// Releases the data of one response at its permitted rate.
 pub struct Throttle {
     rate: DownloadRate,
     started: Instant,
@@ -43,6 +44,7 @@ impl Throttle {
                 self.sent += length as u64;
                 return Poll::Ready(self.rest.split_to(length));
             }
+
             if !self.is_paused {
                 self.pause.reset(TICK);
                 self.is_paused = true;

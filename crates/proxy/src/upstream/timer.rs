@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use portcullis_net::deadlines::{Deadline, Deadlines, Tick};
 use portcullis_snapshot::backends::endpoint_health::EndpointHealth;
+use portcullis_snapshot::routing::hosts::RoutePolicy;
 
 use super::error::{FailureReason, Retry, UpstreamError};
 
@@ -24,15 +25,25 @@ pub struct Timeouts {
     pub read: Duration,
 }
 
+impl Timeouts {
+    #[inline]
+    pub fn of(policy: &RoutePolicy) -> Self {
+        Self {
+            send: policy.send_timeout,
+            read: policy.read_timeout,
+        }
+    }
+}
+
 /// How long an attempt waits for its response head.
-pub struct Patience<'a> {
+pub struct ResponseWait<'a> {
     pub timeouts: Timeouts,
     pub health: Option<&'a EndpointHealth>,
     /// Whether the request can be repeated, and its endpoint has left the backend.
     pub may_move: &'a dyn Fn() -> bool,
 }
 
-impl Patience<'_> {
+impl ResponseWait<'_> {
     /// The end of the wait for `100 Continue`. `None` if the endpoint sent none the last time.
     pub fn expectation(&self, deadlines: &Deadlines) -> Option<Deadline> {
         let is_ignored = self
@@ -42,9 +53,9 @@ impl Patience<'_> {
     }
 
     pub fn set_ignores_expect(&self, ignores: bool) {
-        self.health
-            .into_iter()
-            .for_each(|health| health.ignores_expect.store(ignores, Ordering::Relaxed));
+        if let Some(health) = self.health {
+            health.ignores_expect.store(ignores, Ordering::Relaxed);
+        }
     }
 }
 
@@ -60,7 +71,7 @@ pub trait Awaited {
 /// Determines which timeout applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
-    /// For request data. The client timeouts apply.
+    /// The exchange waits for request data, so the timeouts of the client apply.
     Client,
     Send,
     Read,
@@ -101,13 +112,13 @@ impl ExchangeTimer {
         Ok(())
     }
 
-    /// Ready after the timeout, or if the request can move from a host that is gone. `patience` is set until the head
+    /// Ready after the timeout, or if the request can move from a host that is gone. `response_wait` is set until the head
     /// of the response has arrived.
     pub fn poll(
         &mut self,
         wait: Wait,
         awaited: &impl Awaited,
-        patience: Option<&Patience<'_>>,
+        response_wait: Option<&ResponseWait<'_>>,
         cx: &mut Context<'_>,
     ) -> Poll<UpstreamError> {
         let (limit, reason) = match wait {
@@ -118,38 +129,45 @@ impl ExchangeTimer {
             Wait::Send => (self.timeouts.send, FailureReason::SendTimeout),
             Wait::Read => (self.timeouts.read, FailureReason::ReadTimeout),
         };
+
+        // A timeout limits the time between two signs of progress, not the whole exchange.
         if self.moved || self.wait != wait {
             self.moved = false;
             self.wait = wait;
-            self.start(limit, patience.is_some());
+            self.start(limit, response_wait.is_some());
         }
+
         loop {
             ready!(self.deadline.poll_passed(cx));
-            if patience.is_some_and(|patience| (patience.may_move)() && awaited.is_silent()) {
+            if response_wait
+                .is_some_and(|response_wait| (response_wait.may_move)() && awaited.is_silent())
+            {
                 let error = UpstreamError::new(FailureReason::Closed).retry(Retry::IfIdempotent);
                 return Poll::Ready(
                     error.caused_by("the endpoint was removed, and its host does not respond"),
                 );
             }
+
             let left = match self.checked {
+                // The deadline was only that of a check.
                 Some((since, time)) => time.saturating_sub(self.deadline.now().since(since)),
+                // The time has passed, but data may have been moving through a queue.
                 None => match awaited.time_left(limit) {
                     Duration::ZERO => return Poll::Ready(reason.into()),
                     left => left,
                 },
             };
-            self.start(left, patience.is_some());
+            self.start(left, response_wait.is_some());
         }
     }
 
+    /// Starts a wait. With `is_checked`, it is interrupted at intervals to check the endpoint.
     #[inline]
     fn start(&mut self, time: Duration, is_checked: bool) {
-        self.checked = (is_checked && time > CHECK_INTERVAL).then(|| (self.deadline.now(), time));
-        self.deadline.reset(if self.checked.is_some() {
-            CHECK_INTERVAL
-        } else {
-            time
-        });
+        let is_interrupted = is_checked && time > CHECK_INTERVAL;
+        self.checked = is_interrupted.then(|| (self.deadline.now(), time));
+        self.deadline
+            .reset(if is_interrupted { CHECK_INTERVAL } else { time });
     }
 }
 
@@ -186,7 +204,7 @@ mod tests {
             (false, true, (61, Retry::Never)),
         ] {
             let (deadlines, may_move) = (Deadlines::new(), &|| may_move);
-            let patience = Patience {
+            let response_wait = ResponseWait {
                 timeouts: TIMEOUTS,
                 health: None,
                 may_move,
@@ -196,7 +214,7 @@ mod tests {
                 &mut Context::from_waker(Waker::noop()),
             );
             let ended = (0..1000).find_map(|tick| {
-                match timer.poll(Wait::Read, &Host { is_silent }, Some(&patience), cx) {
+                match timer.poll(Wait::Read, &Host { is_silent }, Some(&response_wait), cx) {
                     Poll::Ready(error) => Some((tick / 10, error.retry)),
                     Poll::Pending => deadlines.advance(1).and(None),
                 }
@@ -208,14 +226,14 @@ mod tests {
     #[test]
     fn no_request_waits_for_an_endpoint_that_ignores_the_expectation() {
         let (deadlines, health) = (Deadlines::new(), EndpointHealth::default());
-        let patience = Patience {
+        let response_wait = ResponseWait {
             timeouts: TIMEOUTS,
             health: Some(&health),
             may_move: &|| false,
         };
         for ignores in [false, true, false] {
-            patience.set_ignores_expect(ignores);
-            assert_eq!(patience.expectation(&deadlines).is_none(), ignores);
+            response_wait.set_ignores_expect(ignores);
+            assert_eq!(response_wait.expectation(&deadlines).is_none(), ignores);
         }
     }
 }

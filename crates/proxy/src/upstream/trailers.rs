@@ -31,6 +31,7 @@ pub fn may_trail(name: &HeaderName) -> bool {
         header::RETRY_AFTER,
         header::VARY,
     ];
+
     let name = dashed(name.as_str());
     !FORBIDDEN.iter().any(|forbidden| *forbidden == *name)
         && !stays_here(&name)

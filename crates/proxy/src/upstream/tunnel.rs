@@ -81,6 +81,7 @@ impl Tunnels {
                 .await
                 .map_err(failed)
         };
+
         let lease = self
             .connections
             .lease(&key, UploadSize::Unknown, Duration::MAX, |_| true, connect)
@@ -109,6 +110,7 @@ impl BackendTunnel {
             encoder.start_request(&Method::CONNECT, authority.as_bytes(), None, output);
         });
         opened.map_err(failed)?;
+
         let response = poll_fn(|cx| lease.poll_head(cx)).await.map_err(failed)?;
         lease.connection.set_received();
         match response.status {
@@ -150,6 +152,7 @@ impl AsyncRead for BackendTunnel {
             }
             self.lease.connection.set_received();
         }
+
         let length = self.data.len().min(buffer.remaining());
         buffer.put_slice(self.data.get(..length).unwrap_or_default());
         self.data.advance(length);

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::stream::BackendStream;
 
+/// The backend's end of a tunnel after a 101 response.
 pub struct Upgraded {
     pub stream: BackendStream,
     /// Data that the backend sent after its 101.

@@ -25,7 +25,7 @@ const GRPC_UNAVAILABLE: &str = "14";
 impl Choice<'_> {
     /// Records a response head.
     #[inline]
-    pub fn answered<B>(
+    pub fn record_response<B>(
         &self,
         response: &Response<ResponseBody<B>>,
         protocol: PoolProtocol,
@@ -37,6 +37,8 @@ impl Choice<'_> {
             return;
         };
         health.silence.answered();
+
+        // An ordinary success at an endpoint without recent failures changes nothing.
         if outcome != Outcome::Success || self.role != Role::Ordinary || !health.ejection.is_clear()
         {
             self.record(outcome, client);
@@ -45,7 +47,7 @@ impl Choice<'_> {
 
     /// Records an attempt without a response.
     #[cold]
-    pub fn broke(&self, error: &UpstreamError, client: &ClientFields) {
+    pub fn record_error(&self, error: &UpstreamError, client: &ClientFields) {
         if is_failure(error) {
             self.record(Outcome::Failure, client);
         }
@@ -58,6 +60,7 @@ impl Choice<'_> {
             client.address().map(network_of).hash(&mut hasher);
             hasher.finish()
         };
+
         let backend = &self.cluster.key;
         let endpoint = self.endpoint;
         match self
@@ -100,13 +103,13 @@ fn is_failure(error: &UpstreamError) -> bool {
 }
 
 /// Notes the silence of the endpoint if an attempt is dropped after a long wait.
-pub struct Waiting<'a> {
+pub struct AbandonmentGuard<'a> {
     choice: &'a Choice<'a>,
     deadlines: &'a Deadlines,
     since: Tick,
 }
 
-impl<'a> Waiting<'a> {
+impl<'a> AbandonmentGuard<'a> {
     #[inline]
     pub fn start(choice: &'a Choice<'a>, deadlines: &'a Deadlines) -> Self {
         Self {
@@ -122,7 +125,7 @@ impl<'a> Waiting<'a> {
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for AbandonmentGuard<'_> {
     #[cold]
     fn drop(&mut self) {
         if let Some(health) = self.choice.cluster.health(self.choice.at)
@@ -151,9 +154,8 @@ impl RequestTimeout<'_> {
 
 impl Drop for RequestTimeout<'_> {
     fn drop(&mut self) {
-        if self
-            .timeout
-            .is_some_and(|timeout| self.deadlines.now().since(self.started) >= timeout)
+        if let Some(timeout) = self.timeout
+            && self.deadlines.now().since(self.started) >= timeout
         {
             self.choice.record(Outcome::Failure, self.client);
         }

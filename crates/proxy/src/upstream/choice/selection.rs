@@ -42,11 +42,12 @@ impl Attempts {
             clock,
         };
         let proposed = selection.propose()?;
-        let (at, trial, role) = if cluster.health(proposed)?.is_ordinary() {
-            (proposed, Trial::HEALTHY, Role::Ordinary)
+        let Selected { at, trial, role } = if cluster.health(proposed)?.is_ordinary() {
+            Selected::new(proposed, Trial::HEALTHY, Role::Ordinary)
         } else {
             selection.reconsider(proposed)
         };
+
         if cluster.balancing.is_remote(at) {
             cluster.cross_zone.add_one();
         }
@@ -65,6 +66,21 @@ impl Attempts {
     }
 }
 
+/// The position of an endpoint, and what the attempt means for its health and its ejection.
+struct Selected {
+    at: usize,
+    trial: Trial,
+    role: Role,
+}
+
+impl Selected {
+    #[inline]
+    fn new(at: usize, trial: Trial, role: Role) -> Self {
+        Self { at, trial, role }
+    }
+}
+
+/// The inputs of one selection.
 struct Selection<'a> {
     tried: &'a Attempts,
     cluster: &'a Cluster,
@@ -73,6 +89,7 @@ struct Selection<'a> {
 }
 
 impl Selection<'_> {
+    /// Applies the balancing algorithm of the route.
     #[inline]
     fn propose(&self) -> Option<usize> {
         let Self {
@@ -81,6 +98,8 @@ impl Selection<'_> {
             preference,
             ..
         } = *self;
+
+        // After a stale connection, a session gets a second attempt at its endpoint.
         if tried.next == NextEndpoint::Same
             && !self.is_first()
             && tried.earlier.is_empty()
@@ -88,16 +107,17 @@ impl Selection<'_> {
         {
             return tried.last;
         }
-        if let Some(at) = cluster
-            .balancing
-            .local()
-            .and_then(|local| self.propose_in_zone(local))
+
+        if let Some(local) = cluster.balancing.local()
+            && let Some(at) = self.propose_in_zone(local)
         {
             return Some(at);
         }
+
         if let Some(preference) = preference {
             return preference.choose(cluster, &|at| tried.contains(at));
         }
+
         let turn = cluster.pick()?;
         if self.is_first() {
             return Some(turn);
@@ -112,7 +132,7 @@ impl Selection<'_> {
     #[inline(never)]
     fn propose_in_zone(&self, local: &[usize]) -> Option<usize> {
         let is_usable = |at| {
-            self.is(at, |health| {
+            self.health_is(at, |health| {
                 health.is_healthy() || health.is_usable((self.clock)())
             })
         };
@@ -123,42 +143,50 @@ impl Selection<'_> {
         {
             return None;
         }
+
         // An endpoint that failed while it stood in for this zone needs requests to become healthy again.
         let any = fastrand::usize(..self.cluster.endpoints.len());
         let is_remote = |at| self.cluster.balancing.is_remote(at);
         if self.is_first() && !self.is_healthy(any) && is_remote(any) && is_usable(any) {
             return self.any_of(&|at| at == any);
         }
+
         match self.preference {
             None if self.is_first() => local.get(self.cluster.turn() % local.len()).copied(),
             _ => self.any_of(&|at| !is_remote(at) && !self.tried.contains(at)),
         }
     }
 
+    /// Decides whether a proposed endpoint that is not in its ordinary state keeps the request.
     #[cold]
-    fn reconsider(&self, proposed: usize) -> (usize, Trial, Role) {
+    fn reconsider(&self, proposed: usize) -> Selected {
         let now = (self.clock)();
         let proposed = self.ignore_zone_of_spared(proposed);
+
         let healthy = if self.is_healthy(proposed) {
             proposed
         } else if let Some(other) = self.healthy_for_retry() {
             other
         } else if let Some((trial, role)) = self.claim(proposed, now) {
-            return (proposed, trial, role);
+            return Selected::new(proposed, trial, role);
         } else if let Some(other) = self.replacement(&|at| self.is_reliable(at, now)) {
             other
         } else if let Some(trial) = self.stand_in(proposed, now) {
-            return (proposed, trial, Role::StandIn);
+            // No other endpoint is reliable, so an ejected one keeps its share.
+            return Selected::new(proposed, trial, Role::StandIn);
         } else if let Some(other) = self.replacement(&|at| self.is_healthy(at)) {
             other
         } else {
-            return (proposed, Trial::WITHOUT_CHOICE, Role::Ordinary);
+            // No healthy endpoint is left to take the request.
+            return Selected::new(proposed, Trial::WITHOUT_CHOICE, Role::Ordinary);
         };
-        let (at, role) = match self.is_first() {
-            true => self.compare(self.start_slowly(healthy, now), now),
-            false => (healthy, Role::Ordinary),
-        };
-        (at, Trial::HEALTHY, role)
+
+        // Slow start and the comparison of suspects apply only to first attempts.
+        if !self.is_first() {
+            return Selected::new(healthy, Trial::HEALTHY, Role::Ordinary);
+        }
+        let (at, role) = self.compare(self.start_slowly(healthy, now), now);
+        Selected::new(at, Trial::HEALTHY, role)
     }
 
     /// Draws among all endpoints in place of one that only the limit on ejections keeps.
@@ -190,9 +218,15 @@ impl Selection<'_> {
             .cluster
             .health(at)
             .filter(|health| health.is_usable(now))?;
-        let role = match health.ejection.is_ejected() && !self.tried.is_relayed {
-            true => health.ejection.claim_probe(now).then_some(Role::Probe)?,
-            false => Role::Ordinary,
+        let is_probe = health.ejection.is_ejected() && !self.tried.is_relayed;
+        if is_probe && !health.ejection.claim_probe(now) {
+            return None;
+        }
+
+        let role = if is_probe {
+            Role::Probe
+        } else {
+            Role::Ordinary
         };
         Some((health.claim(now)?, role))
     }
@@ -210,6 +244,7 @@ impl Selection<'_> {
         }
     }
 
+    /// Finds a fit endpoint, preferably one that was not tried.
     fn replacement(&self, is_fit: &dyn Fn(usize) -> bool) -> Option<usize> {
         let may_repeat = self.tried.next != NextEndpoint::Other;
         self.nearest_of(&|at| is_fit(at) && !self.tried.contains(at))
@@ -223,14 +258,15 @@ impl Selection<'_> {
                 && self.is_first()
                 && health.ejection.compares(self.is_pinned(), now)
         };
-        self.is(at, |health| health.is_healthy() && !is_suspect(health))
+        self.health_is(at, |health| health.is_healthy() && !is_suspect(health))
     }
 
+    /// An endpoint in slow start keeps a growing share of its requests, and passes on the others.
     fn start_slowly(&self, mut at: usize, now: Moment) -> usize {
         let share =
             |health: &EndpointHealth| health.start.advance(self.cluster.balancing.slow_start, now);
         let mut declined = Vec::new();
-        while self.is(at, |health| share(health) <= fastrand::f32())
+        while self.health_is(at, |health| share(health) <= fastrand::f32())
             && !self.is_pinned()
             && declined.len() < MAX_DECLINED
         {
@@ -247,33 +283,38 @@ impl Selection<'_> {
     /// Sends half of the requests for a suspect to its peers.
     fn compare(&self, at: usize, now: Moment) -> (usize, Role) {
         let is_peer = |at| {
-            self.is(at, |health| {
+            self.health_is(at, |health| {
                 health.is_healthy() && health.ejection.is_trusted()
             })
         };
-        let takes_part = self.is(at, |health| health.ejection.compares(self.is_pinned(), now))
+        let takes_part = self
+            .health_is(at, |health| health.ejection.compares(self.is_pinned(), now))
             && !self.tried.is_relayed
             && self.cluster.may_eject()
             && (0..self.cluster.endpoints.len()).any(is_peer);
         if !takes_part {
             return (at, Role::Ordinary);
         }
+
         if fastrand::bool() {
             return (at, Role::Sample);
         }
-        let control = self.nearest_of(&is_peer);
-        control.map_or((at, Role::Ordinary), |peer| {
-            (peer, Role::Control { suspect: at as u32 })
-        })
+        match self.nearest_of(&is_peer) {
+            Some(peer) => (peer, Role::Control { suspect: at as u32 }),
+            None => (at, Role::Ordinary),
+        }
     }
 
     /// Like [`Self::any_of`], from the zone of the gateway if possible.
     fn nearest_of(&self, is_wanted: &dyn Fn(usize) -> bool) -> Option<usize> {
         let balancing = &self.cluster.balancing;
-        let local = balancing.local().filter(|_| !self.is_pinned());
-        local
-            .and_then(|_| self.any_of(&|at| !balancing.is_remote(at) && is_wanted(at)))
-            .or_else(|| self.any_of(is_wanted))
+        if balancing.local().is_some()
+            && !self.is_pinned()
+            && let Some(local) = self.any_of(&|at| !balancing.is_remote(at) && is_wanted(at))
+        {
+            return Some(local);
+        }
+        self.any_of(is_wanted)
     }
 
     fn any_of(&self, is_wanted: &dyn Fn(usize) -> bool) -> Option<usize> {
@@ -298,10 +339,10 @@ impl Selection<'_> {
     }
 
     fn is_healthy(&self, at: usize) -> bool {
-        self.is(at, EndpointHealth::is_healthy)
+        self.health_is(at, EndpointHealth::is_healthy)
     }
 
-    fn is(&self, at: usize, test: impl FnOnce(&EndpointHealth) -> bool) -> bool {
+    fn health_is(&self, at: usize, test: impl FnOnce(&EndpointHealth) -> bool) -> bool {
         self.cluster.health(at).is_some_and(|health| test(health))
     }
 }

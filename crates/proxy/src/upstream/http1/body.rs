@@ -17,7 +17,7 @@ use crate::upstream::trailers::strip_trailers;
 
 type Item = Result<Decoded, UpstreamError>;
 
-/// Dropping it before its end closes the connection.
+/// A body that is still arriving. Dropping it before its end closes the connection.
 pub struct Http1ResponseBody<B> {
     /// `None` after the end or an error.
     exchange: Option<Box<Http1Exchange<B>>>,
@@ -26,13 +26,15 @@ pub struct Http1ResponseBody<B> {
     read_ahead: Option<ReadAhead>,
 }
 
-/// Received together with the last data frame.
+/// What was found after the last data frame, and is returned by the next poll.
 enum ReadAhead {
     Trailers(Box<HeaderMap>),
     Failure(UpstreamError),
 }
 
+/// Finds the end of a body (RFC 9112, section 6.3).
 pub enum BodyDecoder {
+    /// The number of bytes that are still to come.
     Length(u64),
     Chunked(ChunkDecoder),
     /// `tolerant-http` accepts a TLS connection that ends without `close_notify`.
@@ -100,6 +102,7 @@ impl<B: UploadBody> Http1ResponseBody<B> {
         }
     }
 
+    /// Reads until the decoder has data or the end. `None` once the exchange is over.
     fn poll_item(&mut self, cx: &mut Context<'_>) -> Poll<Option<Item>> {
         let Some(exchange) = &mut self.exchange else {
             return Poll::Ready(None);
@@ -107,16 +110,19 @@ impl<B: UploadBody> Http1ResponseBody<B> {
         if let Err(error) = exchange.drive_upload(cx) {
             return Poll::Ready(Some(Err(error)));
         }
+
         exchange
             .connection
             .queues
             .follow(exchange.connection.stream.socket());
+
         loop {
             match self.decoder.decode(&mut exchange.connection.input) {
                 Ok(None) => {}
                 Ok(Some(decoded)) => return Poll::Ready(Some(Ok(decoded))),
                 Err(reason) => return Poll::Ready(Some(Err(reason.into()))),
             }
+
             match exchange.connection.poll_read(cx) {
                 Poll::Ready(Ok(0)) => {
                     let complete = matches!(self.decoder, BodyDecoder::Close { .. });
@@ -128,8 +134,12 @@ impl<B: UploadBody> Http1ResponseBody<B> {
                     return Poll::Ready(Some(end));
                 }
                 Poll::Ready(Ok(_)) => exchange.timer.moved = true,
-                Poll::Ready(Err(error)) => return Poll::Ready(Some(self.decoder.after(error))),
-                Poll::Pending => return exchange.poll_late(None, cx).map(|late| Some(Err(late))),
+                Poll::Ready(Err(error)) => {
+                    return Poll::Ready(Some(self.decoder.on_read_error(error)));
+                }
+                Poll::Pending => {
+                    return exchange.poll_timeout(None, cx).map(|late| Some(Err(late)));
+                }
             }
         }
     }
@@ -183,8 +193,10 @@ impl<B: UploadBody> Http1ResponseBody<B> {
 }
 
 impl BodyDecoder {
+    /// Without `close_notify`, a body that ends with its connection may have been cut off (RFC 9112,
+    /// section 9.8).
     #[cold]
-    fn after(&self, error: io::Error) -> Item {
+    fn on_read_error(&self, error: io::Error) -> Item {
         let truncated = UpstreamError::new(FailureReason::BodyTruncated);
         match (self, error.kind()) {
             (Self::Close { is_tolerant: true }, ErrorKind::UnexpectedEof) => Ok(Decoded::End(None)),

@@ -26,6 +26,7 @@ pub enum IdleCheck {
     Thorough,
 }
 
+/// An HTTP/1.1 connection, which belongs either to one exchange or to a pool.
 pub struct UpstreamConnection {
     pub stream: BackendStream,
     pub input: BytesMut,
@@ -64,7 +65,7 @@ impl UpstreamConnection {
     }
 
     /// Skips the growth of the read size for a body of known length.
-    pub fn expect(&mut self, length: u64) {
+    pub fn expect_body(&mut self, length: u64) {
         self.read_size = usize::try_from(length)
             .unwrap_or(MAX_READ)
             .clamp(self.read_size, MAX_READ);
@@ -76,7 +77,7 @@ impl UpstreamConnection {
     }
 
     /// Prepares the connection for the pool.
-    pub fn rest(&mut self) {
+    pub fn prepare_for_reuse(&mut self) {
         self.requests = self.requests.saturating_add(1);
         self.output.reset();
         spare::put(
@@ -85,8 +86,9 @@ impl UpstreamConnection {
         );
     }
 
-    /// Returns 0 at the end of the stream.
-    pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+    /// Makes room in `input` for the next read. Returns whether no data uses the buffer.
+    #[inline]
+    fn prepare_input(&mut self) -> bool {
         self.read_size = buffers::read_size(self.read_size);
         // The start of the buffer is the part that is still in the CPU cache.
         let mut is_unused = self.input.is_empty() && self.input.try_reclaim(self.read_size);
@@ -99,16 +101,25 @@ impl UpstreamConnection {
                 self.input.reserve(self.read_size);
             }
         }
+
         if is_unused && self.input.capacity() > 2 * buffers::read_size(MAX_READ) {
-            // It is from a time with fewer requests.
+            // The buffer is from a time with fewer requests, when each could use more memory.
             self.input = BytesMut::with_capacity(self.read_size);
         }
+        is_unused
+    }
+
+    /// Reads into `input`. Returns 0 at the end of the stream.
+    pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let is_unused = self.prepare_input();
         let room = self.input.capacity() - self.input.len();
         let read = pin!(self.stream.read_buf(&mut self.input)).poll(cx);
+
         match read {
             Poll::Ready(Ok(read)) if read >= room => {
                 self.read_size = (self.read_size * 2).min(MAX_READ)
             }
+            // A connection that waits holds no buffer.
             Poll::Pending if is_unused => spare::put(mem::take(&mut self.input), self.read_size),
             _ => {}
         }

@@ -15,8 +15,9 @@ use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::{FailureReason, Retry, UpstreamError};
 use crate::upstream::interim::PendingHead;
 use crate::upstream::pool::Stack;
-use crate::upstream::timer::{ExchangeTimer, Patience, Wait};
+use crate::upstream::timer::{ExchangeTimer, ResponseWait, Wait};
 
+/// A connection while it carries one request and its response.
 pub struct Http1Exchange<B> {
     pub connection: Box<UpstreamConnection>,
     pub upload: Http1Upload<B>,
@@ -37,6 +38,7 @@ impl<B: UploadBody> Http1Exchange<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Result<ResponseHead, UpstreamError>> {
         self.drive_upload(cx)?;
+
         loop {
             while !self.connection.input.is_empty() {
                 let Some(head) = reader.read(&mut self.connection.input, method)? else {
@@ -49,11 +51,13 @@ impl<B: UploadBody> Http1Exchange<B> {
                     }
                     return Poll::Ready(Ok(head));
                 }
+
                 pending.add_interim(head.status, head.headers, &self.timer)?;
                 if head.status == StatusCode::CONTINUE {
                     self.upload.resume();
                 }
             }
+
             match self.connection.poll_read(cx) {
                 Poll::Ready(Ok(0)) => {
                     return Poll::Ready(Err(self.closed(pending.has_started, None)));
@@ -65,15 +69,20 @@ impl<B: UploadBody> Http1Exchange<B> {
                 Poll::Pending => break,
             }
         }
+
+        // The wait for `100 Continue` ends with that response, or with a timeout (RFC 9110, section
+        // 10.1.1). After a timeout, later requests to this endpoint do not wait.
         if let Some(expectation) = &mut pending.expectation
             && (!self.upload.is_paused() || expectation.poll_passed(cx).is_ready())
         {
             pending.expectation = None;
-            pending.patience.set_ignores_expect(self.upload.is_paused());
+            pending
+                .response_wait
+                .set_ignores_expect(self.upload.is_paused());
             self.upload.resume();
             self.drive_upload(cx)?;
         }
-        self.poll_late(Some(pending.patience), cx).map(Err)
+        self.poll_timeout(Some(pending.response_wait), cx).map(Err)
     }
 
     /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
@@ -98,9 +107,9 @@ impl<B: UploadBody> Http1Exchange<B> {
     }
 
     /// Ready after a timeout without progress in either direction.
-    pub fn poll_late(
+    pub fn poll_timeout(
         &mut self,
-        patience: Option<&Patience<'_>>,
+        response_wait: Option<&ResponseWait<'_>>,
         cx: &mut Context<'_>,
     ) -> Poll<UpstreamError> {
         let wait = match self.upload.state() {
@@ -109,7 +118,8 @@ impl<B: UploadBody> Http1Exchange<B> {
             UploadState::Backend => Wait::Send,
             UploadState::Done | UploadState::Failed => Wait::Read,
         };
-        self.timer.poll(wait, &self.connection.stream, patience, cx)
+        self.timer
+            .poll(wait, &self.connection.stream, response_wait, cx)
     }
 
     /// Sends the rest of the request. After a connection error the exchange continues if anything was sent, because a
@@ -140,6 +150,7 @@ impl<B: UploadBody> Http1Exchange<B> {
                 error.retry(Retry::Never)
             };
         }
+
         let retry = if nothing_came {
             Retry::IfIdempotent
         } else {
@@ -156,9 +167,9 @@ impl<B: UploadBody> Http1Exchange<B> {
     /// data follows the response, which would be taken for the next one.
     pub fn finish(self, keep_alive: Option<Duration>) {
         let at_rest = self.upload.state() == UploadState::Done && self.connection.input.is_empty();
-        if let Some(keep_alive) = keep_alive.filter(|_| at_rest) {
+        if at_rest && let Some(keep_alive) = keep_alive {
             let mut connection = self.connection;
-            connection.rest();
+            connection.prepare_for_reuse();
             self.stack.put(connection, keep_alive);
         }
     }

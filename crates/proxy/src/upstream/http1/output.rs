@@ -13,9 +13,11 @@ use crate::upstream::stream::BackendStream;
 /// Larger head buffers are released after the request.
 const MAX_KEPT: usize = 16 * 1024;
 
+/// The bytes that wait to be written: `head`, then `data`, then `tail`.
 #[derive(Default)]
 pub struct Output {
     pub head: Vec<u8>,
+    /// The bytes of `head` that were written.
     written: usize,
     pub data: Bytes,
     pub tail: &'static [u8],
@@ -67,6 +69,7 @@ impl Output {
 
     fn consume(&mut self, mut taken: usize) {
         self.sent += taken as u64;
+
         let head = taken.min(self.head.len() - self.written);
         self.written += head;
         taken -= head;
@@ -74,6 +77,7 @@ impl Output {
             self.head.clear();
             self.written = 0;
         }
+
         let data = taken.min(self.data.len());
         self.data.advance(data);
         taken -= data;

@@ -36,6 +36,7 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
         persistence,
         ..
     } = head;
+
     out.extend_from_slice(parts.method.as_str().as_bytes());
     out.push(b' ');
     match parts.extensions.get::<OriginalTarget>() {
@@ -48,6 +49,8 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
     } else {
         b" HTTP/1.1\r\n"
     });
+
+    // HTTP/1.1 requires Host, which a client of HTTP/2 need not send (RFC 9112, section 3.2).
     if !parts.headers.contains(header::HOST) {
         let authority = parts
             .uri
@@ -55,6 +58,7 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
             .map_or("", |authority| authority.as_str());
         write_field(out, "host", authority.as_bytes());
     }
+
     let mut upgrade = false;
     let mut te = false;
     let mut expect = false;
@@ -73,6 +77,7 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
         }
     }
     out.extend_from_slice(client_fields.lines());
+
     // `Connection` must list both fields (RFC 9110, sections 7.8 and 10.1.4).
     out.extend_from_slice(match (upgrade, te) {
         (false, false) => b"",
@@ -83,14 +88,22 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
     if persistence != Persistence::KeepAlive && !upgrade {
         out.extend_from_slice(b"connection: close\r\n");
     }
+
     let expect = expect && may_expect_continue(parts.version, framing);
     if expect {
         out.extend_from_slice(b"expect: 100-continue\r\n");
     }
+    write_framing(&head, framing, out);
+    out.extend_from_slice(b"\r\n");
+    expect
+}
+
+#[inline]
+fn write_framing(head: &OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>) {
     match framing {
         // Methods that usually have a body need a Content-Length of 0 (RFC 9110, section 8.6).
         RequestFraming::None
-            if [Method::POST, Method::PUT, Method::PATCH].contains(&parts.method)
+            if [Method::POST, Method::PUT, Method::PATCH].contains(&head.parts.method)
                 || head.states_no_body() =>
         {
             out.extend_from_slice(b"content-length: 0\r\n");
@@ -105,8 +118,6 @@ pub fn encode(head: OutgoingHead<'_>, framing: RequestFraming, out: &mut Vec<u8>
         }
         RequestFraming::Chunked => out.extend_from_slice(b"transfer-encoding: chunked\r\n"),
     }
-    out.extend_from_slice(b"\r\n");
-    expect
 }
 
 fn needs_http11(headers: &Fields, framing: RequestFraming) -> bool {

@@ -20,7 +20,7 @@ use crate::upstream::error::FailureReason;
 
 /// In bytes: enough for about 60 cookies of 4 KiB.
 const MAX_HEAD: usize = 256 * 1024;
-/// While memory is scarce. The estimate of a request does not include its response head.
+/// The limit while memory is scarce. The estimate of a request does not include its response head.
 const MAX_SMALL_HEAD: usize = 32 * 1024;
 pub const MAX_FIELDS: usize = 256;
 
@@ -51,7 +51,7 @@ pub struct ResponseHead {
 pub enum ResponseFraming {
     Empty,
     Length(u64),
-    /// With the fields that `Connection` lists.
+    /// Holds the names that `Connection` lists, which are also removed from the trailers.
     Chunked(Box<[HeaderName]>),
     /// The body ends when the backend closes the connection.
     Close,
@@ -64,7 +64,7 @@ pub struct HeadReader {
     /// The last head, if the case of field names is kept.
     pub received: Option<Box<ReceivedHead>>,
     is_tolerant: bool,
-    /// Of the last head, if it is passed on.
+    /// The reason phrase of the last head, if it is passed on.
     pub phrase: Option<Box<ReasonPhrase>>,
 }
 
@@ -85,6 +85,7 @@ impl HeadReader {
         input: &mut BytesMut,
         method: &Method,
     ) -> Result<Option<ResponseHead>, FailureReason> {
+        // A head that arrives in pieces is parsed again only when its end is there.
         if self.scanned > 0 && !self.found_end(input) {
             return self.wait(input);
         }
@@ -114,6 +115,8 @@ impl HeadReader {
             || unseen.windows(3).any(|three| three == b"\n\r\n")
     }
 
+    /// Repairs a head that the strict parser has rejected, and parses it again. Without
+    /// `tolerant-http`, the repair only shows whether the error should name that option.
     #[cold]
     fn parse_sloppy(
         &mut self,
@@ -125,6 +128,7 @@ impl HeadReader {
         let Some(end) = ends.into_iter().flatten().min() else {
             return Ok(None);
         };
+
         let mut repaired =
             BytesMut::from(&*sloppy::repaired(&input.split_to(end)).ok_or(MALFORMED)?);
         if !self.is_tolerant {
@@ -132,6 +136,7 @@ impl HeadReader {
                 "malformed response head (tolerant-http accepts it)",
             ));
         }
+
         repaired.extend_from_slice(input);
         *input = repaired;
         self.parse(input, method)
@@ -167,6 +172,7 @@ impl HeadReader {
             }
             Err(_) => return Err(MALFORMED),
         };
+
         let status = response
             .code
             .and_then(|code| StatusCode::from_u16(code).ok());
@@ -183,6 +189,7 @@ impl HeadReader {
         if let Some(received) = &mut self.received {
             received.0 = Bytes::copy_from_slice(head);
         }
+
         input.advance(length);
         HopByHop::take(&mut headers, status)?
             .conclude(headers, status, http11, method)
@@ -207,39 +214,19 @@ impl HopByHop {
     /// Leaves only the fields that are forwarded.
     fn take(headers: &mut Fields, status: StatusCode) -> Result<Self, FailureReason> {
         let mut all = Self::default();
-        let mut lengths = 0;
-        for value in headers.get_all(header::CONTENT_LENGTH) {
-            let length =
-                parse_length(value).ok_or(FailureReason::InvalidResponse("bad content-length"))?;
-            if all
-                .length
-                .replace(length)
-                .is_some_and(|other| other != length)
-            {
-                return Err(FailureReason::InvalidResponse(
-                    "two different content-lengths",
-                ));
-            }
-            lengths += 1;
-        }
-        if let Some(length) = all.length.filter(|_| lengths > 1) {
-            headers.insert(header::CONTENT_LENGTH, HeaderValue::from(length));
-        }
-        for value in headers.get_all(header::TRANSFER_ENCODING) {
-            if all.chunked || !value.as_bytes().eq_ignore_ascii_case(b"chunked") {
-                return Err(FailureReason::InvalidResponse("unknown transfer-encoding"));
-            }
-            all.chunked = true;
-        }
+        all.read_framing(headers)?;
+
+        // Fields about the connection end at this hop (RFC 9110, section 7.6.1).
         if status != StatusCode::SWITCHING_PROTOCOLS {
-            headers
-                .get_all(header::CONNECTION)
-                .for_each(|value| all.add_connection(value, status));
+            for value in headers.get_all(header::CONNECTION) {
+                all.add_connection(value, status);
+            }
             headers.remove(header::CONNECTION);
         }
-        headers
-            .get_all(&KEEP_ALIVE)
-            .for_each(|value| all.add_keep_alive(value));
+        for value in headers.get_all(&KEEP_ALIVE) {
+            all.add_keep_alive(value);
+        }
+
         headers.remove(header::TRANSFER_ENCODING);
         headers.remove(&KEEP_ALIVE);
         headers.remove(&PROXY_CONNECTION);
@@ -251,6 +238,37 @@ impl HopByHop {
             headers.remove_if(|name| all.listed.contains(name));
         }
         Ok(all)
+    }
+
+    /// Reads Content-Length and Transfer-Encoding.
+    #[inline]
+    fn read_framing(&mut self, headers: &mut Fields) -> Result<(), FailureReason> {
+        let mut lengths = 0;
+        for value in headers.get_all(header::CONTENT_LENGTH) {
+            let length =
+                parse_length(value).ok_or(FailureReason::InvalidResponse("bad content-length"))?;
+            if self.length.is_some_and(|other| other != length) {
+                return Err(FailureReason::InvalidResponse(
+                    "two different content-lengths",
+                ));
+            }
+            self.length = Some(length);
+            lengths += 1;
+        }
+        // Equal lengths may be replaced by one (RFC 9110, section 8.6).
+        if lengths > 1
+            && let Some(length) = self.length
+        {
+            headers.insert(header::CONTENT_LENGTH, HeaderValue::from(length));
+        }
+
+        for value in headers.get_all(header::TRANSFER_ENCODING) {
+            if self.chunked || !value.as_bytes().eq_ignore_ascii_case(b"chunked") {
+                return Err(FailureReason::InvalidResponse("unknown transfer-encoding"));
+            }
+            self.chunked = true;
+        }
+        Ok(())
     }
 
     fn add_connection(&mut self, value: Value<'_>, status: StatusCode) {
@@ -291,6 +309,7 @@ impl HopByHop {
         }
     }
 
+    /// Determines where the body ends, and whether the connection can be reused after it.
     fn conclude(
         self,
         mut headers: Fields,
@@ -298,6 +317,7 @@ impl HopByHop {
         http11: bool,
         method: &Method,
     ) -> Result<ResponseHead, FailureReason> {
+        // Recipients could disagree about the end of these (RFC 9112, sections 6.1 and 6.3).
         if self.chunked && self.length.is_some() {
             return Err(FailureReason::InvalidResponse(
                 "both content-length and transfer-encoding",
@@ -308,6 +328,7 @@ impl HopByHop {
                 "transfer-encoding in HTTP/1.0",
             ));
         }
+
         let never_has_body = status.is_informational() || status == StatusCode::NO_CONTENT;
         let framing = match self.length {
             _ if never_has_body || status == StatusCode::NOT_MODIFIED || method == Method::HEAD => {
@@ -318,6 +339,7 @@ impl HopByHop {
             None if self.chunked => ResponseFraming::Chunked(self.listed.into_iter().collect()),
             None => ResponseFraming::Close,
         };
+
         // A body was announced although none is allowed. If it is sent anyway, it would be taken for the next
         // response.
         let contradicts =
@@ -325,6 +347,8 @@ impl HopByHop {
         if never_has_body {
             headers.remove(header::CONTENT_LENGTH);
         }
+
+        // HTTP/1.0 closes the connection unless it says otherwise (RFC 9112, section 9.3).
         let stays_open = (http11 || self.keep_alive) && !self.close && !contradicts;
         let keep_alive = stays_open.then(|| self.idle_timeout.map_or(Duration::MAX, reusable_for));
         let keep_alive = keep_alive.filter(|time| !time.is_zero());
@@ -345,13 +369,12 @@ fn reusable_for(timeout: Duration) -> Duration {
 
 /// Accepts digits only.
 fn parse_length(value: Value<'_>) -> Option<u64> {
+    if value.is_empty() {
+        return None;
+    }
     let add = |sum: u64, byte: &u8| {
         sum.checked_mul(10)?
             .checked_add(char::from(*byte).to_digit(10)?.into())
     };
-    value
-        .as_bytes()
-        .iter()
-        .try_fold(0, add)
-        .filter(|_| !value.is_empty())
+    value.as_bytes().iter().try_fold(0, add)
 }

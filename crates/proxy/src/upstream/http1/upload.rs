@@ -17,6 +17,7 @@ use crate::upstream::replay::AttemptBody;
 use crate::upstream::stream::BackendStream;
 use crate::upstream::trailers::may_trail;
 
+/// The sending half of an exchange.
 pub struct Http1Upload<B> {
     body: AttemptBody<B>,
     framing: RequestFraming,
@@ -29,6 +30,7 @@ pub struct Http1Upload<B> {
     reused: bool,
 }
 
+/// What an upload waits for, which selects the timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UploadState {
     /// Waits for body data from the client.
@@ -114,17 +116,15 @@ impl<B: UploadBody> Http1Upload<B> {
                 UpstreamError::new(FailureReason::Closed).retry(Retry::Safe)
             ));
         }
+
         loop {
-            let waits_for_client = !self.paused
-                && self.wants_body()
-                && output.takes_data()
-                && match Pin::new(&mut self.body).poll_frame(cx) {
-                    Poll::Ready(frame) => {
-                        self.take(frame.transpose()?, output)?;
-                        false
-                    }
-                    Poll::Pending => true,
-                };
+            let mut waits_for_client = false;
+            if !self.paused && self.wants_body() && output.takes_data() {
+                match Pin::new(&mut self.body).poll_frame(cx) {
+                    Poll::Ready(frame) => self.encode_frame(frame.transpose()?, output)?,
+                    Poll::Pending => waits_for_client = true,
+                }
+            }
             if waits_for_client && !self.delayed {
                 // Polling the body makes the server read from the client. A small body has then arrived at the next
                 // poll, and is sent together with the head.
@@ -133,6 +133,7 @@ impl<B: UploadBody> Http1Upload<B> {
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
             }
+
             match output.poll_write(stream, cx) {
                 Poll::Ready(Ok(())) => {}
                 Poll::Ready(Err(error)) => {
@@ -151,12 +152,13 @@ impl<B: UploadBody> Http1Upload<B> {
                     return Poll::Pending;
                 }
             }
-            if waits_for_client || self.paused {
-                self.state = if self.paused {
-                    UploadState::Continue
-                } else {
-                    UploadState::Client
-                };
+
+            if self.paused {
+                self.state = UploadState::Continue;
+                return Poll::Pending;
+            }
+            if waits_for_client {
+                self.state = UploadState::Client;
                 return Poll::Pending;
             }
             if !self.wants_body() {
@@ -172,7 +174,9 @@ impl<B: UploadBody> Http1Upload<B> {
         )
     }
 
-    fn take(
+    /// Puts the next frame of the body into `output`; `None` is its end. A body that differs from its
+    /// stated length is an error.
+    fn encode_frame(
         &mut self,
         frame: Option<Frame<Bytes>>,
         output: &mut Output,

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http_body::{Frame, SizeHint};
 
-use super::exchange::{Http2Exchange, explain};
+use super::exchange::{Http2Exchange, to_upstream_error};
 use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::{Retry, UpstreamError};
 use crate::upstream::multiplexed::error::Http2Error;
 use crate::upstream::multiplexed::response::ResponseHead;
 use crate::upstream::trailers::{strip_grpc_trailers, strip_trailers};
 
+/// A body that is still arriving. Dropping it before its end resets the stream.
 pub struct Http2ResponseBody<B> {
     pub(super) exchange: Http2Exchange<B>,
     /// Remaining bytes, if the backend sent a Content-Length.
@@ -25,7 +26,8 @@ pub struct Http2ResponseBody<B> {
 impl<B: UploadBody> Http2ResponseBody<B> {
     pub fn new(exchange: Http2Exchange<B>, head: &ResponseHead) -> Self {
         let media_type = head.headers.get(CONTENT_TYPE);
-        let is_grpc = media_type.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
+        let is_grpc =
+            media_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
         Self {
             exchange,
             left: head.length,
@@ -42,17 +44,19 @@ impl<B: UploadBody> Http2ResponseBody<B> {
             Some(failure) => return Poll::Ready(Some(Err(failure))),
             None => self.exchange.poll_upload(cx)?,
         };
+
         if let Poll::Ready(frame) = self.poll_next(cx) {
             self.exchange.progress();
             return Poll::Ready(
                 frame
-                    .map_err(|error| explain(error).retry(Retry::Never))
+                    .map_err(|error| to_upstream_error(error).retry(Retry::Never))
                     .transpose(),
             );
         }
+
         // Progress in either direction resets the timeout: in a bidirectional stream the backend can be silent.
         self.exchange
-            .poll_late(wait, None, cx)
+            .poll_timeout(wait, None, cx)
             .map(|late| Some(Err(late)))
     }
 
@@ -88,12 +92,15 @@ impl<B: UploadBody> Http2ResponseBody<B> {
             lease.release(data.len());
             return Poll::Ready(Ok(Some(Frame::data(data))));
         }
+
         let mut trailers = lease.take_trailers();
-        trailers.iter_mut().for_each(if self.is_grpc {
-            strip_grpc_trailers
-        } else {
-            strip_trailers
-        });
+        if let Some(trailers) = &mut trailers {
+            if self.is_grpc {
+                strip_grpc_trailers(trailers);
+            } else {
+                strip_trailers(trailers);
+            }
+        }
         Poll::Ready(Ok(trailers.map(Frame::trailers)))
     }
 }

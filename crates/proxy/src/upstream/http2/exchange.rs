@@ -12,8 +12,9 @@ use crate::upstream::interim::PendingHead;
 use crate::upstream::multiplexed::error::Http2Error;
 use crate::upstream::multiplexed::lease::Lease;
 use crate::upstream::multiplexed::response::ResponseHead;
-use crate::upstream::timer::{ExchangeTimer, Patience, Wait};
+use crate::upstream::timer::{ExchangeTimer, ResponseWait, Wait};
 
+/// A stream while it carries one request and its response.
 pub struct Http2Exchange<B> {
     pub upload: Http2Upload<B>,
     pub timer: ExchangeTimer,
@@ -21,15 +22,17 @@ pub struct Http2Exchange<B> {
 }
 
 impl<B: UploadBody> Http2Exchange<B> {
+    /// Waits for the head of the final response, and sends the request body meanwhile.
     pub fn poll_head(
         &mut self,
         pending: &mut PendingHead<'_>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<ResponseHead, UpstreamError>> {
-        // Before the upload, which could read too much of the body to send a refused request again.
+        // The response comes first, because the upload could read too much of the body to send a
+        // refused request again.
         while let Poll::Ready(head) = self.lease.poll_head(cx) {
             self.progress();
-            let head = head.map_err(|error| match explain(error) {
+            let head = head.map_err(|error| match to_upstream_error(error) {
                 error if pending.has_started => error.retry(Retry::Never),
                 error => error,
             })?;
@@ -39,20 +42,25 @@ impl<B: UploadBody> Http2Exchange<B> {
                 }
                 return Poll::Ready(Ok(head));
             }
+
             pending.add_interim(head.status, head.headers, &self.timer)?;
             if head.status == StatusCode::CONTINUE {
                 self.upload.resume();
             }
         }
+
+        // A backend need not send `100 Continue`, so the wait for it ends (RFC 9110, section 10.1.1).
         if self.upload.is_paused()
             && let Some(expectation) = &mut pending.expectation
             && expectation.poll_passed(cx).is_ready()
         {
-            pending.patience.set_ignores_expect(true);
+            pending.response_wait.set_ignores_expect(true);
             self.upload.resume();
         }
+
         let wait = self.poll_upload(cx)?;
-        self.poll_late(wait, Some(pending.patience), cx).map(Err)
+        self.poll_timeout(wait, Some(pending.response_wait), cx)
+            .map(Err)
     }
 
     /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
@@ -77,13 +85,13 @@ impl<B: UploadBody> Http2Exchange<B> {
     }
 
     /// Ready after a timeout without progress in either direction.
-    pub fn poll_late(
+    pub fn poll_timeout(
         &mut self,
         wait: Wait,
-        patience: Option<&Patience<'_>>,
+        response_wait: Option<&ResponseWait<'_>>,
         cx: &mut Context<'_>,
     ) -> Poll<UpstreamError> {
-        let late = ready!(self.timer.poll(wait, &self.lease, patience, cx));
+        let late = ready!(self.timer.poll(wait, &self.lease, response_wait, cx));
         // A backend that only stops reading a request body can still serve other streams.
         if wait == Wait::Read {
             self.lease.connection.set_unresponsive();
@@ -98,7 +106,8 @@ impl<B: UploadBody> Http2Exchange<B> {
     }
 }
 
-pub fn explain(error: Http2Error) -> UpstreamError {
+/// Converts the error of a stream, and decides whether the request can be sent again.
+pub fn to_upstream_error(error: Http2Error) -> UpstreamError {
     let retry = match &error {
         error if error.is_unprocessed() => Retry::Safe,
         error if error.is_of_connection() => Retry::IfIdempotent,

@@ -9,7 +9,7 @@ const FIELD_OVERHEAD: usize = 32;
 /// Estimate for the pseudo-header fields and those about the client.
 const ADDED_FIELDS: usize = 1024;
 
-/// In bytes.
+/// The size of a request head before compression, in bytes.
 #[derive(Clone, Copy)]
 pub struct HeadSize {
     total: usize,

@@ -8,6 +8,7 @@ use portcullis_http::http2::hpack::Encoder;
 
 use crate::upstream::head::OutgoingHead;
 
+/// A request head that is ready to be encoded.
 pub struct Http2Request<'a> {
     head: OutgoingHead<'a>,
     authority: &'a [u8],
@@ -27,6 +28,7 @@ impl<'a> Http2Request<'a> {
             .map(Value::as_bytes)
             .filter(|host| is_authority(host));
         let authority = host.or_else(|| Some(parts.uri.authority()?.as_str().as_bytes()))?;
+
         // `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
         let expects = !body.is_end_stream()
             && parts.version >= Version::HTTP_11
@@ -57,8 +59,10 @@ impl<'a> Http2Request<'a> {
             Some((self.is_https, path)),
             output,
         );
+
         for (name, value) in parts.headers.iter() {
             match name.as_str() {
+                // These are generated, or specific to a connection (RFC 9113, section 8.2.2).
                 "host" | "content-length" | "transfer-encoding" | "connection" | "upgrade" => {}
                 "keep-alive" | "proxy-connection" | "http2-settings" => {}
                 // HTTP/2 allows only this value. gRPC requires it.
@@ -71,20 +75,20 @@ impl<'a> Http2Request<'a> {
                 _ => encoder.field(name, value, output),
             }
         }
-        client_fields
-            .iter()
-            .for_each(|(name, value)| encoder.field(name, value.as_value(), output));
+        for (name, value) in client_fields.iter() {
+            encoder.field(name, value.as_value(), output);
+        }
+
         let mut digits = itoa::Buffer::new();
-        if let Some(length) = self
-            .length
-            .and_then(|length| Value::new(digits.format(length).as_bytes()))
+        if let Some(length) = self.length
+            && let Some(length) = Value::new(digits.format(length).as_bytes())
         {
             encoder.field(&header::CONTENT_LENGTH, length, output);
         }
     }
 }
 
-/// By its characters (RFC 3986, section 3.2), without user information.
+/// Whether `host` has only the characters of a host and port (RFC 3986, section 3.2).
 fn is_authority(host: &[u8]) -> bool {
     let is_allowed =
         |byte: &u8| byte.is_ascii_alphanumeric() || b".-:[]_~%!$&'()*+,;=".contains(byte);

@@ -7,7 +7,7 @@ use http::uri::Scheme;
 use portcullis_base::message::{Response, ResponseParts};
 
 use super::body::Http2ResponseBody;
-use super::exchange::{Http2Exchange, explain};
+use super::exchange::{Http2Exchange, to_upstream_error};
 use super::request::Http2Request;
 use super::upload::Http2Upload;
 use crate::exchange::upload_body::UploadBody;
@@ -18,34 +18,42 @@ use crate::upstream::interim::PendingHead;
 use crate::upstream::multiplexed::lease::Lease;
 use crate::upstream::multiplexed::response::ResponseHead;
 use crate::upstream::replay::AttemptBody;
-use crate::upstream::timer::{ExchangeTimer, Patience};
+use crate::upstream::timer::{ExchangeTimer, ResponseWait};
 
 pub async fn send<B: UploadBody>(
     mut lease: Lease,
     head: OutgoingHead<'_>,
     scheme: &Scheme,
     body: AttemptBody<B>,
-    patience: &Patience<'_>,
+    response_wait: &ResponseWait<'_>,
 ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
     let request = Http2Request::new(head, scheme, &body).ok_or(FailureReason::ClientHost)?;
     let is_reused = lease.is_reused();
     let opened = lease.open(&head.parts.method, |encoder, output| {
         request.encode(encoder, output)
     });
-    opened.map_err(|error| explain(error).retry(Retry::Safe).on_connection(is_reused))?;
+    // A stream that could not be opened has sent nothing.
+    opened.map_err(|error| {
+        to_upstream_error(error)
+            .retry(Retry::Safe)
+            .on_connection(is_reused)
+    })?;
+
     let deadlines = lease.connection.deadlines();
-    let expectation = request
-        .expects
-        .then(|| patience.expectation(deadlines))
-        .flatten();
-    let mut pending = PendingHead::new(head.interim, expectation, patience);
-    let timer = ExchangeTimer::new(deadlines, patience.timeouts);
+    let expectation = if request.expects {
+        response_wait.expectation(deadlines)
+    } else {
+        None
+    };
+    let mut pending = PendingHead::new(head.interim, expectation, response_wait);
+    let timer = ExchangeTimer::new(deadlines, response_wait.timeouts);
     let upload = Http2Upload::new(body, pending.expectation.is_some());
     let mut exchange = Http2Exchange {
         upload,
         timer,
         lease,
     };
+
     match poll_fn(|cx| exchange.poll_head(&mut pending, cx)).await {
         Ok(response) => Ok(respond(exchange, response)),
         Err(error) => Err(error.on_connection(is_reused)),
@@ -61,6 +69,7 @@ fn respond<B: UploadBody>(
     } else {
         ResponseBody::Http2(Box::new(Http2ResponseBody::new(exchange, &head)))
     };
+
     let ResponseHead {
         status, headers, ..
     } = head;

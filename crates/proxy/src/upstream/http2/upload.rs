@@ -13,6 +13,7 @@ use crate::upstream::replay::AttemptBody;
 use crate::upstream::timer::{ExchangeTimer, Wait};
 use crate::upstream::trailers::strip_trailers;
 
+/// The sending half of an exchange.
 pub struct Http2Upload<B> {
     body: AttemptBody<B>,
     /// Read from the body, but not yet sent.
@@ -63,16 +64,21 @@ impl<B: UploadBody> Http2Upload<B> {
         if self.paused {
             return Ok(Wait::Client);
         }
+
         while !self.finished {
             if self.data.is_empty() {
                 let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
                     return Ok(Wait::Client);
                 };
-                let frame = frame.transpose().map_err(|error| {
-                    self.finished = true;
-                    UpstreamError::from(error)
-                })?;
-                self.take(frame, lease);
+                match frame.transpose() {
+                    Ok(frame) => self.accept_frame(frame, lease),
+                    Err(error) => {
+                        self.finished = true;
+                        return Err(error.into());
+                    }
+                }
+
+                // The connection needs the size of its uploads to decide whether another one fits.
                 self.read += self.data.len() as u64;
                 lease.offer(self.read);
                 if self.finished || self.body.is_end_stream() {
@@ -94,8 +100,10 @@ impl<B: UploadBody> Http2Upload<B> {
         self.finished
     }
 
+    /// Keeps data for sending, or ends the stream at the end of the body.
+    ///
     /// Sending fails only if the backend has ended the stream, so errors only end the upload.
-    fn take(&mut self, frame: Option<Frame<Bytes>>, lease: &Lease) {
+    fn accept_frame(&mut self, frame: Option<Frame<Bytes>>, lease: &Lease) {
         match frame.map(|frame| frame.into_data().map_err(Frame::into_trailers)) {
             Some(Ok(data)) if !data.is_empty() || !self.body.is_end_stream() => self.data = data,
             Some(Err(Ok(mut trailers))) => {
@@ -112,12 +120,15 @@ impl<B: UploadBody> Http2Upload<B> {
     }
 
     fn poll_send(&mut self, lease: &Lease, cx: &Context<'_>) -> Poll<()> {
-        let sent = ready!(lease.poll_room(cx)).and_then(|room| {
-            let piece = self.data.split_to(room.min(self.data.len()));
-            self.finished = self.data.is_empty() && self.body.is_end_stream();
-            lease.send(piece, self.finished)
-        });
-        self.finished |= sent.is_err();
+        let Ok(room) = ready!(lease.poll_room(cx)) else {
+            self.finished = true;
+            return Poll::Ready(());
+        };
+
+        let piece = self.data.split_to(room.min(self.data.len()));
+        let is_last = self.data.is_empty() && self.body.is_end_stream();
+        let sent = lease.send(piece, is_last);
+        self.finished = is_last || sent.is_err();
         Poll::Ready(())
     }
 }

@@ -22,6 +22,7 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often the host is then checked.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The state that the pool, the streams and the task of a connection share.
 pub struct Activity {
     pub state: RefCell<ClientState>,
     /// Slots for streams that are taken.
@@ -41,17 +42,14 @@ pub struct Activity {
 
 impl Activity {
     pub fn new(state: ClientState, probe: Option<Probe>, deadlines: Deadlines) -> Self {
-        let (open, last_received, is_blocked, has_moved, is_overdue) = Default::default();
-        let state = RefCell::new(state);
-        let probe = Cell::new(probe);
         Self {
-            state,
-            open,
-            last_received,
-            is_blocked,
-            has_moved,
-            is_overdue,
-            probe,
+            state: RefCell::new(state),
+            open: Cell::new(0),
+            last_received: Cell::default(),
+            is_blocked: Cell::new(false),
+            has_moved: Cell::new(false),
+            is_overdue: Cell::new(false),
+            probe: Cell::new(probe),
             deadlines,
         }
     }
@@ -81,7 +79,9 @@ impl PingTimer {
         }
     }
 
-    /// `has_pong` if a reply has arrived since the last call.
+    /// Sends PINGs while a backend with open requests is silent. Ready when its host is gone.
+    ///
+    /// `has_pong` says whether a reply has arrived since the last call.
     pub fn poll_dead(&mut self, has_pong: bool, cx: &mut Context<'_>) -> Poll<()> {
         if self.pinged {
             if !has_pong {
@@ -93,33 +93,46 @@ impl PingTimer {
             self.pinged = false;
             self.activity.is_overdue.set(false);
         }
+
         if self.activity.open.get() == 0 {
             return Poll::Pending;
         }
-        let now = self.deadline.now();
-        let last_received = self.activity.last_received.get();
-        let due = match self.last.filter(|last| *last >= last_received) {
-            Some(last) => PING_AGAIN.checked_sub(now.since(last)),
-            None => PING_INTERVAL.checked_sub(now.since(last_received)),
-        };
-        if let Some(wait) = due.filter(|wait| !wait.is_zero()) {
+        let wait = self.time_to_next_ping();
+        if !wait.is_zero() {
             self.deadline.reset(wait);
             ready!(self.deadline.poll_passed(cx));
         }
+        self.send_ping(cx);
+        Poll::Pending
+    }
+
+    #[inline]
+    fn time_to_next_ping(&self) -> Duration {
+        let now = self.deadline.now();
+        let last_received = self.activity.last_received.get();
+        match self.last {
+            Some(last) if last >= last_received => PING_AGAIN.saturating_sub(now.since(last)),
+            _ => PING_INTERVAL.saturating_sub(now.since(last_received)),
+        }
+    }
+
+    fn send_ping(&mut self, cx: &Context<'_>) {
         self.activity
             .state
             .borrow_mut()
             .output
             .frame(frame::PING, 0, 0, &[0; 8]);
+        // The task must run again to write the frame.
         cx.waker().wake_by_ref();
+
         self.pinged = true;
         self.activity.has_moved.set(false);
         self.last = Some(self.deadline.now());
         self.deadline.reset(PING_TIMEOUT);
-        Poll::Pending
     }
 
-    /// A server with one event loop answers no PING while it computes.
+    /// Once the reply is late, asks the kernel whether the host still acknowledges. A late reply alone
+    /// proves nothing: a server with one event loop answers no PING while it computes.
     fn poll_gone(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             ready!(self.deadline.poll_passed(cx));

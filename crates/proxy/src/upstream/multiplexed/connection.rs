@@ -18,7 +18,7 @@ use super::windows::UploadSize;
 /// Upper bound for the stream limit of the backend.
 pub const MAX_STREAMS: usize = 100;
 
-/// Dropping it closes the connection.
+/// The handle of the pool and of the streams to a connection. Dropping it closes the connection.
 pub struct SharedConnection {
     activity: Rc<Activity>,
     last_used: Cell<Tick>,
@@ -45,17 +45,15 @@ impl SharedConnection {
             deadlines.clone(),
         ));
         tokio::task::spawn_local(Driver::start(stream, window, activity.clone()).await?.run());
+
         let now = deadlines.now();
         activity.last_received.set(now);
-        let last_used = Cell::new(now);
-        let streams = Cell::new(0);
-        let unresponsive = Cell::new(None);
         Ok(Rc::new(Self {
             activity,
-            last_used,
+            last_used: Cell::new(now),
             opened: now,
-            streams,
-            unresponsive,
+            streams: Cell::new(0),
+            unresponsive: Cell::new(None),
         }))
     }
 

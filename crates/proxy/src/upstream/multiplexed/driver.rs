@@ -20,9 +20,10 @@ use crate::upstream::spare;
 
 /// Bytes that are read before the streams run.
 const READ: usize = 64 << 10;
-/// For the last frames of a connection.
+/// The time limit for writing the last frames of a connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Owns the socket of a connection, and moves frames between it and the shared state.
 pub struct Driver<S> {
     stream: S,
     activity: Rc<Activity>,
@@ -53,26 +54,29 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         Ok(driver)
     }
 
+    /// Serves the connection until it ends, then fails its streams and closes it.
     pub async fn run(mut self) {
         let mut pings = PingTimer::new(self.activity.clone());
-        let error = poll_fn(|cx| match self.poll(cx) {
-            Poll::Pending => pings
-                .poll_dead(take(&mut self.receiver.has_pong), cx)
-                .map(|()| {
-                    Http2Error::Io(
-                        io::Error::new(io::ErrorKind::TimedOut, "the host does not respond").into(),
-                    )
-                }),
-            ended => ended,
+        let error = poll_fn(|cx| {
+            if let Poll::Ready(error) = self.poll(cx) {
+                return Poll::Ready(error);
+            }
+            ready!(pings.poll_dead(take(&mut self.receiver.has_pong), cx));
+            let error = io::Error::new(io::ErrorKind::TimedOut, "the host does not respond");
+            Poll::Ready(Http2Error::Io(error.into()))
         })
         .await;
         tracing::debug!(%error, "connection to an HTTP/2 backend ended");
+
         let code = match &error {
             Http2Error::Io(_) => None,
             Http2Error::Violation(violation) => Some(violation.code),
             _ => Some(ErrorCode::NO_ERROR),
         };
         self.activity.state.borrow_mut().fail_after(0, error);
+
+        // A socket that still works gets a GOAWAY. Its last stream ID is 0, because the peer has opened
+        // no stream (RFC 9113, section 6.8).
         let Some(code) = code else { return };
         let payload = [[0; 4], code.0.to_be_bytes()].concat();
         self.activity
@@ -90,14 +94,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
 
     /// Ready when the connection has ended, or is no longer needed.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Http2Error> {
+        // While the task runs, streams need not wake it.
         self.activity.state.borrow_mut().task = None;
         if let Poll::Ready(error) = self.poll_receive(cx) {
             return Poll::Ready(error);
         }
+
         let before = self.activity.state.borrow().output.len();
         let flushed = self.poll_flush(cx);
         let state = &mut *self.activity.state.borrow_mut();
-        if self.activity.is_blocked.replace(flushed.is_pending()) && state.output.len() < before {
+        let was_blocked = self.activity.is_blocked.replace(flushed.is_pending());
+        if was_blocked && state.output.len() < before {
             self.activity.has_moved.set(true);
         }
         match flushed {
@@ -106,6 +113,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
             Poll::Ready(Err(_)) => drop(take(&mut state.output)),
             Poll::Pending => {}
         }
+
         if state.streams.is_empty() {
             if state.is_released || state.refusal.is_some() {
                 return Poll::Ready(Http2Error::Closed);
@@ -129,11 +137,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
             if read.is_pending() && self.input.is_empty() {
                 spare::put(take(&mut self.input), READ);
             }
+
             match ready!(read) {
                 Ok(0) => return Poll::Ready(Http2Error::Closed),
                 Ok(length) => budget = budget.saturating_sub(length),
                 Err(error) => return Poll::Ready(Http2Error::Io(error.into())),
             }
+
             self.activity.has_moved.set(true);
             if let Err(violation) = self
                 .receiver
@@ -142,6 +152,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
                 return Poll::Ready(violation.into());
             }
         }
+
+        // More may have arrived, but the streams run first.
         cx.waker().wake_by_ref();
         Poll::Pending
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use portcullis_http::http2::{ErrorCode, Violation};
 
+/// The failure of one stream, or of the whole connection.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Http2Error {
     #[error("the peer reset the stream with error code {}", .0.0)]

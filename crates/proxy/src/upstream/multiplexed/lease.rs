@@ -21,6 +21,8 @@ use crate::upstream::timer::Awaited;
 /// No stream has this key.
 const UNOPENED: usize = usize::MAX;
 
+/// A slot on a shared connection, and the stream that is opened in it.
+///
 /// Dropping it resets the stream (CANCEL), unless both sides have ended it.
 pub struct Lease {
     pub connection: Rc<SharedConnection>,
@@ -64,7 +66,8 @@ impl Lease {
         let mut state = self.connection.state();
         let has_body = self.size != UploadSize::None;
         let (id, key) = state.open(method, !has_body, encode)?;
-        (self.key, self.upload) = (key, has_body.then_some(id));
+        self.key = key;
+        self.upload = has_body.then_some(id);
         if has_body {
             state
                 .windows
@@ -82,15 +85,14 @@ impl Lease {
 
     /// `None` at the end of the data. It counts for the window until [`Self::release`].
     pub fn poll_data(&self, cx: &Context<'_>) -> Poll<Result<Option<Bytes>, Http2Error>> {
-        self.poll_with(cx, |stream| {
-            stream
-                .data
-                .pop()
-                .map(Some)
-                .or(stream.is_received().then_some(None))
+        self.poll_with(cx, |stream| match stream.data.pop() {
+            Some(data) => Some(Some(data)),
+            None if stream.is_received() => Some(None),
+            None => None,
         })
     }
 
+    /// Waits until `take` returns a value. What has arrived is returned before an error.
     fn poll_with<T>(
         &self,
         cx: &Context<'_>,
@@ -100,7 +102,9 @@ impl Lease {
         if let Some(taken) = take(&mut stream) {
             return Poll::Ready(Ok(taken));
         }
-        stream.error.clone().map_or(Ok(()), Err)?;
+        if let Some(error) = &stream.error {
+            return Poll::Ready(Err(error.clone()));
+        }
         watch(&mut stream.reader, cx);
         Poll::Pending
     }
@@ -116,8 +120,9 @@ impl Lease {
 
     /// Whether the complete response was read.
     pub fn is_read(&self) -> bool {
-        self.stream()
-            .is_some_and(|it| it.is_received() && it.data.is_empty() && it.trailers.is_none())
+        self.stream().is_some_and(|stream| {
+            stream.is_received() && stream.data.is_empty() && stream.trailers.is_none()
+        })
     }
 
     /// Bytes that have arrived, and wait to be read.
@@ -142,24 +147,23 @@ impl Lease {
 
     /// Records that the stream has at least `total` bytes to send, counted from its start.
     pub fn offer(&self, total: u64) {
-        self.upload
-            .into_iter()
-            .for_each(|id| self.state().windows.offer(id, total));
+        if let Some(id) = self.upload {
+            self.state().windows.offer(id, total);
+        }
     }
 
     /// Records that the stream has offered all of its data.
     pub fn finish_upload(&self) {
-        self.upload
-            .into_iter()
-            .for_each(|id| self.state().windows.finish(id));
+        if let Some(id) = self.upload {
+            self.state().windows.finish(id);
+        }
     }
 
     /// Records that the stream will send no more data.
     pub fn cancel_upload(&mut self) {
-        self.upload
-            .take()
-            .into_iter()
-            .for_each(|id| self.state().windows.close(id));
+        if let Some(id) = self.upload.take() {
+            self.state().windows.close(id);
+        }
     }
 }
 

@@ -18,13 +18,14 @@ const CONNECTION_WINDOW: u32 = 1 << 30;
 /// Replies to PING and SETTINGS that a peer can cause without reading them.
 const MAX_UNREAD_REPLIES: u32 = 1000;
 
+/// The reading half of a connection: decodes frames and applies them to the streams.
 pub struct Receiver {
     decoder: Decoder,
     window: ReceiveWindow,
     /// The HEADERS frame of a block that continues, with the fragments so far.
     block: Option<(FrameHeader, Vec<u8>)>,
     has_settings: bool,
-    /// Since the output was last empty.
+    /// Acknowledgements that were written since the output was last empty.
     pub replies: u32,
     /// A PING was acknowledged since this was last reset.
     pub has_pong: bool,
@@ -53,6 +54,7 @@ impl Receiver {
     /// Removes the complete frames from `input`.
     pub fn read(&mut self, input: &mut BytesMut, state: &mut ClientState) -> Result<(), Violation> {
         while let Some((head, payload, _)) = frame::split(input)? {
+            // Large payloads share the read buffer. Small ones are copied.
             if head.kind == frame::DATA && head.length >= Pieces::SHARED && self.is_between_blocks()
             {
                 let payload = input.split_to(HEAD + head.length).freeze().split_off(HEAD);
@@ -80,6 +82,8 @@ impl Receiver {
         match head.kind {
             frame::SETTINGS if self.block.is_none() => self.settings(head, payload, state),
             frame::CONTINUATION => self.continuation(head, payload, state),
+            // A server starts with SETTINGS, and nothing interrupts a header block (RFC 9113,
+            // sections 3.4 and 4.3).
             _ if !self.is_between_blocks() => {
                 Err(Violation::protocol("expected SETTINGS or CONTINUATION"))
             }
@@ -92,17 +96,7 @@ impl Receiver {
                 self.block = Some((head, fragment.to_vec()));
                 Ok(())
             }
-            frame::RST_STREAM => {
-                check_known(head, state)?;
-                let code = frame::number(payload)
-                    .ok_or(Violation::size("invalid length of RST_STREAM"))?;
-                let error = Http2Error::Reset(ErrorCode(code));
-                state
-                    .find(head.stream)
-                    .into_iter()
-                    .for_each(|(_, stream)| stream.fail(&error));
-                Ok(())
-            }
+            frame::RST_STREAM => reset_stream(head, payload, state),
             frame::PING if head.stream != 0 || payload.len() != 8 => {
                 Err(Violation::protocol("invalid PING"))
             }
@@ -111,27 +105,12 @@ impl Receiver {
                 Ok(())
             }
             frame::PING => self.acknowledge(frame::PING, payload, state),
-            frame::GOAWAY => {
-                let code = payload
-                    .get(4..8)
-                    .and_then(frame::number)
-                    .filter(|_| head.stream == 0);
-                let (last, code) = frame::stream_id(payload)
-                    .zip(code)
-                    .ok_or(Violation::size("invalid GOAWAY"))?;
-                state.fail_after(
-                    last,
-                    Http2Error::GoAway {
-                        code: ErrorCode(code),
-                        covers_others: last > 0,
-                    },
-                );
-                Ok(())
-            }
+            frame::GOAWAY => go_away(head, payload, state),
             frame::WINDOW_UPDATE => window_update(head, payload, state),
             frame::PUSH_PROMISE => Err(Violation::protocol(
                 "PUSH_PROMISE, although push is disabled",
             )),
+            // PRIORITY and frames of unknown types are ignored (RFC 9113, section 5.5).
             _ => Ok(()),
         }
     }
@@ -143,9 +122,12 @@ impl Receiver {
         state: &mut ClientState,
     ) -> Result<(), Violation> {
         let Some(entries) = settings::read(head, payload)? else {
+            // The acknowledgement of our SETTINGS gives the round-trip time.
             state.path.answered();
             return Ok(());
         };
+
+        // Streams are unlimited unless the peer states a limit (RFC 9113, section 6.5.2).
         if !std::mem::replace(&mut self.has_settings, true) {
             state.max_streams = usize::MAX;
         }
@@ -158,10 +140,11 @@ impl Receiver {
                 _ => {}
             }
         }
-        state
-            .streams
-            .iter_mut()
-            .for_each(|(_, stream)| stream.wake_writer());
+
+        // A new initial window also changes those of open streams (RFC 9113, section 6.9.2).
+        for (_, stream) in &mut state.streams {
+            stream.wake_writer();
+        }
         self.acknowledge(frame::SETTINGS, &[], state)
     }
 
@@ -192,17 +175,19 @@ impl Receiver {
         else {
             return Err(Violation::protocol("CONTINUATION without a header block"));
         };
+
         block.extend_from_slice(payload);
         if block.len() > 2 * MAX_HEADER_LIST as usize {
             return Err(Violation::flood("header block too large"));
-        } else if head.has(frame::END_HEADERS) {
+        }
+        if head.has(frame::END_HEADERS) {
             return self.finish_block(first, &block, state);
         }
         self.block = Some((first, block));
         Ok(())
     }
 
-    /// A block must always be decoded, because it can change the dynamic table.
+    /// A block is always decoded, because it can change the dynamic table (RFC 9113, section 4.3).
     fn finish_block(
         &mut self,
         head: FrameHeader,
@@ -213,14 +198,16 @@ impl Receiver {
         let stream = state
             .find(head.stream)
             .map(|(_, stream)| stream)
-            .filter(|it| !it.is_received());
-        let mut fields = BlockCollector::new(stream.as_ref().is_some_and(|it| it.awaits_head()));
+            .filter(|stream| !stream.is_received());
+        let mut fields =
+            BlockCollector::new(stream.as_ref().is_some_and(|stream| stream.awaits_head()));
         self.decoder
             .decode(block, |field, size| fields.add(field, size))?;
+
         let Some(stream) = stream else { return Ok(()) };
         if let Err(fault) = fields
             .finish()
-            .and_then(|it| stream.receive_block(it, head.has(frame::END_STREAM)))
+            .and_then(|block| stream.receive_block(block, head.has(frame::END_STREAM)))
         {
             state.reject(head.stream, ErrorCode::PROTOCOL_ERROR, fault);
         }
@@ -237,12 +224,15 @@ impl Receiver {
     ) -> Result<(), Violation> {
         check_known(head, state)?;
         let data = frame::unpadded(head, payload)?;
+
+        // The frame counts for the connection even if its stream is gone (RFC 9113, section 6.9).
         self.window.receive(payload.len());
         if let Some(update) = self.window.release(payload.len()) {
             state
                 .output
                 .frame(frame::WINDOW_UPDATE, 0, 0, &update.to_be_bytes());
         }
+
         let Some((key, stream)) = state.find(head.stream) else {
             return Ok(());
         };
@@ -257,6 +247,7 @@ impl Receiver {
         } else {
             keep(&mut stream.data, data);
             stream.wake_reader();
+            // Padding has no reader that would return its window.
             if data.len() < payload.len() {
                 state.release(key, payload.len() - data.len());
             }
@@ -265,24 +256,52 @@ impl Receiver {
     }
 }
 
+fn reset_stream(
+    head: FrameHeader,
+    payload: &[u8],
+    state: &mut ClientState,
+) -> Result<(), Violation> {
+    check_known(head, state)?;
+    let code = frame::number(payload).ok_or(Violation::size("invalid length of RST_STREAM"))?;
+    if let Some((_, stream)) = state.find(head.stream) {
+        stream.fail(&Http2Error::Reset(ErrorCode(code)));
+    }
+    Ok(())
+}
+
+/// Fails the streams that the peer will not process. The others go on (RFC 9113, section 6.8).
+fn go_away(head: FrameHeader, payload: &[u8], state: &mut ClientState) -> Result<(), Violation> {
+    let last = frame::stream_id(payload);
+    let code = payload.get(4..8).and_then(frame::number);
+    let (0, Some(last), Some(code)) = (head.stream, last, code) else {
+        return Err(Violation::size("invalid GOAWAY"));
+    };
+
+    let error = Http2Error::GoAway {
+        code: ErrorCode(code),
+        covers_others: last > 0,
+    };
+    state.fail_after(last, error);
+    Ok(())
+}
+
 fn window_update(
     head: FrameHeader,
     payload: &[u8],
     state: &mut ClientState,
 ) -> Result<(), Violation> {
-    let increment =
-        frame::stream_id(payload).filter(|increment| *increment > 0 && payload.len() == 4);
-    state.windows.credit(
-        head.stream,
-        increment.ok_or(Violation::protocol("invalid WINDOW_UPDATE"))?,
-    );
-    state
-        .find(head.stream)
-        .into_iter()
-        .for_each(|(_, stream)| stream.wake_writer());
+    // The increment has 31 bits, like a stream ID, and must not be 0 (RFC 9113, section 6.9).
+    let increment = frame::stream_id(payload)
+        .filter(|increment| *increment > 0 && payload.len() == 4)
+        .ok_or(Violation::protocol("invalid WINDOW_UPDATE"))?;
+    state.windows.credit(head.stream, increment);
+    if let Some((_, stream)) = state.find(head.stream) {
+        stream.wake_writer();
+    }
     Ok(())
 }
 
+/// Only the gateway opens streams, and their IDs are odd (RFC 9113, section 5.1.1).
 fn check_known(head: FrameHeader, state: &ClientState) -> Result<(), Violation> {
     if head.stream.is_multiple_of(2) || head.stream >= state.next_id {
         return Err(Violation::protocol("frame for an idle stream"));

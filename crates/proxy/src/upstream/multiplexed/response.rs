@@ -12,13 +12,15 @@ pub const MAX_HEADER_LIST: u32 = 256 * 1024;
 const LINES: usize = 16;
 const VALUE_BYTES: usize = 400;
 
+/// The head of an interim or final response.
 pub struct ResponseHead {
     pub status: StatusCode,
     pub headers: Fields,
-    /// From Content-Length.
+    /// The value of Content-Length.
     pub length: Option<u64>,
 }
 
+/// A decoded header block.
 pub enum Block {
     Head(ResponseHead),
     Trailers(HeaderMap),
@@ -56,7 +58,8 @@ impl BlockCollector {
         let outcome = match (field, block) {
             _ if size > self.room => Err("the fields are too large"),
             (Field::Status(status), Block::Head(head)) if self.lacks_status => {
-                (head.status, self.lacks_status) = (*status, false);
+                head.status = *status;
+                self.lacks_status = false;
                 Ok(())
             }
             _ if self.lacks_status => Err("it does not start with a valid :status"),
@@ -67,6 +70,7 @@ impl BlockCollector {
             (Field::Malformed(Name::Quoted(_)), _) => Ok(()),
             _ => Err("a field is invalid, or only for HTTP/1"),
         };
+
         self.room = self.room.saturating_sub(size);
         if let Err(fault) = outcome {
             self.block = Err(fault);
@@ -74,13 +78,11 @@ impl BlockCollector {
     }
 
     pub fn finish(self) -> Result<Block, &'static str> {
-        self.block.and_then(|block| {
-            if self.lacks_status {
-                Err("it has no :status")
-            } else {
-                Ok(block)
-            }
-        })
+        let block = self.block?;
+        if self.lacks_status {
+            return Err("it has no :status");
+        }
+        Ok(block)
     }
 }
 
@@ -97,9 +99,8 @@ impl Block {
             }
             Self::Head(head) => head.headers.append(name, value),
             Self::Trailers(all) => {
-                _ = all
-                    .try_append(name, value.clone())
-                    .map_err(|_| "too many trailers")?
+                all.try_append(name, value.clone())
+                    .map_err(|_| "too many trailers")?;
             }
         }
         Ok(())

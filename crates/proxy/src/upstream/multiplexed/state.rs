@@ -20,6 +20,7 @@ use super::windows::SendWindows;
 const FULL: usize = 64 << 10;
 const MAX_STREAM_ID: u32 = u32::MAX >> 1;
 
+/// The streams, windows and pending output of a connection on which the gateway is the client.
 pub struct ClientState {
     pub output: Output,
     pub encoder: Encoder,
@@ -32,16 +33,17 @@ pub struct ClientState {
     /// Stream IDs with their keys in `streams`, in ascending order.
     order: Vec<(u32, usize)>,
     pub next_id: u32,
-    /// Of each new stream, in bytes.
+    /// The receive window of each new stream, in bytes.
     window: u32,
     /// Streams that wait for the window of the connection, or for room in the output.
     waiting: Vec<usize>,
+    /// The number of DATA frames so far, which orders the streams that wait.
     turns: u64,
     /// Why no further stream can open.
     pub refusal: Option<Http2Error>,
     /// The pool and all streams have left the connection.
     pub is_released: bool,
-    /// Of the connection. Unset while it runs, or is about to.
+    /// Wakes the task of the connection. Unset while that runs, or is about to.
     pub task: Option<Waker>,
 }
 
@@ -66,7 +68,9 @@ impl ClientState {
     }
 
     pub fn wake(&mut self) {
-        self.task.take().into_iter().for_each(Waker::wake);
+        if let Some(task) = self.task.take() {
+            task.wake();
+        }
     }
 
     /// Starts a stream with the header block that `encode` writes. Returns its ID and its key.
@@ -76,16 +80,21 @@ impl ClientState {
         is_complete: bool,
         encode: impl FnOnce(&mut Encoder, &mut Vec<u8>),
     ) -> Result<(u32, usize), Http2Error> {
-        self.refusal.clone().map_or(Ok(()), Err)?;
+        if let Some(refusal) = &self.refusal {
+            return Err(refusal.clone());
+        }
+
         let id = self.next_id;
         let flags = if is_complete { frame::END_STREAM } else { 0 };
         self.next_id += 2;
+        // IDs cannot be reused, so further streams need a new connection (RFC 9113, section 5.1.1).
         if self.next_id > MAX_STREAM_ID {
             self.refusal = Some(Http2Error::GoAway {
                 code: ErrorCode::NO_ERROR,
                 covers_others: true,
             });
         }
+
         self.output
             .headers(flags, id, |text| encode(&mut self.encoder, text));
         let key = self
@@ -98,15 +107,10 @@ impl ClientState {
 
     /// `None` if the stream has failed, or was removed. Frames for it can still arrive.
     pub fn find(&mut self, id: u32) -> Option<(usize, &mut Stream)> {
-        let (_, key) = *self
-            .order
-            .get(self.order.binary_search_by_key(&id, |(id, _)| *id).ok()?)?;
-        Some((
-            key,
-            self.streams
-                .get_mut(key)
-                .filter(|stream| stream.error.is_none())?,
-        ))
+        let at = self.order.binary_search_by_key(&id, |(id, _)| *id).ok()?;
+        let (_, key) = *self.order.get(at)?;
+        let stream = self.streams.get_mut(key)?;
+        stream.error.is_none().then_some((key, stream))
     }
 
     /// Resets the stream if it is open.
@@ -126,9 +130,9 @@ impl ClientState {
 
     /// Fails one stream because of a fault of the peer.
     pub fn reject(&mut self, id: u32, code: ErrorCode, fault: &'static str) {
-        self.find(id)
-            .into_iter()
-            .for_each(|(_, stream)| stream.fail(&Http2Error::Malformed(fault)));
+        if let Some((_, stream)) = self.find(id) {
+            stream.fail(&Http2Error::Malformed(fault));
+        }
         self.write_reset(id, code);
     }
 
@@ -140,10 +144,11 @@ impl ClientState {
 
     /// Refuses new streams, and fails those after the ID `last`.
     pub fn fail_after(&mut self, last: u32, error: Http2Error) {
-        self.streams
-            .iter_mut()
-            .filter(|(_, it)| it.id > last)
-            .for_each(|(_, it)| it.fail(&error));
+        for (_, stream) in &mut self.streams {
+            if stream.id > last {
+                stream.fail(&error);
+            }
+        }
         self.refusal.get_or_insert(error);
     }
 
@@ -152,10 +157,11 @@ impl ClientState {
         let Some(stream) = self
             .streams
             .get_mut(key)
-            .filter(|it| !it.is_received() && it.error.is_none())
+            .filter(|stream| !stream.is_received() && stream.error.is_none())
         else {
             return;
         };
+
         if let Some(round_trip) = self.path.distance() {
             stream.window.follow(&mut stream.growth, length, round_trip);
         }
@@ -174,10 +180,11 @@ impl ClientState {
         if own > 0 && shared > 0 {
             return Poll::Ready(Ok(own.min(shared)));
         }
-        self.streams
-            .get_mut(key)
-            .into_iter()
-            .for_each(|stream| watch(&mut stream.writer, cx));
+
+        if let Some(stream) = self.streams.get_mut(key) {
+            watch(&mut stream.writer, cx);
+        }
+        // A stream without a window of its own is woken by its WINDOW_UPDATE instead.
         if own > 0 && !self.waiting.contains(&key) {
             self.waiting.push(key);
         }
@@ -198,10 +205,9 @@ impl ClientState {
             self.waiting
                 .sort_by_key(|key| self.streams.get(*key).map(|stream| stream.turn));
             for key in self.waiting.drain(..) {
-                self.streams
-                    .get_mut(key)
-                    .into_iter()
-                    .for_each(Stream::wake_writer);
+                if let Some(stream) = self.streams.get_mut(key) {
+                    stream.wake_writer();
+                }
             }
         }
     }
@@ -216,10 +222,11 @@ impl ClientState {
     ) -> Result<(), Http2Error> {
         let id = self.writable(key)?;
         self.turns += 1;
-        self.streams
-            .get_mut(key)
-            .into_iter()
-            .for_each(|it| (it.turn, it.is_sent) = (self.turns, is_last));
+        if let Some(stream) = self.streams.get_mut(key) {
+            stream.turn = self.turns;
+            stream.is_sent = is_last;
+        }
+
         self.windows.sent(id, data.len(), now);
         self.output
             .data(if is_last { frame::END_STREAM } else { 0 }, id, data);
@@ -229,10 +236,9 @@ impl ClientState {
 
     pub fn send_trailers(&mut self, key: usize, trailers: &HeaderMap) -> Result<(), Http2Error> {
         let id = self.writable(key)?;
-        self.streams
-            .get_mut(key)
-            .into_iter()
-            .for_each(|stream| stream.is_sent = true);
+        if let Some(stream) = self.streams.get_mut(key) {
+            stream.is_sent = true;
+        }
         self.output.headers(frame::END_STREAM, id, |text| {
             self.encoder.encode_trailers(trailers, text)
         });
@@ -247,6 +253,9 @@ impl ClientState {
             .get(key)
             .filter(|stream| !stream.is_sent)
             .ok_or(Http2Error::Closed)?;
-        stream.error.clone().map_or(Ok(stream.id), Err)
+        match &stream.error {
+            Some(error) => Err(error.clone()),
+            None => Ok(stream.id),
+        }
     }
 }

@@ -14,6 +14,7 @@ use super::response::{Block, ResponseHead};
 /// Interim responses that wait to be read.
 const MAX_INTERIM: usize = 32;
 
+/// What has arrived on a stream and waits to be read, and the tasks that wait for it.
 pub struct Stream {
     pub id: u32,
     pub interim: VecDeque<ResponseHead>,
@@ -21,7 +22,7 @@ pub struct Stream {
     pub data: Pieces,
     pub trailers: Option<HeaderMap>,
     pub window: ReceiveWindow,
-    /// The part of it that the distance of the peer needs.
+    /// The part of the window that was added because the peer is far away.
     pub growth: Growth,
     phase: Phase,
     /// The gateway has ended the stream.
@@ -89,13 +90,15 @@ impl Stream {
         self.error.is_some() || self.is_sent && self.is_received()
     }
 
-    /// An error says what is malformed, here and below.
+    /// Adds a response head or trailers (RFC 9113, section 8.1). An error says what is malformed.
     pub fn receive_block(&mut self, block: Block, is_last: bool) -> Result<(), &'static str> {
         match (block, self.phase) {
             (Block::Head(head), _) if head.status.is_informational() => {
+                // HTTP/2 has no status 101 (RFC 9113, section 8.6).
                 if is_last || head.status == StatusCode::SWITCHING_PROTOCOLS {
                     return Err("it ends with an interim response");
-                } else if self.interim.len() == MAX_INTERIM {
+                }
+                if self.interim.len() == MAX_INTERIM {
                     return Err("too many interim responses");
                 }
                 self.interim.push_back(head);
@@ -103,6 +106,7 @@ impl Stream {
             (Block::Head(head), Phase::Head(content)) => {
                 self.phase = Phase::Body(match (content, head.status) {
                     (Content::Tunnel, _) => None,
+                    // These have no content, whatever length they state (RFC 9110, section 6.4.1).
                     (Content::None, _) | (_, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) => {
                         Some(0)
                     }
@@ -117,11 +121,12 @@ impl Stream {
             }
             _ => return Err("trailers must end the stream"),
         }
+
         self.wake_reader();
         Ok(())
     }
 
-    /// Counts `length` bytes of content.
+    /// Counts `length` bytes of content, which must agree with Content-Length (RFC 9113, section 8.1.1).
     pub fn count(&mut self, length: usize, is_last: bool) -> Result<(), &'static str> {
         let Phase::Body(left) = self.phase else {
             return Err("DATA outside of its body");
@@ -139,11 +144,15 @@ impl Stream {
     }
 
     pub fn wake_reader(&self) {
-        self.reader.iter().for_each(Waker::wake_by_ref);
+        if let Some(reader) = &self.reader {
+            reader.wake_by_ref();
+        }
     }
 
     pub fn wake_writer(&mut self) {
-        self.writer.take().into_iter().for_each(Waker::wake);
+        if let Some(writer) = self.writer.take() {
+            writer.wake();
+        }
     }
 
     pub fn fail(&mut self, error: &Http2Error) {

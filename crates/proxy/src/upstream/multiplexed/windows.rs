@@ -19,6 +19,7 @@ pub enum UploadSize {
     Unknown,
 }
 
+/// How much the peer allows the gateway to send, on the connection and on each stream.
 pub struct SendWindows {
     connection: i64,
     /// The highest value of `connection` so far.
@@ -104,7 +105,8 @@ impl SendWindows {
             return;
         }
         self.connection -= length as i64;
-        (self.last_sent, self.is_released) = (now, false);
+        self.last_sent = now;
+        self.is_released = false;
         if let Some(upload) = self.uploads.get_mut(&stream) {
             upload.sent += length as u64;
             upload.held += length as i64;
@@ -148,7 +150,8 @@ impl SendWindows {
     /// Records that the upload has offered all of its data.
     pub fn finish(&mut self, stream: u32) {
         if let Some(upload) = self.uploads.get_mut(&stream) {
-            (upload.length, upload.is_complete) = (upload.offered, true);
+            upload.length = upload.offered;
+            upload.is_complete = true;
         }
     }
 
@@ -178,6 +181,7 @@ impl SendWindows {
             UploadSize::Exact(length) => length,
             UploadSize::Unknown => u64::MAX,
         };
+
         let left = self
             .uploads
             .values()
@@ -186,15 +190,19 @@ impl SendWindows {
         if left.saturating_add(length) <= window {
             return true;
         }
+
         // Credit is required, so unread uploads must leave half of the window. That includes the new one, unless no
         // other one will need credit.
-        let is_last = left <= window && self.uploads.values().all(|it| it.is_complete);
+        let is_last = left <= window && self.uploads.values().all(|upload| upload.is_complete);
         let own = if is_last {
             0
         } else {
             length.min(self.initial.unsigned_abs())
         };
-        let burdens = self.uploads.values().map(|it| it.burden(self.initial));
+        let burdens = self
+            .uploads
+            .values()
+            .map(|upload| upload.burden(self.initial));
         burdens.fold(own, u64::saturating_add) <= self.largest.unsigned_abs() / 2
     }
 
@@ -206,6 +214,7 @@ impl SendWindows {
         if upload.sendable(self.initial) == 0 {
             return timeout.saturating_sub(now.since(upload.last_sent));
         }
+
         // The upload that holds most of the connection window times out first, which frees it for the others.
         let is_blocked =
             self.is_released || self.uploads.values().any(|other| other.held > upload.held);

@@ -38,22 +38,22 @@ impl Server {
     }
 }
 
-fn setup(addresses: &str) -> (Rc<Server>, Resolver, Cluster) {
+fn setup(addresses: &str) -> (Rc<Server>, NameResolver, Cluster) {
     let server = Rc::new(Server {
         delay: Cell::new(SECOND / 10),
         ..Server::default()
     });
     server.set(addresses);
     let source = server.clone();
-    let resolver = Resolver {
+    let resolver = NameResolver {
         source: Rc::new(move |_, _| Box::pin(source.clone().answer())),
-        ..Resolver::default()
+        ..NameResolver::default()
     };
     let cluster = named(&resolver, "shop", "db.example");
     (server, resolver, cluster)
 }
 
-fn named(resolver: &Resolver, namespace: &str, host: &str) -> Cluster {
+fn named(resolver: &NameResolver, namespace: &str, host: &str) -> Cluster {
     let owner = ObjectName::new(namespace, "web");
     resolver.backend_of(
         &owner,
@@ -66,7 +66,7 @@ fn named(resolver: &Resolver, namespace: &str, host: &str) -> Cluster {
 }
 
 /// What a request gets, and whether it had to wait. Time is virtual.
-async fn request(resolver: &Resolver, cluster: &Cluster) -> (String, bool) {
+async fn request(resolver: &NameResolver, cluster: &Cluster) -> (String, bool) {
     let start = Instant::now();
     let outcome = match resolver.current(cluster) {
         Some(current) => Ok(current),
@@ -128,7 +128,7 @@ async fn addresses_outlive_a_failing_server_but_not_their_record() {
         server.delay.set(delay);
         for pause in [60, 1, 1, 1, 100, 1] {
             sleep(pause * SECOND).await;
-            let served = timeout(2 * PATIENCE, request(&resolver, &cluster)).await;
+            let served = timeout(2 * MAX_WAIT, request(&resolver, &cluster)).await;
             assert_eq!(served.unwrap().0, "192.0.2.1");
         }
         let (host, port, _) = cluster.name().unwrap();
