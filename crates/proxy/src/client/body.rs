@@ -22,6 +22,7 @@ use crate::exchange::buffered::Buffered;
 use crate::exchange::stored::Stored;
 use crate::exchange::upload_body::UploadBody;
 
+/// The body of a client's request, possibly wrapped in a limit, a filter or a buffer.
 #[derive(Default)]
 pub enum RequestBody {
     #[default]
@@ -38,7 +39,7 @@ pub enum RequestBody {
     Stored(Box<Stored>),
 }
 
-/// A body of unknown length.
+/// A body of unknown length, whose bytes are counted as they arrive.
 pub struct Limited {
     body: RequestBody,
     limit: Option<u64>,
@@ -76,14 +77,12 @@ impl RequestBody {
     /// Counts the bytes, and fails after more than `limit`.
     pub fn limited(self, limit: Option<u64>) -> (Self, Rc<Cell<u64>>) {
         let received = Rc::<Cell<u64>>::default();
-        (
-            Self::Limited(Box::new(Limited {
-                body: self,
-                limit,
-                received: received.clone(),
-            })),
-            received,
-        )
+        let limited = Limited {
+            body: self,
+            limit,
+            received: received.clone(),
+        };
+        (Self::Limited(Box::new(limited)), received)
     }
 
     /// Timeout for pauses after the response has started, and for all those of a gRPC stream. It applies if it is longer
@@ -97,10 +96,11 @@ impl RequestBody {
             Self::Limited(limited) => limited.body.allow_pause(pause, is_grpc),
             Self::Filtered(filtered) => filtered.body.allow_pause(pause, is_grpc),
             Self::Copying(copying) => copying.body.allow_pause(pause, is_grpc),
-            Self::Buffered(buffered) => buffered
-                .source
-                .iter_mut()
-                .for_each(|it| it.allow_pause(pause, is_grpc)),
+            Self::Buffered(buffered) => {
+                if let Some(source) = &mut buffered.source {
+                    source.allow_pause(pause, is_grpc);
+                }
+            }
         }
     }
 }
@@ -152,16 +152,17 @@ impl Filtered {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         let mut frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
-        if let Some(trailers) = frame
-            .as_mut()
-            .and_then(|frame| frame.as_mut().ok()?.trailers_mut())
+        if let Some(Ok(frame)) = &mut frame
+            && let Some(trailers) = frame.trailers_mut()
         {
             let removed: Vec<_> = trailers
                 .keys()
                 .filter(|name| (self.is_removed)(name))
                 .cloned()
                 .collect();
-            removed.iter().for_each(|name| _ = trailers.remove(name));
+            for name in &removed {
+                trailers.remove(name);
+            }
         }
         Poll::Ready(frame)
     }

@@ -5,6 +5,7 @@
 //! identity of the client was verified in the TLS handshake. A tunnel is registered with
 //! [`ExchangeRegistry`](crate::exchange::guards::ExchangeRegistry) before its first authorization, so that a
 //! later policy change can close it.
+
 mod detect;
 mod refusal;
 mod target;
@@ -42,7 +43,7 @@ use super::http1::head::HeadError;
 use super::http2::activity::Activity;
 use super::http2::connection::{StreamHandler, Timing, drive};
 use super::http2::limits::{Http2Limits, TUNNEL_WINDOWS};
-use super::http2::request::read_head;
+use super::http2::request::{HeadRules, read_head};
 use super::service::ClientLimits;
 use super::stream::ClientStream;
 use super::tunnel_stream::TunnelStream;
@@ -100,15 +101,18 @@ struct Connect {
 }
 
 impl Connect {
-    /// If the stream was reset, its next use fails.
+    /// Responds with 200, once. If the stream was reset, its next use fails.
     fn accept(&mut self) {
-        if !std::mem::replace(&mut self.is_accepted, true)
-            && self
-                .stream
-                .send
-                .send_head(StatusCode::OK, &Fields::new(), false)
-                .is_ok()
-        {
+        if self.is_accepted {
+            return;
+        }
+        self.is_accepted = true;
+
+        let sent = self
+            .stream
+            .send
+            .send_head(StatusCode::OK, &Fields::new(), false);
+        if sent.is_ok() {
             self.record.status = StatusCode::OK;
         }
     }
@@ -150,16 +154,19 @@ impl<S: Services> Hbone<S> {
         drive(&self.worker, stream, &config, timing, &self, drain).await;
     }
 
-    async fn tunnel(&self, request: http2::Request) {
+    /// Serves one CONNECT stream, from its head to the end of its tunnel.
+    async fn serve_stream(&self, request: http2::Request) {
         let http2::Request {
             head,
             body,
             mut response,
         } = request;
-        let Ok(request) = read_head(head, Version::HTTP_2, false, false) else {
+        let Ok(request) = read_head(head, Version::HTTP_2, HeadRules::STRICT) else {
             self.log_unread();
-            return response.reject();
+            response.reject();
+            return;
         };
+
         let mut record = Record::new(&self.worker.journal, &request, self.peer.ip(), true);
         record.tunnel = true;
         if let Some(authority) = request.uri().authority() {
@@ -168,6 +175,7 @@ impl<S: Services> Hbone<S> {
         if let Some(client) = &self.client {
             record.set_source(&client.id);
         }
+
         let connect = Connect {
             stream: TunnelStream::new(body, response),
             record,
@@ -175,12 +183,8 @@ impl<S: Services> Hbone<S> {
         };
         match self.target(&request) {
             Err(error) => self.refuse(connect, TunnelRefusal::bad_target(error)),
-            Ok(_)
-                if self
-                    .client
-                    .as_ref()
-                    .is_some_and(|client| client.has_expired()) =>
-            {
+            // A connection can outlive the certificate of its handshake.
+            Ok(_) if self.has_expired_certificate() => {
                 self.refuse(connect, TunnelRefusal::denied(Reason::Untrusted));
             }
             Ok(TunnelTarget::Pod(pod)) => {
@@ -195,6 +199,12 @@ impl<S: Services> Hbone<S> {
         }
     }
 
+    fn has_expired_certificate(&self) -> bool {
+        self.client
+            .as_ref()
+            .is_some_and(|client| client.has_expired())
+    }
+
     fn target(&self, request: &Request<()>) -> Result<TunnelTarget, TargetError> {
         if request.method() != Method::CONNECT {
             return Err(TargetError::Method);
@@ -204,14 +214,11 @@ impl<S: Services> Hbone<S> {
             .authority()
             .map_or("", |authority| authority.as_str());
         self.worker.with_snapshot(|snapshot| {
-            TunnelTarget::find(
-                authority,
-                snapshot,
-                LocalPorts {
-                    at: self.local,
-                    settings: &snapshot.settings,
-                },
-            )
+            let local_ports = LocalPorts {
+                at: self.local,
+                settings: &snapshot.settings,
+            };
+            TunnelTarget::find(authority, snapshot, local_ports)
         })
     }
 
@@ -229,6 +236,7 @@ impl<S: Services> Hbone<S> {
         guard
     }
 
+    /// Authorizes the client for a pod, and connects to it.
     async fn connect_pod(
         &self,
         PodTarget { address, namespace }: PodTarget,
@@ -241,6 +249,8 @@ impl<S: Services> Hbone<S> {
             tracing::info!(client = %self.peer, %address, "tunnel denied: {}", denial.describe());
             return Err(TunnelRefusal::denied(denial.reason));
         }
+
+        // Each pod has a budget of connections, as if it were a backend.
         let pod = ObjectName::new(namespace, address.ip().to_string());
         let backend = Arc::new(ClusterKey::default_of(&pod));
         guard
@@ -250,36 +260,29 @@ impl<S: Services> Hbone<S> {
                     .admit(&backend, self.worker.settings().max_connections)
             })
             .map_err(TunnelRefusal::exhausted)?;
+
         // Boxed, so that an open tunnel does not keep the memory of a handshake.
         Box::pin(self.services.connect_pod(address)).await
     }
 
-    async fn serve_service(
-        &self,
-        mut connect: Connect,
-        ServiceTarget {
-            name,
-            address,
-            protocol,
-        }: ServiceTarget,
-    ) {
-        let peer = self.peer;
-        let client = self.client.clone();
-        let local = self.local.ip();
+    /// Serves a tunnel to a Service: as bytes with one authorization, or as HTTP requests with one each.
+    async fn serve_service(&self, mut connect: Connect, target: ServiceTarget) {
         let tunnel = Rc::new(ServiceTunnel {
-            service: name,
-            address,
-            peer,
-            client,
-            local,
+            service: target.name,
+            address: target.address,
+            peer: self.peer,
+            client: self.client.clone(),
+            local: self.local.ip(),
         });
-        let detected = self.detect(&mut connect, &tunnel, protocol).await;
+
+        let detected = self.detect(&mut connect, &tunnel, target.protocol).await;
         if detected == Detected::Tcp {
             let guard = self.register_tcp(&tunnel);
             return self
                 .open(connect, &guard, self.services.connect(&tunnel, &guard))
                 .await;
         }
+
         let stats = &self.worker.journal.stats.tunnels;
         stats.opened.add_one();
         stats.open.enter();
@@ -292,6 +295,8 @@ impl<S: Services> Hbone<S> {
         stats.open.leave();
     }
 
+    /// Finds the protocol in a tunnel.
+    ///
     /// Accepts the tunnel unless the port is for TCP, because the client sends nothing before.
     async fn detect(
         &self,
@@ -309,14 +314,12 @@ impl<S: Services> Hbone<S> {
             // HTTP clients may open a connection long before they use it.
             _ => self.worker.settings().hbone_idle_timeout,
         };
+
         connect.accept();
-        match self
-            .worker
-            .deadlines
-            .timeout(timeout, detect(&mut connect.stream))
-            .await
-            .unwrap_or(Detected::Tcp)
-        {
+        let detecting = detect(&mut connect.stream);
+        let detected = self.worker.deadlines.timeout(timeout, detecting).await;
+        match detected.unwrap_or(Detected::Tcp) {
+            // A port that is declared as HTTP is never relayed as bytes.
             Detected::Tcp if protocol != AppProtocol::Detect => Detected::Http1,
             detected => detected,
         }
@@ -340,16 +343,13 @@ impl<S: Services> Hbone<S> {
             connecting.as_mut().poll(cx).map(Some)
         })
         .await;
+
         connect.record.set_authorization(guard);
         match connected {
             // The client cancelled the request.
             None => {
                 self.activity.count_cancelled(self.worker.deadlines.now());
-                connect.record.set_reason(
-                    self.activity
-                        .abuse()
-                        .map_or("", |abuse| abuse.name(http::Version::HTTP_2)),
-                );
+                connect.record.set_reason(self.abuse_name().unwrap_or(""));
             }
             Some(Err(refusal)) => self.refuse(connect, refusal),
             Some(Ok(backend)) => {
@@ -368,24 +368,30 @@ impl<S: Services> Hbone<S> {
         }
     }
 
-    fn refuse(
-        &self,
-        Connect {
+    /// The reason in the access log, if the gateway has closed the whole connection.
+    fn abuse_name(&self) -> Option<&'static str> {
+        self.activity
+            .abuse()
+            .map(|abuse| abuse.name(Version::HTTP_2))
+    }
+
+    fn refuse(&self, connect: Connect, refusal: TunnelRefusal) {
+        let Connect {
             mut stream,
             mut record,
             is_accepted,
-        }: Connect,
-        refusal: TunnelRefusal,
-    ) {
+        } = connect;
         let stats = &self.worker.journal.stats.tunnels;
         match refusal.status {
             StatusCode::UNAUTHORIZED => stats.denied.add_one(),
             StatusCode::SERVICE_UNAVAILABLE => stats.unavailable.add_one(),
             _ => stats.refused.add_one(),
         }
+
         record.status = refusal.status;
         record.set_reason(refusal.reason);
         if is_accepted {
+            // The 200 was sent to detect the protocol, so only a reset is left (RFC 9113, section 8.5).
             stream.send.reset(ErrorCode::CONNECT_ERROR);
         } else {
             record.sent = refusal.send(&mut stream.send);
@@ -410,6 +416,7 @@ impl<S: Services> Hbone<S> {
         let idle = self.worker.settings().hbone_idle_timeout;
         let started = Instant::now();
         let mut idle_deadline = self.worker.deadlines.deadline(idle);
+
         let ended = poll_fn(|cx| {
             if guard.poll_denied(cx).is_ready() {
                 return Poll::Ready(Err(TunnelError::PolicyChanged));
@@ -426,14 +433,12 @@ impl<S: Services> Hbone<S> {
             }
         })
         .await;
+
         record.upstream = Some(started.elapsed());
-        (record.received, record.sent) = (tunnel.received(), tunnel.sent());
+        record.received = tunnel.received();
+        record.sent = tunnel.sent();
         if let Err(error) = ended {
-            record.set_reason(
-                self.activity
-                    .abuse()
-                    .map_or(error.name(), |abuse| abuse.name(http::Version::HTTP_2)),
-            );
+            record.set_reason(self.abuse_name().unwrap_or(error.name()));
             tunnel.abort(error);
         }
     }
@@ -446,7 +451,7 @@ impl<S: Services> StreamHandler for Rc<Hbone<S>> {
 
     fn serve(&self, request: http2::Request) {
         let open = OpenTunnel::enter(self.clone());
-        spawn_local(async move { open.0.tunnel(request).await });
+        spawn_local(async move { open.0.serve_stream(request).await });
     }
 
     fn log_invalid_head(&self) {
@@ -454,6 +459,7 @@ impl<S: Services> StreamHandler for Rc<Hbone<S>> {
     }
 }
 
+/// Counts a stream as open until dropped.
 struct OpenTunnel<S>(Rc<Hbone<S>>);
 
 impl<S> OpenTunnel<S> {

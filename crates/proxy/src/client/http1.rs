@@ -53,25 +53,28 @@ pub async fn serve(
     drain
         .connection
         .set_server(Rc::<Http1Connection>::downgrade(&connection));
+
     let mut deadline = deadlines.deadline(Duration::ZERO);
     let mut requests = 0_u32;
-    let mut is_sending = false;
+    let mut client_may_send = false;
     loop {
         let mut limits = service.limits();
-        let first = requests == 0;
-        let head = match next_head(&connection, &limits, first, &mut deadline, &mut drain).await {
+        let is_first = requests == 0;
+        let head = match next_head(&connection, &limits, is_first, &mut deadline, &mut drain).await
+        {
             Ok(Some(head)) => head,
-            Ok(None) if first && connection.starts_with(HTTP2_PREFACE) => {
+            Ok(None) if is_first && connection.starts_with(HTTP2_PREFACE) => {
                 return connection.into_parts();
             }
             Ok(None) => break,
             Err(error) => {
                 let response = service.refuse(error, Version::HTTP_11);
                 Box::pin(refuse(&connection, response, &limits, deadlines)).await;
-                is_sending = true;
+                client_may_send = true;
                 break;
             }
         };
+
         requests = requests.saturating_add(1);
         if requests >= limits.requests {
             limits.keep_alive = Duration::ZERO;
@@ -83,7 +86,7 @@ pub async fn serve(
         {
             Next::Request => {}
             Next::Linger => {
-                is_sending = true;
+                client_may_send = true;
                 break;
             }
             Next::Close => break,
@@ -98,19 +101,20 @@ pub async fn serve(
             }
         }
     }
+
     // The client may have closed the connection already.
     let _ = deadlines
         .timeout(SHUTDOWN_TIMEOUT, connection.shutdown())
         .await;
-    // With pipelining, responses are not delivered one by one.
-    if is_sending
+    // With pipelining, responses are not delivered one by one, so the send queue can still hold some.
+    if client_may_send
         || drain.started()
         || connection.written() > UNTRACKED && connection.unsent() > MIN_PROGRESS
     {
         // Boxed, to keep the future of an idle connection small.
         Box::pin(linger(
             &connection,
-            is_sending,
+            client_may_send,
             &service.limits(),
             &drain,
             deadlines,
@@ -120,11 +124,13 @@ pub async fn serve(
     None
 }
 
+/// What follows a response on its connection.
 enum Next<T> {
     Request,
     Close,
     /// Wait until the client has finished sending, then close. Otherwise it could lose the response.
     Linger,
+    /// The response is incomplete.
     Abort,
     Upgrade(T),
 }
@@ -133,23 +139,24 @@ enum Next<T> {
 async fn next_head(
     connection: &Rc<Http1Connection>,
     limits: &ClientLimits,
-    first: bool,
+    is_first: bool,
     deadline: &mut Deadline,
     drain: &mut DrainWatch,
 ) -> Result<Option<Head>, HeadError> {
     let mut scanned = 0;
-    let mut leaving = false;
-    let mut started = connection.with_input(|input| !input.is_empty());
-    if !started && !first {
+    let mut is_draining = false;
+    let mut has_started = connection.with_input(|input| !input.is_empty());
+    if !has_started && !is_first {
         drain.connection.set_idle();
     }
-    deadline.reset(if started || first {
+    deadline.reset(if has_started || is_first {
         limits.header_timeout
     } else {
         limits.keep_alive
     });
+
     loop {
-        if first && connection.starts_with(HTTP2_PREFACE) {
+        if is_first && connection.starts_with(HTTP2_PREFACE) {
             return Ok(None);
         }
         if let Some(head) =
@@ -157,6 +164,7 @@ async fn next_head(
         {
             return Ok(Some(head));
         }
+
         let read = poll_fn(|cx| match connection.poll_read_head(cx) {
             Poll::Ready(read) => Poll::Ready(Some(read)),
             Poll::Pending if deadline.poll_passed(cx).is_ready() => Poll::Ready(None),
@@ -164,9 +172,12 @@ async fn next_head(
             // A keep-alive connection stays open for a moment: if it closed at once, a request that is in transit
             // would be lost. A new connection gets the usual time.
             Poll::Pending
-                if !started && !first && !leaving && drain.poll_started(cx).is_ready() =>
+                if !has_started
+                    && !is_first
+                    && !is_draining
+                    && drain.poll_started(cx).is_ready() =>
             {
-                leaving = true;
+                is_draining = true;
                 deadline.reset(limits.keep_alive.min(drain.http1_idle_time()));
                 deadline.poll_passed(cx).map(|()| None)
             }
@@ -176,16 +187,19 @@ async fn next_head(
             Some(Ok(n)) if n > 0 => {}
             _ => return Ok(None),
         }
-        if !started {
-            started = true;
+
+        // The time for the head runs from its first byte. Further bytes do not extend it.
+        if !has_started {
+            has_started = true;
             deadline.reset(limits.header_timeout);
-            if !first {
+            if !is_first {
                 drain.connection.set_busy();
             }
         }
     }
 }
 
+/// Serves one request: calls the service, sends its response, and decides what follows.
 async fn exchange<S: Service>(
     connection: &Rc<Http1Connection>,
     head: Head,
@@ -198,14 +212,13 @@ async fn exchange<S: Service>(
     // Data after a CONNECT is meant for a tunnel (RFC 9110, section 9.3.6).
     let keep_alive =
         head.keep_alive && !limits.keep_alive.is_zero() && head.method != http::Method::CONNECT;
-    // The client may have sent the next request already.
+    // Such a client may have sent its next request already, even if the gateway wants to close.
     let client_keep_alive = head.keep_alive;
-    let trailers = head.takes_trailers;
     let mut info = RequestInfo {
         method: head.method.clone(),
         version: head.version,
         keep_alive,
-        trailers,
+        trailers: head.takes_trailers,
         keeps_case: limits.head.keeps_case,
     };
     let upgrade = head.upgrade;
@@ -218,9 +231,10 @@ async fn exchange<S: Service>(
     let Some(mut response) = response else {
         return Next::Abort;
     };
+
     // An unread body must not be parsed as the next request.
-    let whole = connection.is_body_read() || discard_later(connection);
-    info.keep_alive &= whole && !drain.is_ending();
+    let can_skip_body = connection.is_body_read() || can_discard_body(connection);
+    info.keep_alive &= can_skip_body && !drain.is_ending();
     let tunnel = if upgrade {
         response.body_mut().take_tunnel()
     } else {
@@ -236,12 +250,20 @@ async fn exchange<S: Service>(
     .await;
     drop(response);
     connection.invalidate_body();
-    match responded {
-        Err(_) => Next::Abort,
-        Ok(_) if tunnel.is_some() => tunnel.map_or(Next::Close, Next::Upgrade),
-        Ok(true) if connection.is_body_read() || discard(connection).await => Next::Request,
-        Ok(_) if connection.is_body_read() && !client_keep_alive => Next::Close,
-        Ok(_) => Next::Linger,
+
+    let Ok(can_reuse) = responded else {
+        return Next::Abort;
+    };
+    if let Some(tunnel) = tunnel {
+        return Next::Upgrade(tunnel);
+    }
+    if can_reuse && (connection.is_body_read() || discard(connection).await) {
+        return Next::Request;
+    }
+    if connection.is_body_read() && !client_keep_alive {
+        Next::Close
+    } else {
+        Next::Linger
     }
 }
 
@@ -281,8 +303,9 @@ async fn response_of<B>(
 }
 
 /// Whether the rest of the request body is small enough to be discarded.
-fn discard_later(connection: &Rc<Http1Connection>) -> bool {
+fn can_discard_body(connection: &Rc<Http1Connection>) -> bool {
     let left = http_body::SizeHint::upper(&connection.request_body().size_hint());
+    // A client that waits for `100 Continue` may or may not send its body.
     !connection.is_continue_pending()
         && !connection.is_body_broken()
         && left.is_none_or(|left| left <= DISCARD as u64)
@@ -304,6 +327,7 @@ async fn discard(connection: &Rc<Http1Connection>) -> bool {
     true
 }
 
+/// Sends the response to an invalid head.
 async fn refuse(
     connection: &Rc<Http1Connection>,
     mut response: Response<impl DownloadBody>,
@@ -332,34 +356,40 @@ async fn refuse(
 /// kernel would reset the connection, and the client could lose the response (RFC 9112, section 9.6).
 async fn linger(
     connection: &Http1Connection,
-    is_sending: bool,
+    client_may_send: bool,
     limits: &ClientLimits,
     drain: &DrainWatch,
     deadlines: &Deadlines,
 ) {
     let mut end = deadlines.deadline(LINGER);
     let mut stall = Stall::new(limits.body_timeout);
-    let mut pause = is_sending.then(|| deadlines.deadline(LINGER_PAUSE));
+    let mut pause = client_may_send.then(|| deadlines.deadline(LINGER_PAUSE));
     let mut is_reading = true;
     if connection.unsent() == 0 {
         drain.connection.set_idle();
     }
+
     // A full socket has not taken `close_notify` yet.
     let mut shutdown = pin!(connection.shutdown().fuse());
     let lingering = poll_fn(|cx| {
         let _ = shutdown.as_mut().poll(cx);
+
         is_reading &= end.poll_passed(cx).is_pending();
         while is_reading {
             connection.with_input(|input| input.clear());
             match connection.poll_read_head(cx) {
                 Poll::Ready(Ok(1..)) => {
-                    pause.iter_mut().for_each(|pause| pause.reset(LINGER_PAUSE))
+                    if let Some(pause) = &mut pause {
+                        pause.reset(LINGER_PAUSE);
+                    }
                 }
                 Poll::Ready(_) => is_reading = false,
                 Poll::Pending => break,
             }
         }
-        if let Some(pause) = pause.as_mut().filter(|_| is_reading) {
+
+        // The client must first stop sending, and then acknowledge all that was written.
+        if is_reading && let Some(pause) = &mut pause {
             ready!(pause.poll_passed(cx));
         }
         connection.poll_emptied(cx, SendQueue::unacknowledged, &mut stall, deadlines)

@@ -27,6 +27,7 @@ use super::http1::head::HeadError;
 use super::service::Service;
 use crate::exchange::worker_state::WorkerState;
 
+/// Serves one connection until it ends.
 pub async fn serve<S: Service + 'static>(
     worker: &Rc<WorkerState>,
     stream: impl Transport,
@@ -43,6 +44,7 @@ pub async fn serve<S: Service + 'static>(
         activity,
         websockets,
     }));
+
     drive(
         worker,
         stream,

@@ -43,6 +43,7 @@ pub fn transport_limits(settings: &Settings) -> TransportLimits {
     }
 }
 
+/// Serves the requests of one established QUIC connection.
 pub struct Server<S> {
     connection: Http3Connection,
     served: Rc<ServedConnection<S>>,
@@ -64,6 +65,7 @@ impl<S: Service + 'static> Server<S> {
             settings.use_extended_connect,
             settings.http3_max_concurrent_streams,
         );
+
         Self {
             connection: Http3Connection::new(
                 quic,
@@ -105,6 +107,7 @@ impl<S: Service + 'static> Server<S> {
                     ))
                 }
             })?;
+
         let over = self
             .lifetime
             .poll_over(&mut self.connection, &self.served.activity, cx)?;
@@ -121,6 +124,7 @@ impl<S: Service + 'static> Server<S> {
             Ok(()) | Err(End::Closed(_)) => ErrorCode::NoError.because(""),
         };
         self.connection.quic.close(code.into(), what);
+
         let path = self.connection.quic.path();
         tracing::debug!(
             reason = ?result.map_or_else(|end| end.to_string(), |()| "idle or drained".into()),
@@ -161,6 +165,7 @@ async fn start_later<S: Service + 'static>(
     );
 }
 
+/// Serves a request whose head was read, or resets its stream.
 #[inline]
 fn start<S: Service + 'static>(
     connection: &Rc<ServedConnection<S>>,
@@ -168,8 +173,10 @@ fn start<S: Service + 'static>(
     read: Result<(), ErrorCode>,
 ) {
     let Err(code) = read else {
-        return stream::spawn(connection, request.into_request());
+        stream::spawn(connection, request.into_request());
+        return;
     };
+
     request.abort(code);
     if matches!(
         code,

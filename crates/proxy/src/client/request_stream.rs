@@ -9,6 +9,7 @@ use portcullis_http::{http2, http3};
 
 use crate::exchange::body_error::RequestBodyError;
 
+/// The receiving half of a request's stream.
 pub trait RequestStream {
     /// Returns the next data, and its flow-control window to the client.
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, RequestBodyError>>>;
@@ -39,12 +40,11 @@ impl RequestStream for http2::RequestStream {
     }
 
     fn poll_tunnel_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Reset>>> {
-        self.poll_data_in_order(cx)
-            .map_err(|_| Reset)
-            .map_ok(|data| {
-                self.release(data.len());
-                data
-            })
+        let polled = self.poll_data_in_order(cx);
+        if let Poll::Ready(Some(Ok(data))) = &polled {
+            self.release(data.len());
+        }
+        polled.map_err(|_| Reset)
     }
 
     fn take_trailers(&mut self) -> Option<HeaderMap> {

@@ -21,13 +21,13 @@ use crate::exchange::interim::Interim;
 #[derive(Clone, Copy, Debug)]
 pub struct ClientLimits {
     pub head: HeadLimits,
-    /// For the whole request head.
+    /// The time for the whole request head.
     pub header_timeout: Duration,
-    /// Between two requests. Zero closes the connection after each response.
+    /// The idle time between two requests. Zero closes the connection after each response.
     pub keep_alive: Duration,
     /// Requests after which the connection closes.
     pub requests: u32,
-    /// For pauses in the request body, and while the client does not read the response.
+    /// The longest pause in the request body, or in reading the response.
     pub body_timeout: Duration,
 }
 
@@ -48,6 +48,7 @@ impl ClientLimits {
     }
 }
 
+/// A response body, with the hooks through which a server reports on its delivery.
 pub trait DownloadBody: Body<Data = Bytes, Error: Error> + Unpin {
     /// Connection to a backend after a protocol upgrade.
     type Tunnel;
@@ -73,6 +74,7 @@ pub trait UpgradedClient: RelayStream {
     fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<ClientReset>;
 }
 
+/// When a client has reset the stream of a tunnel.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ClientReset {
     /// The data of the client is incomplete.
@@ -87,6 +89,7 @@ impl UpgradedClient for ClientStream {
     }
 }
 
+/// Handles the requests of one client connection, in any version of HTTP.
 pub trait Service {
     type Body: DownloadBody;
 

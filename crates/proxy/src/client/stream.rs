@@ -13,6 +13,7 @@ use tokio::net::TcpStream;
 
 use super::tunnel_stream::TunnelStream;
 
+/// The byte stream from a client, whatever carries it.
 pub enum ClientStream {
     Plain(TcpStream),
     Tls(Box<TlsStream>),
@@ -22,6 +23,7 @@ pub enum ClientStream {
     Tunnel(Box<TunnelStream>),
 }
 
+/// A TCP stream with the bytes that were already read from it.
 pub struct Resumed {
     read: BytesMut,
     stream: TcpStream,
@@ -89,8 +91,10 @@ impl ClientStream {
 
     /// Discards the send queue when the stream is dropped.
     pub fn discard_queue(&self) {
-        // Fails only if the connection is already closed.
-        let _ = self.tcp().map(TcpStream::set_zero_linger);
+        if let Some(tcp) = self.tcp() {
+            // Fails only if the connection is already closed.
+            let _ = tcp.set_zero_linger();
+        }
     }
 
     /// Sends a TCP reset when the stream is dropped. With TLS, a missing `close_notify` is sufficient.
@@ -119,7 +123,9 @@ impl SendQueue for ClientStream {
     }
 
     fn shorten(&self) {
-        self.tcp().into_iter().for_each(SendQueue::shorten);
+        if let Some(tcp) = self.tcp() {
+            tcp.shorten();
+        }
     }
 }
 

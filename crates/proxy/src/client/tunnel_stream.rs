@@ -12,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Bytes per write: the payload of one frame.
 const CHUNK: usize = 16 * 1024;
 
+/// Both halves of a CONNECT stream.
 pub struct TunnelStream {
     /// `None` if the stream ended with the request head.
     pub(super) receive: Option<RequestStream>,
@@ -72,6 +73,7 @@ impl AsyncRead for TunnelStream {
                 return Poll::Ready(Ok(()));
             }
         }
+
         let length = self.unread.len().min(buffer.remaining());
         buffer.put_slice(&self.unread[..length]);
         self.unread.advance(length);

@@ -35,7 +35,7 @@ struct Copied {
 /// The body as the mirror reads it.
 pub struct CopiedBody {
     copy: Rc<RefCell<Copied>>,
-    /// If the length is known.
+    /// The bytes that are still to come, if the length is known.
     left: Option<u64>,
 }
 
@@ -50,13 +50,11 @@ impl Copying {
         };
         let copy = Rc::new(RefCell::new(copy));
         let left = body.size_hint().exact();
-        (
-            Self {
-                body,
-                copy: copy.clone(),
-            },
-            CopiedBody { copy, left },
-        )
+        let copying = Self {
+            body,
+            copy: copy.clone(),
+        };
+        (copying, CopiedBody { copy, left })
     }
 
     pub fn poll_frame(
@@ -86,15 +84,20 @@ impl Drop for Copying {
 
 impl Copied {
     fn add(&mut self, data: Option<&Bytes>) {
-        let Some(data) = data.filter(|_| self.end.is_none()) else {
+        let Some(data) = data else { return };
+        if self.end.is_some() {
             return;
-        };
+        }
+
+        // The backend never waits for the mirror. A mirror that falls too far behind loses its copy.
         self.behind += data.len();
         if self.behind > MAX_BEHIND || !self.share.grow(size_of::<Bytes>() + data.len()) {
             self.data = VecDeque::new();
             self.share.shrink(usize::MAX);
-            return self.finish(Err(()));
+            self.finish(Err(()));
+            return;
         }
+
         self.data.push_back(data.clone());
         self.wake();
     }
@@ -123,6 +126,7 @@ impl CopiedBody {
             self.left = self.left.map(|left| left.saturating_sub(data.len() as u64));
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }
+
         match copy.end {
             Some(Ok(())) => Poll::Ready(None),
             Some(Err(())) => Poll::Ready(Some(Err(RequestBodyError::Closed))),

@@ -10,6 +10,7 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n";
 /// A longer start of a valid request line counts as HTTP.
 const MAX_BYTES: usize = 1024;
 
+/// The protocol in a tunnel. Anything that is not HTTP is `Tcp`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detected {
     Http1,
@@ -34,9 +35,13 @@ fn classify(bytes: &[u8]) -> Option<Detected> {
     if bytes.starts_with(HTTP2_PREFACE) {
         return Some(Detected::Http2);
     }
+    if HTTP2_PREFACE.starts_with(bytes) {
+        return None;
+    }
+
+    // There is no room for header fields. Once the version was parsed, the result does not matter.
     let mut request = httparse::Request::new(&mut []);
     match request.parse(bytes.get(..MAX_BYTES).unwrap_or(bytes)) {
-        _ if HTTP2_PREFACE.starts_with(bytes) => None,
         _ if request.version.is_some() => Some(Detected::Http1),
         Err(_) => Some(Detected::Tcp),
         Ok(_) if bytes.len() < MAX_BYTES => None,

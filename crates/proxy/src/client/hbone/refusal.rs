@@ -13,9 +13,10 @@ use portcullis_snapshot::mesh::policies::Reason;
 use super::target::TargetError;
 use crate::exchange::budgets::Exhausted;
 
+/// Why a CONNECT request gets no tunnel, for the client and for the access log.
 pub struct TunnelRefusal {
     pub(super) status: StatusCode,
-    /// For the access log.
+    /// The reason in the access log.
     pub(super) reason: &'static str,
     message: String,
 }
@@ -30,11 +31,9 @@ impl TunnelRefusal {
     }
 
     pub fn unavailable(message: impl Into<String>) -> Self {
-        let status = StatusCode::SERVICE_UNAVAILABLE;
-        let reason = "upstream_unavailable";
         Self {
-            status,
-            reason,
+            status: StatusCode::SERVICE_UNAVAILABLE,
+            reason: "upstream_unavailable",
             message: message.into(),
         }
     }

@@ -11,11 +11,13 @@ use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::mesh::mesh_services::{AppProtocol, MeshServices, Waypoint};
 use portcullis_snapshot::mesh::workloads::{NODE_PROXY_PORTS, Workloads};
 
+/// A destination to which the gateway may open a tunnel.
 pub enum TunnelTarget {
     Pod(PodTarget),
     Service(ServiceTarget),
 }
 
+/// A port of a Service.
 pub struct ServiceTarget {
     pub name: ObjectName,
     /// With the unspecified address if the Service is headless.
@@ -24,6 +26,7 @@ pub struct ServiceTarget {
     pub protocol: AppProtocol,
 }
 
+/// A port of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodTarget {
     pub address: SocketAddr,
@@ -31,6 +34,7 @@ pub struct PodTarget {
     pub namespace: Arc<str>,
 }
 
+/// Why a request names no valid destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TargetError {
     #[error("only CONNECT is allowed on this port")]
@@ -95,15 +99,13 @@ impl TunnelTarget {
         let port = services
             .port(&name, address.port())
             .ok_or(TargetError::UnknownService)?;
-        let is_waypoint = workloads
-            .waypoints
-            .get(&name)
-            .is_some_and(|it| matches!(**it, Waypoint::Own { .. }));
+
+        let waypoint = workloads.waypoints.get(&name);
+        let is_waypoint =
+            waypoint.is_some_and(|waypoint| matches!(**waypoint, Waypoint::Own { .. }));
         check_endpoints(&port.cluster, is_waypoint, workloads, local_ports)?;
-        let verifies_tokens = workloads
-            .waypoints
-            .get(&name)
-            .is_some_and(|it| it.routes().is_some());
+
+        let verifies_tokens = waypoint.is_some_and(|waypoint| waypoint.routes().is_some());
         let protocol = match port.protocol {
             _ if !is_waypoint => AppProtocol::Tcp,
             // The client could otherwise have its requests relayed as bytes, with a forged token or identity.
@@ -123,24 +125,21 @@ fn service_of(authority: &str, services: &MeshServices) -> Option<(ObjectName, S
     if let Ok(address) = authority.parse().map(canonical) {
         return Some((services.by_address.get(&address.ip())?.clone(), address));
     }
+
     let (host, port) = authority.rsplit_once(':')?;
     let host = host.to_ascii_lowercase();
     let mut labels = host.split('.');
     let (name, namespace, "svc") = (labels.next()?, labels.next()?, labels.next()?) else {
         return None;
     };
+
     let name = ObjectName::new(namespace, name);
     let ip = services
         .by_name
         .get(&name)
-        .and_then(|service| service.address);
-    Some((
-        name,
-        SocketAddr::new(
-            ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
-            port.parse().ok()?,
-        ),
-    ))
+        .and_then(|service| service.address)
+        .unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+    Some((name, SocketAddr::new(ip, port.parse().ok()?)))
 }
 
 /// A Service never leads to a port of the gateway. Unless it chose the gateway as its waypoint, it must consist of
@@ -163,6 +162,7 @@ fn check_endpoints(
     if addresses().any(|address| local_ports.is_own(address)) {
         return Err(TargetError::Recursion);
     }
+
     let is_pod = |address: SocketAddr| workloads.only_at(address.ip()).is_some();
     let is_allowed = is_waypoint || cluster.endpoints.is_empty() || addresses().any(is_pod);
     if is_allowed {
@@ -185,6 +185,7 @@ impl PodTarget {
         if NODE_PROXY_PORTS.contains(&address.port()) || local_ports.is_own(address) {
             return Err(TargetError::Recursion);
         }
+
         let found = workloads
             .by_address
             .get(&address.ip())

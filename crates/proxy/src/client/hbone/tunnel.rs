@@ -24,6 +24,7 @@ pub trait Backend: AsyncRead + AsyncWrite + Unpin {
     fn reset(self);
 }
 
+/// Both directions of an open tunnel.
 pub struct Tunnel<B> {
     backend: B,
     upload: Upload,
@@ -81,15 +82,13 @@ enum State {
 }
 
 impl<B: Backend> Tunnel<B> {
-    pub fn new(
-        TunnelStream {
+    pub fn new(stream: TunnelStream, backend: B) -> Self {
+        let TunnelStream {
             receive,
             send,
             unread,
             ..
-        }: TunnelStream,
-        backend: B,
-    ) -> Self {
+        } = stream;
         let upload = Upload {
             stream: receive,
             data: unread,
@@ -102,6 +101,7 @@ impl<B: Backend> Tunnel<B> {
             state: State::Open,
             bytes: 0,
         };
+
         Self {
             backend,
             upload,
@@ -116,6 +116,7 @@ impl<B: Backend> Tunnel<B> {
         let up = self.upload.poll(cx, &mut self.backend)?;
         let down = self.download.poll(cx, &mut self.backend)?;
         self.copied |= before != (self.upload.bytes, self.download.bytes);
+
         if up.is_ready() && down.is_ready() {
             return Poll::Ready(Ok(()));
         }
@@ -170,6 +171,7 @@ impl Upload {
                 }
                 continue;
             }
+
             match self.state {
                 State::Closed => return Poll::Ready(Ok(())),
                 State::Closing => {
@@ -202,6 +204,7 @@ impl Download {
                 self.bytes += sent.map_err(|_| TunnelError::Client)? as u64;
                 continue;
             }
+
             match self.state {
                 State::Closed => return Poll::Ready(Ok(())),
                 State::Closing => {
@@ -210,6 +213,7 @@ impl Download {
                     self.state = State::Closed;
                 }
                 State::Open => {
+                    // An empty slice would still keep the last buffer while the tunnel is idle.
                     self.data = Bytes::new();
                     let mut read = BytesMut::with_capacity(CHUNK);
                     match ready!(poll_read_buf(Pin::new(&mut *backend), cx, &mut read)) {

@@ -154,6 +154,7 @@ impl Http1Connection {
             } else {
                 &slices[..]
             };
+
             let step = poll_fn(|cx| {
                 Pin::new(&mut self.io.borrow_mut().stream).poll_write_vectored(cx, slices)
             });
@@ -172,7 +173,7 @@ impl Http1Connection {
         poll_fn(|cx| Pin::new(&mut self.io.borrow_mut().stream).poll_flush(cx)).await
     }
 
-    /// For a long response.
+    /// Adapts the socket's queues, which a long response needs.
     pub fn size_queues(&self) {
         let io = &mut *self.io.borrow_mut();
         io.queues.follow(io.stream.tcp());
@@ -312,10 +313,12 @@ impl Http1Connection {
     ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         let body = &mut *self.body.borrow_mut();
         let mut io = self.io.borrow_mut();
+        // The client is asked for its body only when that is read (RFC 9110, section 10.1.1).
         if self.continue_pending.get() {
             ready!(io.poll_send_continue(cx)).map_err(RequestBodyError::Io)?;
             self.continue_pending.set(false);
         }
+
         loop {
             match body.decoder.decode(&mut io.input)? {
                 Some(Decoded::Data(data)) => return Poll::Ready(Some(Ok(Frame::data(data)))),
@@ -324,6 +327,7 @@ impl Http1Connection {
                 }
                 None => {}
             }
+
             match io.poll_read(cx, buffers::read_size(READ_BODY)) {
                 Poll::Ready(Ok(0)) => return Poll::Ready(Some(Err(RequestBodyError::Closed))),
                 Poll::Ready(Ok(read)) => {
@@ -334,7 +338,8 @@ impl Http1Connection {
                     return Poll::Ready(Some(Err(RequestBodyError::Io(error))));
                 }
                 Poll::Pending => {
-                    if !std::mem::replace(&mut body.is_waiting, true) {
+                    if !body.is_waiting {
+                        body.is_waiting = true;
                         body.pause.reset(body.pause_limit);
                     }
                     ready!(body.pause.poll_passed(cx));
@@ -352,8 +357,10 @@ impl Io {
             return Poll::Ready(Ok(0));
         }
         if self.is_large && self.input.is_empty() {
-            (self.input, self.is_large) = (BytesMut::new(), false);
+            self.input = BytesMut::new();
+            self.is_large = false;
         }
+
         with_scratch(|buffer| {
             let mut buffer = ReadBuf::new(buffer);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
@@ -368,12 +375,14 @@ impl Io {
         if self.eof {
             return Poll::Ready(Ok(0));
         }
+
         self.queues.follow(self.stream.tcp());
         let is_rewound = self.input.is_empty() && self.input.try_reclaim(room);
         if !is_rewound && self.input.capacity() - self.input.len() < room / 2 {
             self.input.reserve(room);
             self.is_large = true;
         }
+
         let read = ready!(poll_read_buf(
             Pin::new(&mut self.stream),
             cx,

@@ -19,6 +19,7 @@ const MAX_FIELDS: usize = 256;
 /// In bytes. HTTP defines no limit.
 const MAX_TARGET: usize = 32 * 1024;
 
+/// A valid request head, with what it says about its body and its connection.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Head {
     pub method: Method,
@@ -38,6 +39,7 @@ pub struct Head {
     pub takes_trailers: bool,
 }
 
+/// How the end of the request body is found. A request without a body has the length 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
     Length(u64),
@@ -117,6 +119,7 @@ impl HeadError {
     }
 }
 
+/// The settings that apply to parsing a head.
 #[derive(Clone, Copy, Debug)]
 pub struct HeadLimits {
     pub bytes: usize,
@@ -143,6 +146,7 @@ pub fn take_head(
     if end > limits.bytes {
         return Err(HeadError::TooLarge);
     }
+
     *scanned = 0;
     parse(input.split_to(end).freeze(), limits).map(Some)
 }
@@ -155,6 +159,7 @@ fn skip_empty_lines(input: &mut BytesMut, scanned: &mut usize) {
     }
 }
 
+/// Returns the length of the head, if its empty line has arrived.
 fn find_end(input: &[u8], scanned: &mut usize) -> Result<Option<usize>, HeadError> {
     while let Some(offset) = input.get(*scanned..).and_then(|rest| memchr(b'\n', rest)) {
         let at = *scanned + offset;
@@ -198,6 +203,7 @@ fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
         }
         Err(_) => return parse_sloppy(&head, limits),
     }
+
     let version = if request.version == Some(1) {
         Version::HTTP_11
     } else {
@@ -206,6 +212,7 @@ fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
     let method = request.method.unwrap_or_default();
     let method = Method::from_bytes(method.as_bytes()).map_err(|_| HeadError::RequestLine)?;
     let (target, original_target) = parse_target(&head, request.path.unwrap_or_default())?;
+
     let headers = Fields::parsed(&head, request.headers).ok_or(HeadError::Field)?;
     let received = limits
         .keeps_case
@@ -213,7 +220,7 @@ fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
     Ok(Head {
         original_target,
         received,
-        ..finish(method, target, version, headers)?
+        ..interpret(method, target, version, headers)?
     })
 }
 
@@ -247,16 +254,17 @@ pub fn parse_target(
     if memchr(b'#', target.as_bytes()).is_some() {
         return Err(HeadError::Fragment);
     }
+
     match Uri::from_maybe_shared(head.slice_ref(target.as_bytes())) {
         Ok(uri) => Ok((uri, None)),
-        Err(_) => escaped(target).map(|uri| {
+        Err(_) => {
+            let uri = escaped(target)?;
             // Only the origin form (RFC 9112, section 3.2.1) can be forwarded unchanged.
             let is_origin_form = target.starts_with('/');
-            (
-                uri,
-                is_origin_form.then(|| OriginalTarget(head.slice_ref(target.as_bytes()))),
-            )
-        }),
+            let original =
+                is_origin_form.then(|| OriginalTarget(head.slice_ref(target.as_bytes())));
+            Ok((uri, original))
+        }
     }
 }
 
@@ -279,28 +287,32 @@ fn escaped(target: &str) -> Result<Uri, HeadError> {
     Uri::try_from(escaped).map_err(|_| HeadError::RequestLine)
 }
 
-fn finish(
+/// Validates the fields that concern the message itself and its connection.
+fn interpret(
     method: Method,
     target: Uri,
     version: Version,
     headers: Fields,
 ) -> Result<Head, HeadError> {
     let http11 = version == Version::HTTP_11;
+    // RFC 9112, section 3.2, requires 400 for these.
     let hosts = headers.get_all(HOST).count();
     if hosts > 1 || (http11 && hosts == 0) {
         return Err(HeadError::Host);
     }
+
     let framing = framing(&headers, http11)?;
-    let (close, keep) = connection_options(&headers);
+    let options = connection_options(&headers);
+    // Both fields are ignored in HTTP/1.0 (RFC 9110, sections 10.1.1 and 7.8).
     let expect_continue = expects_continue(&headers)? && http11;
     let upgrade = http11 && headers.contains(UPGRADE);
-    let keep_alive = !close && (http11 || keep);
-    let original_target = None;
+    let keep_alive = !options.close && (http11 || options.keep_alive);
+
     Ok(Head {
         takes_trailers: takes_trailers(&headers),
         method,
         target,
-        original_target,
+        original_target: None,
         received: None,
         version,
         headers,
@@ -335,7 +347,10 @@ fn framing(headers: &Fields, http11: bool) -> Result<Framing, HeadError> {
 
 /// Accepts decimal digits only, without sign, spaces or leading zeros.
 fn parse_length(value: &[u8]) -> Option<u64> {
-    http2::parse_length(value).filter(|_| !matches!(value, [b'0', _, ..]))
+    match value {
+        [b'0', _, ..] => None,
+        _ => http2::parse_length(value),
+    }
 }
 
 /// Whether the client waits for `100 Continue` before it sends the body.
@@ -348,14 +363,20 @@ pub fn expects_continue(headers: &Fields) -> Result<bool, HeadError> {
     }
 }
 
-/// Returns whether `Connection` lists `close` and `keep-alive`.
-fn connection_options(headers: &Fields) -> (bool, bool) {
-    let mut found = (false, false);
+/// The options in `Connection` that decide about persistence (RFC 9112, section 9.3).
+#[derive(Default)]
+struct ConnectionOptions {
+    close: bool,
+    keep_alive: bool,
+}
+
+fn connection_options(headers: &Fields) -> ConnectionOptions {
+    let mut found = ConnectionOptions::default();
     for value in headers.get_all(CONNECTION) {
         for option in value.as_bytes().split(|b| *b == b',') {
             let option = option.trim_ascii();
-            found.0 |= option.eq_ignore_ascii_case(b"close");
-            found.1 |= option.eq_ignore_ascii_case(b"keep-alive");
+            found.close |= option.eq_ignore_ascii_case(b"close");
+            found.keep_alive |= option.eq_ignore_ascii_case(b"keep-alive");
         }
     }
     found

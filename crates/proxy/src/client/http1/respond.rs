@@ -64,10 +64,11 @@ pub(super) async fn respond(
     let framing = framing(request, response);
     let keep_alive = request.keep_alive && framing != Framing::Close;
     set_connection(response, request.version, keep_alive);
-    let mut head = head(response, framing, request.method == Method::HEAD);
+    let mut head = encode_head(response, framing, request.method == Method::HEAD);
     if request.keeps_case {
         respell(&mut head, response.extensions().get());
     }
+
     let body = response.body_mut();
     let start = connection.written();
     let needs_reset = framing == Framing::Close;
@@ -87,7 +88,7 @@ pub(super) async fn respond(
         .map(|()| keep_alive)
 }
 
-/// RFC 9112, section 6.3.
+/// Selects how the end of the body is marked (RFC 9112, section 6.3).
 fn framing(request: &RequestInfo, response: &Response<impl DownloadBody>) -> Framing {
     let status = response.status();
     let bodiless = request.method == Method::HEAD
@@ -95,7 +96,7 @@ fn framing(request: &RequestInfo, response: &Response<impl DownloadBody>) -> Fra
         || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
     match response.body().size_hint().exact() {
         _ if bodiless => Framing::None,
-        // HTTP/2 allows trailers beside a length.
+        // A backend with HTTP/2 can send trailers beside a length. Here they need chunks.
         _ if request.trailers
             && request.version == Version::HTTP_11
             && response.headers().contains(TRAILER) =>
@@ -125,7 +126,7 @@ fn set_connection<B>(response: &mut Response<B>, version: Version, keep_alive: b
         .insert(CONNECTION, HeaderValue::from_static(options));
 }
 
-fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
+fn encode_head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
     out.extend_from_slice(b"HTTP/1.1 ");
     out.extend_from_slice(response.status().as_str().as_bytes());
@@ -139,6 +140,7 @@ fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
             .as_bytes(),
     });
     out.extend_from_slice(b"\r\n");
+
     let mut has_date = false;
     for (name, value) in response.headers().iter() {
         has_date |= name == DATE;
@@ -147,6 +149,7 @@ fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
             write_field(&mut out, name.as_str(), value.as_bytes());
         }
     }
+
     match framing {
         Framing::Length(length) => write_field(
             &mut out,
@@ -161,6 +164,15 @@ fn head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
     }
     out.extend_from_slice(b"\r\n");
     out
+}
+
+/// Ends a chunked body with its trailers (RFC 9112, section 7.1.2).
+fn write_last_chunk(out: &mut Vec<u8>, trailers: &Frame<Bytes>) {
+    out.extend_from_slice(b"0\r\n");
+    for (name, value) in trailers.trailers_ref().into_iter().flatten() {
+        write_field(out, name.as_str(), value.as_bytes());
+    }
+    out.extend_from_slice(b"\r\n");
 }
 
 /// Returns the next frame if it is available, otherwise `None`.
@@ -191,6 +203,7 @@ struct ResponseWriter<'a, B: DownloadBody> {
 }
 
 impl<B: DownloadBody> ResponseWriter<'_, B> {
+    /// Writes the head and the body. The head waits for the first data if that is available.
     async fn send(
         &mut self,
         request: &RequestInfo,
@@ -198,7 +211,7 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
         keep_alive: bool,
     ) -> Result<(), Incomplete> {
         if framing != Framing::None {
-            let mut ended = false;
+            let mut has_last_chunk = false;
             loop {
                 let frame = match next_frame_now(self.body).await {
                     Some(frame) => frame,
@@ -212,6 +225,7 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
                 let Some(frame) = frame.transpose()? else {
                     break;
                 };
+
                 match frame.into_data() {
                     Ok(data) if data.is_empty() => {}
                     Ok(data) if framing == Framing::Chunked => {
@@ -227,24 +241,23 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
                         self.write(&data).await?;
                     }
                     Err(frame) if framing == Framing::Chunked && request.trailers => {
-                        self.head.extend_from_slice(b"0\r\n");
-                        for (name, value) in frame.trailers_ref().into_iter().flatten() {
-                            write_field(&mut self.head, name.as_str(), value.as_bytes());
-                        }
-                        self.head.extend_from_slice(b"\r\n");
-                        ended = true;
+                        write_last_chunk(&mut self.head, &frame);
+                        has_last_chunk = true;
                     }
                     // Without `TE: trailers` the client gets no trailers (RFC 9110, section 6.5.1).
                     Err(_) => {}
                 }
             }
-            if framing == Framing::Chunked && !ended {
+
+            if framing == Framing::Chunked && !has_last_chunk {
                 self.head.extend_from_slice(b"0\r\n\r\n");
             }
         }
+
         self.write(&[]).await?;
         self.flush().await?;
         self.needs_reset = false;
+
         // A client that is still sending may not read before the gateway does.
         if self.end - self.start > UNTRACKED && self.connection.is_body_read() {
             // Boxed, to keep the future of the common case small.
@@ -263,6 +276,7 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
             // The client may have the whole response, and have closed.
             let _ = self.wait(connection.shutdown()).await;
         }
+
         let is_delivered = poll_fn(|cx| {
             // A client that has closed its side may still read.
             let _ = connection.poll_closed(cx);
@@ -278,7 +292,7 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
         }
     }
 
-    /// For a client that has stopped reading.
+    /// Gives up on a client that has stopped reading.
     fn abandon(&self) -> Incomplete {
         self.connection.discard_queue();
         Incomplete
@@ -319,6 +333,7 @@ impl<B: DownloadBody> ResponseWriter<'_, B> {
             if let Poll::Ready(done) = step.as_mut().poll(cx) {
                 return Poll::Ready(Ok(done?));
             }
+
             // The client may wait for this data before it continues its request.
             self.connection.response_progress();
             self.connection.size_queues();

@@ -5,6 +5,7 @@ use portcullis_http::http2::{ErrorCode, Violation};
 
 use crate::exchange::budgets::Exhausted;
 
+/// Why the gateway closes a connection together with all of its streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Abuse {
     /// Too many frames without data, or too many errors.

@@ -18,12 +18,13 @@ const CANCELLED: u32 = 1000;
 const CANCELLED_AMONG_MANY: u32 = 5000;
 const PERIOD: Duration = Duration::from_secs(10);
 
+/// What the streams of a connection report to its task, which decides when it closes.
 pub struct Activity {
     connection: Rc<OpenConnection>,
     open: Cell<usize>,
     /// A stream was opened since the last idle check.
     busy: Cell<bool>,
-    /// In the current period.
+    /// The streams that were opened and cancelled in the period that started at `since`.
     opened: Cell<u32>,
     cancelled: Cell<u32>,
     since: Cell<Tick>,
@@ -77,10 +78,12 @@ impl Activity {
             self.opened
                 .set(u32::try_from(self.open.get()).unwrap_or(u32::MAX));
         }
+
         let cancelled = self.cancelled.get() + 1;
         self.cancelled.set(cancelled);
-        let most = cancelled > CANCELLED && cancelled.saturating_mul(2) >= self.opened.get();
-        if most || cancelled > CANCELLED_AMONG_MANY {
+        let cancels_most =
+            cancelled > CANCELLED && cancelled.saturating_mul(2) >= self.opened.get();
+        if cancels_most || cancelled > CANCELLED_AMONG_MANY {
             self.cancelled_too_many.set(true);
         }
     }

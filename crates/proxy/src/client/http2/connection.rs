@@ -22,33 +22,28 @@ const LAST_REQUESTS: u64 = 1000;
 /// How long a client has to read the GOAWAY frame if the gateway closes the connection.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The timeouts of a connection, as opposed to those of its streams.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// For the connection preface, and for each header block.
+    /// The time for the connection preface, and for each header block.
     pub header_timeout: Duration,
-    /// Without open streams.
+    /// How long the connection stays open without streams.
     pub keep_alive: Duration,
-    /// While the client does not read.
+    /// How long the client may not read.
     pub pause_limit: Duration,
 }
 
 impl From<ClientLimits> for Timing {
-    fn from(
-        ClientLimits {
-            header_timeout,
-            keep_alive,
-            body_timeout,
-            ..
-        }: ClientLimits,
-    ) -> Self {
+    fn from(limits: ClientLimits) -> Self {
         Self {
-            header_timeout,
-            keep_alive,
-            pause_limit: body_timeout,
+            header_timeout: limits.header_timeout,
+            keep_alive: limits.keep_alive,
+            pause_limit: limits.body_timeout,
         }
     }
 }
 
+/// The byte stream under an HTTP/2 connection.
 pub trait Transport: AsyncRead + AsyncWrite + SendQueue + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + SendQueue + Unpin> Transport for T {}
@@ -64,6 +59,7 @@ pub trait StreamHandler {
     fn log_invalid_head(&self);
 }
 
+/// Passes the streams of a connection to `streams` until it ends, and then closes it.
 pub async fn drive(
     worker: &WorkerState,
     stream: impl Transport,
@@ -88,6 +84,7 @@ pub async fn drive(
     };
     counted.set_server(driver.connection.buffers());
     let end = poll_fn(|cx| driver.poll(cx)).await;
+
     let mut connection = driver.connection;
     let closing = connection.linger(deadlines, timing.pause_limit, matches!(end, End::Finished));
     match end {
@@ -140,32 +137,41 @@ impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
         if let Some(end) = self.check_end(cx) {
             return Poll::Ready(end);
         }
+
         let streams = self.streams;
         match self.connection.poll(cx, |request| streams.serve(request)) {
             Poll::Ready(http2::End::Finished) => return Poll::Ready(End::Finished),
             Poll::Ready(http2::End::Lost) => return Poll::Ready(End::Lost),
             Poll::Ready(http2::End::Violation(violation)) => {
-                return Poll::Ready(self.explain(violation));
+                return Poll::Ready(self.record_violation(violation));
             }
             Poll::Pending => {}
         }
+
         if let Some(abuse) = self.find_abuse(cx) {
             self.record(abuse);
             self.connection.close(abuse.code());
             return Poll::Ready(End::Closed);
         }
+
         if self.state == State::Open {
             return Poll::Pending;
         }
+        self.poll_ending(cx)
+    }
+
+    /// Advances a connection that has sent its GOAWAY, or waits for the moment to send it.
+    fn poll_ending(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         let has_streams = self.streams.activity().is_open();
         if self.state == State::Draining {
             if has_streams || self.idle.poll_passed(cx).is_ready() {
-                self.end(State::Ending);
+                self.go_away(State::Ending);
                 // The next poll sends the GOAWAY.
                 cx.waker().wake_by_ref();
             }
             return Poll::Pending;
         }
+
         if has_streams {
             self.idle.reset(self.last_pause());
             return Poll::Pending;
@@ -191,22 +197,24 @@ impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
             self.connection.close(ErrorCode::NO_ERROR);
             return Some(End::Closed);
         }
+
         if !matches!(self.state, State::Refusing { .. }) && activity.has_cancelled_too_many() {
             self.connection.refuse_streams();
-            self.end(State::Refusing {
+            self.go_away(State::Refusing {
                 requests: self.connection.requests() + LAST_REQUESTS,
             });
         }
         if self.state != State::Open {
             return None;
         }
+
         let is_draining = self.drain.poll_started(cx).is_ready();
         let is_idle = activity.is_idle(&mut self.idle, self.timing.keep_alive, cx);
         if is_idle && !self.connection.has_started() {
             return Some(End::Lost);
         }
         if is_idle || activity.is_retired() {
-            self.end(State::Ending);
+            self.go_away(State::Ending);
         } else if is_draining {
             self.state = State::Draining;
             self.idle.reset(self.timing.keep_alive.min(LAST_REQUEST));
@@ -214,13 +222,13 @@ impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
         None
     }
 
-    fn end(&mut self, state: State) {
+    fn go_away(&mut self, state: State) {
         self.state = state;
         self.idle.reset(self.last_pause());
         self.connection.finish();
     }
 
-    fn explain(&self, violation: Violation) -> End {
+    fn record_violation(&self, violation: Violation) -> End {
         tracing::debug!(%violation, "HTTP/2 connection closed");
         if self.connection.ends_with_block() {
             self.streams.log_invalid_head();
@@ -235,6 +243,8 @@ impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
         {
             return Some(Abuse::Resets);
         }
+
+        // An unfinished header block stops all streams of the connection, so it has a deadline.
         let open = self.connection.open_block();
         if self.awaited_block != open {
             self.awaited_block = open;

@@ -18,7 +18,7 @@ pub const TUNNEL_WINDOWS: Windows = Windows {
     spare: 0,
 };
 
-/// Taken from the settings when the connection starts.
+/// The limits of one connection, which are taken from the settings when it starts.
 #[derive(Clone, Copy, Debug)]
 pub struct Http2Limits {
     pub streams: u32,

@@ -20,22 +20,42 @@ use crate::client::request_stream::RequestStream;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::headers::websocket::{ExtendedConnect, new_key};
 
-/// The URI of the result is in origin form; for CONNECT it is the authority. An extended CONNECT becomes a GET with
-/// `Upgrade` if the connection `has_websockets`, and is malformed otherwise (RFC 8441, section 3).
+/// What a connection accepts beyond ordinary request heads.
+#[derive(Clone, Copy)]
+pub struct HeadRules {
+    /// The connection has announced SETTINGS_ENABLE_CONNECT_PROTOCOL.
+    pub allows_websockets: bool,
+    /// `tolerant-http` accepts whitespace around values.
+    pub is_tolerant: bool,
+}
+
+impl HeadRules {
+    pub const STRICT: Self = Self {
+        allows_websockets: false,
+        is_tolerant: false,
+    };
+}
+
+/// Validates a decoded head, and turns it into a request.
+///
+/// The URI of the result is in origin form; for CONNECT it is the authority. An extended CONNECT
+/// becomes a GET with `Upgrade` if WebSockets are allowed, and is malformed otherwise (RFC 8441,
+/// section 3).
 #[inline]
 pub fn read_head(
     head: Result<RequestHead, HeadFault>,
     version: Version,
-    has_websockets: bool,
-    is_tolerant: bool,
+    rules: HeadRules,
 ) -> Result<Request<()>, HeadError> {
     let head = head.map_err(|fault| match fault {
         HeadFault::Malformed => HeadError::HeaderBlock,
         HeadFault::TooLarge => HeadError::TooLarge,
     })?;
-    if head.was_padded && !is_tolerant {
+    if head.was_padded && !rules.is_tolerant {
         return Err(HeadError::PaddedValue);
     }
+
+    // `:authority` and Host must name the same host (RFC 9113, section 8.3.1).
     let host = || head.headers.get(HOST).and_then(|host| host.to_str().ok());
     if let Some(second) = &head.second_host {
         let second = second
@@ -46,6 +66,7 @@ pub fn read_head(
             return Err(HeadError::Host);
         }
     }
+
     let mut request = Request::new(());
     let is_extended_connect = head.is_extended_connect();
     *request.uri_mut() = if head.method == Method::CONNECT && !is_extended_connect {
@@ -54,7 +75,7 @@ pub fn read_head(
             .ok_or(HeadError::Host)?
     } else {
         let path = std::str::from_utf8(&head.path).map_err(|_| HeadError::RequestLine)?;
-        // RFC 9113, section 8.3.1.
+        // `:path` is an absolute path, or `*` (RFC 9113, section 8.3.1).
         if !path.starts_with('/') && path != "*" {
             return Err(HeadError::RequestLine);
         }
@@ -67,8 +88,9 @@ pub fn read_head(
     *request.method_mut() = head.method;
     *request.version_mut() = version;
     *request.headers_mut() = head.headers;
+
     if is_extended_connect {
-        if !has_websockets {
+        if !rules.allows_websockets {
             return Err(HeadError::HeaderBlock);
         }
         to_upgrade(&mut request)?;
@@ -86,6 +108,7 @@ fn to_upgrade(request: &mut Request<()>) -> Result<(), HeadError> {
     {
         return Err(HeadError::Protocol);
     }
+
     for (name, value) in [
         (UPGRADE, HeaderValue::from_static("websocket")),
         // Spelled as by browsers, for snippets that compare `$http_connection`.
@@ -159,11 +182,13 @@ impl<S: RequestStream> StreamBody<S> {
             self.waiting_since = None;
             return Poll::Ready(frame);
         }
+
         self.progress.body_requested.set(true);
         if self.progress.response_progress.take() {
             self.pause_limit = self.pause_limit_after_response;
             self.waiting_since = None;
         }
+
         // A client cannot send while its credit waits behind the responses of other streams.
         let position = self.stream.progress();
         if self

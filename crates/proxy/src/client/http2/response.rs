@@ -15,6 +15,7 @@ use portcullis_net::stall::Stall;
 use super::request::Progress;
 use crate::client::service::DownloadBody;
 
+/// Why a response body was not sent completely.
 pub enum SendError<E> {
     /// The client reset the stream or closed the connection.
     ByClient,
@@ -32,7 +33,7 @@ impl<E> From<Reset> for SendError<E> {
 
 type Outcome<T, B> = Result<T, SendError<<B as http_body::Body>::Error>>;
 
-/// Dropping it records the bytes that were not delivered.
+/// Sends one response body. Dropping it records the bytes that were not delivered.
 pub struct ResponseSender<'a, B: DownloadBody, R: ResponseStream> {
     response: &'a mut R,
     body: B,
@@ -63,8 +64,9 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
         }
     }
 
+    /// Sends the body and its trailers, and waits until they have left the gateway.
     pub async fn send(&mut self) -> Outcome<(), B> {
-        self.moved();
+        self.note_progress();
         loop {
             match poll_fn(|cx| self.poll_frame(cx))
                 .await?
@@ -82,13 +84,17 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
                     }
                 }
                 Some(Err(frame)) => {
-                    break self
-                        .response
+                    self.response
                         .send_trailers(&frame.into_trailers().unwrap_or_default())?;
+                    break;
                 }
-                None => break poll_fn(|cx| self.poll_send(cx, true)).await?,
+                None => {
+                    poll_fn(|cx| self.poll_send(cx, true)).await?;
+                    break;
+                }
             }
         }
+
         self.stall.reset();
         poll_fn(|cx| self.poll_delivered(cx)).await
     }
@@ -107,13 +113,14 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
     fn poll_send(&mut self, cx: &mut Context<'_>, last: bool) -> Poll<Outcome<(), B>> {
         while let Poll::Ready(sent) = self.response.poll_send(cx, &mut self.data, last) {
             sent?;
-            self.moved();
+            self.note_progress();
             if self.data.is_empty() {
                 return Poll::Ready(Ok(()));
             }
         }
+
         // The client may wait for this data before it continues its request.
-        self.moved();
+        self.note_progress();
         self.body.drive_upload(cx);
         self.poll_stalled(cx)
     }
@@ -134,7 +141,7 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
         Poll::Ready(Err(SendError::Stalled))
     }
 
-    fn moved(&self) {
+    fn note_progress(&self) {
         if let Some(progress) = &self.progress {
             progress.response_progress.set(true);
         }
@@ -143,7 +150,8 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
 
 impl<B: DownloadBody, R: ResponseStream> Drop for ResponseSender<'_, B, R> {
     fn drop(&mut self) {
-        if let missing @ 1.. = self.data.len() as u64 + self.response.undelivered() {
+        let missing = self.data.len() as u64 + self.response.undelivered();
+        if missing > 0 {
             self.body.set_undelivered(missing);
         }
     }

@@ -19,7 +19,7 @@ use portcullis_net::deadlines::Deadlines;
 use portcullis_net::stall::Stall;
 
 use super::open_stream::{OpenStream, ServedConnection};
-use super::request::{Progress, StreamBody, read_head};
+use super::request::{HeadRules, Progress, StreamBody, read_head};
 use super::response::{ResponseSender, SendError};
 use super::websocket;
 use crate::client::body::RequestBody;
@@ -45,6 +45,8 @@ pub fn spawn<S: Service + 'static, B: RequestStream + 'static, R: ResponseStream
     let mut serving = Some(pin_in_place(
         || async move { serve(&open, &mut request).await },
     ));
+
+    // If the gateway closes the connection for abuse, the request is logged with that reason.
     tokio::task::spawn_local(poll_fn(move |cx| {
         match (connection.activity.abuse(), &mut serving) {
             (None, Some(stream)) => stream.as_mut().poll(cx),
@@ -60,7 +62,11 @@ pub fn spawn<S: Service + 'static, B: RequestStream + 'static, R: ResponseStream
     }));
 }
 
-/// Takes head and body. The request is passed by reference, because an `async fn` stores a value twice.
+/// Serves one request: validates its head, calls the service, sends the response, and waits for the
+/// stream to close.
+///
+/// Head and body are taken out of the request. That is passed by reference, and the steps are no
+/// functions of their own, because each `async fn` stores its arguments twice.
 async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
     open: &OpenStream<S>,
     http2::Request {
@@ -74,9 +80,11 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
     let connection = open.connection();
     let service = &connection.service;
     let deadlines = &connection.worker.deadlines;
+
     // A request that the client has cancelled must not reach a backend.
     if response.is_reset() {
-        return open.count_cancelled();
+        open.count_cancelled();
+        return;
     }
     let ClientLimits {
         body_timeout: pause_limit,
@@ -85,20 +93,26 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
         ..
     } = service.limits();
     connection.activity.count_request(requests);
+
     let mut progress = None;
-    let mut bodiless = false;
-    let mut malformed = false;
+    let mut is_head_request = false;
+    let mut is_malformed = false;
     let length = head.as_ref().ok().and_then(|head| head.length);
     let is_websocket = head.as_ref().is_ok_and(RequestHead::is_extended_connect);
-    let body = {
+
+    // The block keeps the request and the response head out of the future while the body is sent.
+    let response_body = {
+        let rules = HeadRules {
+            allows_websockets: connection.websockets.are_allowed,
+            is_tolerant,
+        };
         let answer = match read_head(
             mem::replace(head, Err(HeadFault::Malformed)),
             R::VERSION,
-            connection.websockets.are_allowed,
-            is_tolerant,
+            rules,
         ) {
             Ok(head) => {
-                bodiless = *head.method() == Method::HEAD;
+                is_head_request = *head.method() == Method::HEAD;
                 // The data of a WebSocket stays in its stream until the backend has accepted the handshake.
                 let body = match body.take_if(|_| !is_websocket) {
                     Some(body) => {
@@ -113,16 +127,20 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
                     // `Empty` can be sent again on a retry.
                     None => Ok(RequestBody::Empty),
                 };
+
                 match (body, expects_continue(head.headers())) {
                     (Ok(body), Ok(expects)) => {
                         let interim = Interim::default();
                         let call = pin!(
                             service.call(head.map(|()| body), (!is_websocket).then_some(&interim))
                         );
-                        let awaited = progress.as_deref().filter(|_| expects);
+                        let awaited = if expects { progress.as_deref() } else { None };
                         match response_of(call, &interim, response, awaited).await {
                             Some(answer) => answer,
-                            None => return open.count_cancelled(),
+                            None => {
+                                open.count_cancelled();
+                                return;
+                            }
                         }
                     }
                     (Ok(_), Err(error)) => service.refuse(error, R::VERSION),
@@ -134,40 +152,51 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
                 }
             }
             Err(error) => {
-                malformed = error != HeadError::Protocol;
+                is_malformed = error != HeadError::Protocol;
                 service.refuse(error, R::VERSION)
             }
         };
+
         if is_websocket {
             if websocket::takes_stream(&answer) {
                 return websocket::serve(open, answer, body.take(), response).await;
             }
+            // The handshake has failed, so nothing will read the data of the stream.
             *body = None;
         }
-        let (status, headers, body) = finish_head(answer, bodiless);
+
+        let (status, headers, body) = finish_head(answer, is_head_request);
         if response
             .send_head(status, &headers, body.is_none())
             .is_err()
         {
-            return open.count_cancelled();
+            open.count_cancelled();
+            return;
         }
         body
     };
-    if let Some(body) = body {
+
+    if let Some(body) = response_body {
         let sent = ResponseSender::new(response, body, progress, deadlines, pause_limit)
             .send()
             .await;
         match sent {
             Ok(()) => {}
             Err(SendError::ByClient) => return,
-            Err(SendError::Stalled) => return response.abort(Abort::Stalled),
+            Err(SendError::Stalled) => {
+                response.abort(Abort::Stalled);
+                return;
+            }
             Err(SendError::Broken(error)) => {
                 tracing::debug!(%error, "response aborted");
-                return response.abort(Abort::Broken);
+                response.abort(Abort::Broken);
+                return;
             }
         }
     }
-    if malformed {
+
+    // A malformed request is a stream error, which may follow a response (RFC 9113, section 8.1.1).
+    if is_malformed {
         response.abort(Abort::Malformed);
     }
     linger(response, deadlines, R::close_timeout(pause_limit)).await;
@@ -187,15 +216,17 @@ async fn response_of<B>(
             // Fails only if the stream has ended, which `poll_reset` reports.
             let _ = response.send_head(early.status(), early.headers(), false);
         }
+
         // A backend may accept the request before it reads the body.
         let is_refused = || matches!(&called, Poll::Ready(answer) if !answer.status().is_success());
-        if awaited
-            .take_if(|progress| progress.body_requested.get() && !is_refused())
-            .is_some()
+        if let Some(progress) = awaited
+            && progress.body_requested.get()
+            && !is_refused()
         {
-            // Like above.
+            awaited = None;
             let _ = response.send_head(StatusCode::CONTINUE, &Fields::new(), false);
         }
+
         if let Poll::Ready(answer) = called {
             return Poll::Ready(Some(answer));
         }
@@ -220,15 +251,13 @@ async fn linger(response: &mut impl ResponseStream, deadlines: &Deadlines, timeo
 async fn read_empty_body<B: RequestStream>(
     mut body: StreamBody<B>,
 ) -> Result<RequestBody, RequestBodyError> {
-    while poll_fn(|cx| body.poll_frame(cx))
-        .await
-        .transpose()?
-        .is_some()
-    {}
+    while let Some(frame) = poll_fn(|cx| body.poll_frame(cx)).await {
+        frame?;
+    }
     Ok(RequestBody::Empty)
 }
 
-/// Returns no body if the stream ends with the head.
+/// Adds Content-Length and Date. Returns no body if the stream ends with the head.
 #[inline]
 fn finish_head<B: DownloadBody>(
     response: Response<B>,
@@ -242,6 +271,7 @@ fn finish_head<B: DownloadBody>(
         },
         body,
     ) = response.into_parts();
+
     let bodiless = bodiless || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
     if !headers.contains(CONTENT_LENGTH)
         && let Some(length @ 1..) = body.size_hint().exact()
@@ -251,6 +281,7 @@ fn finish_head<B: DownloadBody>(
     if !headers.contains(DATE) {
         headers.insert(DATE, date::now());
     }
+
     let ends = bodiless || body.is_end_stream();
     (status, headers, (!ends).then_some(body))
 }

@@ -28,7 +28,8 @@ pub fn takes_stream<B>(answer: &Response<B>) -> bool {
     )
 }
 
-/// Boxed, to keep the future of ordinary requests small.
+/// Answers a WebSocket handshake and relays the stream. The future is boxed, to keep that of
+/// ordinary requests small.
 #[inline(never)]
 pub fn serve<'a, S: Service>(
     open: &'a OpenStream<S>,
@@ -37,16 +38,20 @@ pub fn serve<'a, S: Service>(
     send: &'a mut impl ResponseStream,
 ) -> Pin<Box<impl Future<Output = ()> + 'a>> {
     let (mut head, mut body) = answer.into_parts();
-    let accepted = body.take_tunnel().map(|tunnel| {
+    let accepted = if let Some(tunnel) = body.take_tunnel() {
+        // The 101 becomes a 200 without the fields of the HTTP/1.1 handshake (RFC 8441, section 5).
         for name in [UPGRADE, SEC_WEBSOCKET_ACCEPT, CONTENT_LENGTH] {
             head.headers.remove(name);
         }
         if !head.headers.contains(DATE) {
             head.headers.insert(DATE, date::now());
         }
-        send.send_head(StatusCode::OK, &head.headers, false)
-            .map(|()| tunnel)
-    });
+        let sent = send.send_head(StatusCode::OK, &head.headers, false);
+        Some(sent.map(|()| tunnel))
+    } else {
+        None
+    };
+
     Box::pin(async move {
         match accepted {
             Some(Ok(tunnel)) => relay(open, ByteStream::new(receive, send), tunnel).await,
@@ -67,10 +72,12 @@ async fn relay<S: Service>(
     if connection.websockets.have_their_share() {
         connection.activity.retire();
     }
+
     let relayed = connection
         .service
         .upgraded(&mut client, BytesMut::new(), tunnel)
         .await;
+
     // Many backends close TLS without `close_notify`. A reset could discard their last messages.
     if relayed.is_err_and(|error| error.kind() == ErrorKind::UnexpectedEof) {
         let timeout = connection.service.limits().body_timeout;

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+/// The WebSockets of a connection, which may take half of its streams.
 pub struct WebSockets {
     /// The connection has announced SETTINGS_ENABLE_CONNECT_PROTOCOL.
     pub are_allowed: bool,

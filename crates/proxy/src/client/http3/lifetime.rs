@@ -24,6 +24,7 @@ const LAST_REQUESTS: u64 = 1000;
 pub const TOO_MANY_REJECTED: Violation =
     ErrorCode::ExcessiveLoad.because("too many requests after GOAWAY");
 
+/// The timers that decide when a connection sends GOAWAY, and when it closes.
 pub struct Lifetime {
     drain: DrainWatch,
     is_draining: bool,
@@ -31,7 +32,7 @@ pub struct Lifetime {
     delivery_timeout: Duration,
     /// `None` before the first GOAWAY.
     awaited: Option<Awaited>,
-    /// For an idle connection, and later for what is `awaited`.
+    /// The end of the idle time, and after GOAWAY the end of the wait for what is `awaited`.
     deadline: Deadline,
     /// Progress of the client when `deadline` was last set for what is `awaited`.
     progress: u64,
@@ -39,6 +40,7 @@ pub struct Lifetime {
     ping: Deadline,
 }
 
+/// What a connection waits for after GOAWAY, in this order.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Awaited {
     Responses,
@@ -73,10 +75,14 @@ impl Lifetime {
             connection.reject_requests();
             return Poll::Ready(Ok(()));
         }
+
         while connection.has_open_streams() && self.ping.poll_passed(cx).is_ready() {
             connection.quic.ping();
             self.ping.reset(PING_INTERVAL);
         }
+
+        // The first GOAWAY still admits the requests in transit. The final one rejects all further
+        // ones (RFC 9114, section 5.2).
         if self.awaited.is_none() {
             if !self.must_end(connection, activity, cx) {
                 return Poll::Pending;
@@ -90,6 +96,17 @@ impl Lifetime {
         if connection.rejected() > LAST_REQUESTS {
             return Poll::Ready(Err(TOO_MANY_REJECTED));
         }
+
+        self.poll_awaited(connection, activity, cx).map(Ok)
+    }
+
+    /// Ready when the client has made no progress in the time that the current step allows.
+    fn poll_awaited(
+        &mut self,
+        connection: &Http3Connection,
+        activity: &Activity,
+        cx: &mut Context<'_>,
+    ) -> Poll<()> {
         let (awaited, timeout) = match (activity.is_open(), connection.has_open_streams()) {
             // Each request has its own timeouts.
             (true, _) => (Awaited::Responses, Duration::MAX),
@@ -99,16 +116,19 @@ impl Lifetime {
                 reading_time(connection.quic.written()).clamp(LINGER, self.delivery_timeout),
             ),
         };
+
         let is_new = self.awaited.replace(awaited) != Some(awaited);
         if is_new || self.deadline.poll_passed(cx).is_ready() {
             let progress = connection.quic.progress();
-            if std::mem::replace(&mut self.progress, progress) != progress || is_new {
+            if is_new || progress != self.progress {
+                self.progress = progress;
                 self.deadline.reset(timeout);
             }
         }
-        self.deadline.poll_passed(cx).map(Ok)
+        self.deadline.poll_passed(cx)
     }
 
+    /// Whether it is time for the first GOAWAY.
     fn must_end(
         &mut self,
         connection: &Http3Connection,
@@ -121,7 +141,9 @@ impl Lifetime {
         if self.drain.poll_started(cx).is_pending() {
             return activity.is_idle(&mut self.deadline, self.keep_alive, cx);
         }
-        if !std::mem::replace(&mut self.is_draining, true) {
+
+        if !self.is_draining {
+            self.is_draining = true;
             self.deadline.reset(self.keep_alive.min(LAST_REQUEST));
         }
         // Clients may not retry a request if the connection that they have opened for it starts with GOAWAY.

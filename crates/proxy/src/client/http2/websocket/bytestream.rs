@@ -18,6 +18,7 @@ use crate::client::service::{ClientReset, UpgradedClient};
 /// Bytes per write: the payload of one HTTP/2 frame.
 const CHUNK: usize = 16 * 1024;
 
+/// Both halves of a WebSocket's stream, as `AsyncRead` and `AsyncWrite`.
 pub struct ByteStream<'a, B, R> {
     /// `None` after the client has closed its direction.
     receive: Option<B>,
@@ -27,7 +28,7 @@ pub struct ByteStream<'a, B, R> {
     unsent: Bytes,
     sending: Sending,
     has_failed: bool,
-    /// Of `send`, when the relay was last idle although data waited.
+    /// The progress of `send` when the relay was last idle although data waited.
     progress: u64,
 }
 
@@ -40,12 +41,11 @@ enum Sending {
 
 impl<'a, B: RequestStream, R: ResponseStream> ByteStream<'a, B, R> {
     pub fn new(receive: Option<B>, send: &'a mut R) -> Self {
-        let (unread, unsent) = Default::default();
         Self {
             receive,
             send,
-            unread,
-            unsent,
+            unread: Bytes::new(),
+            unsent: Bytes::new(),
             sending: Sending::Open,
             has_failed: false,
             progress: 0,
@@ -54,7 +54,9 @@ impl<'a, B: RequestStream, R: ResponseStream> ByteStream<'a, B, R> {
 
     /// Leaves `unread` empty at the end of the stream.
     fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Reset>> {
-        while let Some(receive) = self.receive.as_mut().filter(|_| self.unread.is_empty()) {
+        while self.unread.is_empty()
+            && let Some(receive) = &mut self.receive
+        {
             match ready!(receive.poll_tunnel_data(cx)) {
                 Some(Ok(data)) => self.unread = data,
                 // A tunnel has no trailers.
