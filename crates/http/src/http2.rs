@@ -4,7 +4,7 @@
 //! Malformed requests are returned as [`HeadFault`] or reset the stream. Flow-control windows and the `budget` for
 //! control frames limit the resources that a client can use.
 //!
-//! The client for backends (`upstream::multiplexed`) shares the frames, HPACK and the windows.
+//! The proxy's client for backends (`upstream::multiplexed`) shares the frames, HPACK and windows.
 
 mod budget;
 mod config;

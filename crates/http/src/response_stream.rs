@@ -31,6 +31,8 @@ pub enum Abort {
     Refused,
 }
 
+/// Sends one response on its stream.
+///
 /// `last` ends the response. The task must poll one of the methods before it sleeps.
 pub trait ResponseStream {
     const VERSION: Version;

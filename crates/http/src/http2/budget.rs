@@ -21,8 +21,8 @@ const PER_DATA_SENT: u32 = 10;
 
 /// Control frames that a connection may still send.
 pub struct Budget {
-    /// Earned by requests and data.
-    paid: u32,
+    /// The frames that requests and data have earned.
+    earned: u32,
     /// Remaining allowance of the current period.
     allowance: u32,
     since: Tick,
@@ -32,7 +32,7 @@ pub struct Budget {
 impl Budget {
     pub fn new(deadlines: &Deadlines) -> Self {
         Self {
-            paid: 0,
+            earned: 0,
             allowance: ALLOWANCE,
             since: deadlines.now(),
             deadlines: deadlines.clone(),
@@ -41,25 +41,26 @@ impl Budget {
 
     /// Counts a header block from the client.
     pub fn add_request(&mut self) {
-        self.paid = self.paid.saturating_add(PER_REQUEST);
+        self.earned = self.earned.saturating_add(PER_REQUEST);
     }
 
     /// Counts a DATA frame from the client.
     pub fn add_data(&mut self) {
-        self.paid = self.paid.saturating_add(1);
+        self.earned = self.earned.saturating_add(1);
     }
 
     /// Counts a DATA frame to the client, which it may acknowledge.
     pub fn add_sent(&mut self) {
-        self.paid = self.paid.saturating_add(PER_DATA_SENT);
+        self.earned = self.earned.saturating_add(PER_DATA_SENT);
     }
 
     /// Counts a control frame. Fails above the limit.
     pub fn charge(&mut self) -> Result<(), Violation> {
-        if self.paid > 0 {
-            self.paid -= 1;
+        if self.earned > 0 {
+            self.earned -= 1;
             return Ok(());
         }
+
         if self.allowance == 0 {
             let now = self.deadlines.now();
             if now.since(self.since) < PERIOD {

@@ -2,9 +2,12 @@
 
 use portcullis_net::windows::MAX_BUDGET;
 
+use super::frame::MAX_U31;
+
 /// Initial window of a connection.
 pub const DEFAULT_WINDOW: u32 = 65_535;
 
+/// What the server announces in its SETTINGS, and enforces.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     pub limits: ReceiveLimits,
@@ -38,7 +41,7 @@ impl Config {
             .saturating_add(spare);
         streams
             .saturating_add(largest)
-            .clamp(DEFAULT_WINDOW, (u32::MAX >> 1) - MAX_BUDGET)
+            .clamp(DEFAULT_WINDOW, MAX_U31 - MAX_BUDGET)
     }
 }
 

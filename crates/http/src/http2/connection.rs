@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use portcullis_net::connections::HoldsMemory;
-use portcullis_net::deadlines::Deadlines;
+use portcullis_net::deadlines::{Deadline, Deadlines};
 use portcullis_net::scratch::with_scratch;
 use portcullis_net::send_queue::{SendQueue, UNTRACKED, poll_emptied, reading_time};
 use portcullis_net::stall::Stall;
@@ -25,9 +25,9 @@ use super::settings;
 use super::state::{Http2State, MAX_QUEUED};
 
 /// Bytes that are read before the streams run.
-const READ: usize = 64 * 1024;
+const READ_BUDGET: usize = 64 * 1024;
 /// If the client has not read this much output, the server stops reading. Larger than what streams may buffer.
-const UNREAD: usize = 128 * 1024;
+const MAX_UNREAD: usize = 128 * 1024;
 /// After the last response: the shortest pause in which a client must close the connection, and how many pauses it
 /// can make.
 const LINGER: Duration = Duration::from_secs(5);
@@ -43,6 +43,7 @@ pub struct Request<B = RequestStream, R = ResponseStream> {
     pub response: R,
 }
 
+/// Why a connection has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// The client closed the connection, or all streams ended after GOAWAY.
@@ -65,6 +66,7 @@ pub struct Http2Connection<S: SendQueue> {
     shutdown: Shutdown,
 }
 
+/// The steps of a graceful shutdown (RFC 9113, section 6.8).
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shutdown {
     None,
@@ -72,6 +74,25 @@ enum Shutdown {
     Announced,
     /// The GOAWAY with the last stream was sent.
     Final,
+}
+
+/// The deadlines of [`Http2Connection::linger`]. They start when the client has acknowledged all data.
+struct LingerDeadlines {
+    /// The server no longer waits for the client to send the first FIN.
+    fin: Deadline,
+    /// The client has sent nothing for one pause.
+    quiet: Deadline,
+    total: Deadline,
+}
+
+impl LingerDeadlines {
+    fn start(deadlines: &Deadlines, pause: Duration) -> Self {
+        Self {
+            fin: deadlines.deadline(FIN_DELAY),
+            quiet: deadlines.deadline(pause),
+            total: deadlines.deadline(pause.saturating_mul(LINGER_PAUSES)),
+        }
+    }
 }
 
 impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
@@ -99,13 +120,15 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
         let mut end = match self.poll_flush(cx) {
             Poll::Ready(Err(_)) => Poll::Ready(End::Lost),
             // The client does not read, so no more requests are accepted.
-            Poll::Pending if self.state.borrow().output.len() >= UNREAD => Poll::Pending,
+            Poll::Pending if self.state.borrow().output.len() >= MAX_UNREAD => Poll::Pending,
             // Continue to read while some output is unsent. Otherwise both sides could wait for each other.
             _ => with_scratch(|buffer| self.poll_receive(cx, buffer, &mut accept)),
         };
+
         if let Poll::Ready(End::Violation(violation)) = end {
             self.close(violation.code);
         } else if end.is_pending() {
+            // Reading has produced replies, and may have completed a step of the shutdown.
             self.continue_shutdown();
             if let Poll::Ready(Err(_)) = self.poll_flush(cx) {
                 end = Poll::Ready(End::Lost);
@@ -113,6 +136,7 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
                 end = Poll::Ready(End::Finished);
             }
         }
+
         if end.is_ready() {
             self.abort_streams();
         } else {
@@ -130,6 +154,7 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
             self.unsent = self.stream.unsent();
             state.measure(self.unsent);
         }
+
         // Only a write that blocks makes the socket report when it has room again, so one frame is always allowed.
         let room = MAX_QUEUED
             .saturating_sub(self.unsent as usize)
@@ -148,7 +173,7 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
         buffer: &mut [u8],
         accept: &mut impl FnMut(Request),
     ) -> Poll<End> {
-        let mut budget = READ.min(buffer.len());
+        let mut budget = READ_BUDGET.min(buffer.len());
         while budget > 0 {
             let mut room = ReadBuf::new(&mut buffer[..budget]);
             match ready!(Pin::new(&mut self.stream).poll_read(cx, &mut room)) {
@@ -156,9 +181,11 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
                 Ok(()) => {}
                 Err(_) => return Poll::Ready(End::Lost),
             }
+
             let mut input = room.filled();
             budget -= input.len();
             loop {
+                // The borrow must end before `accept`, whose handles use the state.
                 let opened = self.receiver.read(&mut input, &mut self.state.borrow_mut());
                 match opened {
                     Ok(Some(opened)) => accept(Request {
@@ -172,6 +199,8 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
                 }
             }
         }
+
+        // More may have arrived, but the streams run first.
         cx.waker().wake_by_ref();
         Poll::Pending
     }
@@ -205,6 +234,7 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
         self.receiver.open_block()
     }
 
+    /// Whether the last frame was part of a header block.
     pub fn ends_with_block(&self) -> bool {
         self.receiver.ends_with_block()
     }
@@ -214,7 +244,7 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
     pub fn finish(&mut self) {
         if self.shutdown == Shutdown::None {
             self.shutdown = Shutdown::Announced;
-            self.goaway(u32::MAX >> 1, ErrorCode::NO_ERROR);
+            self.goaway(frame::MAX_U31, ErrorCode::NO_ERROR);
             self.state
                 .borrow_mut()
                 .output
@@ -261,51 +291,52 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
         pause_limit: Duration,
         is_graceful: bool,
     ) {
-        let (sent, mut left) = {
-            let state = self.state.borrow();
-            (state.delivery.queued, state.receive_window.size() as usize)
-        };
+        let sent = self.state.borrow().delivery.queued;
+        // Flow control lets a client send no more than this.
+        let mut discardable = self.state.borrow().receive_window.size() as usize;
         let pause = reading_time(sent).min(pause_limit).max(LINGER);
-        let mut stays_open = is_graceful && sent > UNTRACKED;
+        let mut delays_fin = is_graceful && sent > UNTRACKED;
         let mut stall = Stall::new(pause_limit);
         let mut is_written = false;
         let mut delivered = None;
+
         poll_fn(|cx| {
             if !is_written {
-                match if stays_open {
+                let written = if delays_fin {
                     self.poll_flush(cx)
                 } else {
                     self.poll_shutdown(cx)
-                } {
+                };
+                match written {
                     Poll::Ready(Err(_)) => return Poll::Ready(()),
                     written => is_written = written.is_ready(),
                 }
             }
-            let before = left;
-            if self.poll_discard(cx, &mut left).is_ready() {
+
+            let before = discardable;
+            if self.poll_discard(cx, &mut discardable).is_ready() {
                 return Poll::Ready(());
             }
+
+            // First the client must acknowledge all data.
             if delivered.is_none() {
                 let queued = self.state.borrow().output.len() as u64 + self.stream.unacknowledged();
-                if !ready!(poll_emptied(
-                    cx,
-                    &self.stream,
-                    queued,
-                    &mut stall,
-                    deadlines
-                )) {
+                let emptied = poll_emptied(cx, &self.stream, queued, &mut stall, deadlines);
+                if !ready!(emptied) {
                     return Poll::Ready(());
                 }
             }
-            let [fin, quiet, total] = delivered.get_or_insert_with(|| {
-                [FIN_DELAY, pause, pause.saturating_mul(LINGER_PAUSES)]
-                    .map(|time| deadlines.deadline(time))
-            });
-            if stays_open && fin.poll_passed(cx).is_ready() {
-                (stays_open, is_written) = (false, false);
+
+            // Then its application gets time to read it.
+            let LingerDeadlines { fin, quiet, total } =
+                delivered.get_or_insert_with(|| LingerDeadlines::start(deadlines, pause));
+            if delays_fin && fin.poll_passed(cx).is_ready() {
+                // The next poll sends the FIN.
+                delays_fin = false;
+                is_written = false;
                 cx.waker().wake_by_ref();
             }
-            if left < before {
+            if discardable < before {
                 quiet.reset(pause);
             }
             if quiet.poll_passed(cx).is_ready() {
@@ -315,7 +346,8 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
             }
         })
         .await;
-        if stays_open {
+
+        if delays_fin {
             // One attempt, for a client that is still there.
             let _ = poll_fn(|cx| Poll::Ready(self.poll_shutdown(cx))).await;
         }

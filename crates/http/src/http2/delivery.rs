@@ -3,6 +3,7 @@
 use portcullis_net::send_queue::UNTRACKED;
 use portcullis_net::stall::MIN_PROGRESS;
 
+/// How far the DATA of a connection has come on its way to the client.
 #[derive(Default)]
 pub struct Delivery {
     /// Written to the output buffer.
@@ -30,7 +31,8 @@ impl Delivery {
     /// `unsent` is the length of all queues between the streams and the network.
     pub fn measure(&mut self, unsent: u64) {
         self.sent = self.sent.max(self.queued.saturating_sub(unsent));
-        (self.measured, self.is_requested) = (self.queued, false);
+        self.measured = self.queued;
+        self.is_requested = false;
     }
 
     pub fn add_credit(&mut self, credit: u32) {
@@ -44,8 +46,7 @@ impl Delivery {
 
     /// Bytes before `position` that were not sent. A few may be the headers of later frames, and do not count.
     pub fn missing(&self, position: u64) -> u64 {
-        Some(position.saturating_sub(self.sent))
-            .filter(|missing| *missing >= MIN_PROGRESS)
-            .unwrap_or(0)
+        let missing = position.saturating_sub(self.sent);
+        if missing >= MIN_PROGRESS { missing } else { 0 }
     }
 }

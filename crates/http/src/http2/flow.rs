@@ -44,6 +44,7 @@ impl SendWindow {
         self.window -= length as i64;
     }
 
+    /// Fails if the window would exceed 2^31 - 1 (RFC 9113, section 6.9.1).
     pub fn change(&mut self, change: i64) -> Result<(), Violation> {
         self.window += change;
         if self.window > MAX_WINDOW {

@@ -1,9 +1,12 @@
 //! Frames and error codes (RFC 9113, sections 4.1, 6 and 7).
 
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// The length of a frame header, in bytes.
 pub const HEAD: usize = 9;
 /// Default of SETTINGS_MAX_FRAME_SIZE. Used in both directions.
 pub const MAX_PAYLOAD: usize = 16 * 1024;
+/// The largest stream ID or window. As a mask, it removes the reserved bit before such a value.
+pub(super) const MAX_U31: u32 = u32::MAX >> 1;
 
 pub const DATA: u8 = 0;
 pub const HEADERS: u8 = 1;
@@ -24,6 +27,7 @@ pub const END_HEADERS: u8 = 4;
 pub const PADDED: u8 = 8;
 pub const WITH_PRIORITY: u8 = 32;
 
+/// The nine bytes before each payload (RFC 9113, section 4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHeader {
     pub length: usize,
@@ -39,7 +43,7 @@ impl FrameHeader {
             length,
             kind,
             flags,
-            stream: u32::from_be_bytes(stream) & (u32::MAX >> 1),
+            stream: u32::from_be_bytes(stream) & MAX_U31,
         }
     }
 
@@ -70,6 +74,7 @@ pub fn split(input: &[u8]) -> Result<Option<WholeFrame<'_>>, Violation> {
         .map(|(payload, rest)| (head, payload, rest)))
 }
 
+/// Rejects a frame above SETTINGS_MAX_FRAME_SIZE (RFC 9113, section 4.2).
 #[inline]
 pub fn checked(head: FrameHeader) -> Result<FrameHeader, Violation> {
     if head.length > MAX_PAYLOAD {
@@ -94,9 +99,10 @@ pub fn unpadded(head: FrameHeader, payload: &[u8]) -> Result<&[u8], Violation> {
 /// Returns the stream ID with which `payload` starts.
 #[inline]
 pub fn stream_id(payload: &[u8]) -> Option<u32> {
-    number(payload.get(..4)?).map(|stream| stream & (u32::MAX >> 1))
+    number(payload.get(..4)?).map(|stream| stream & MAX_U31)
 }
 
+/// Reads a payload of exactly four bytes.
 #[inline]
 pub fn number(payload: &[u8]) -> Option<u32> {
     payload.try_into().ok().map(u32::from_be_bytes)
@@ -112,12 +118,15 @@ pub fn header_fragment(
     if !head.has(WITH_PRIORITY) {
         return Ok((fragment, None));
     }
+
+    // The priority is a stream ID and one byte of weight (RFC 9113, section 6.2).
     let parts = fragment
         .split_at_checked(5)
         .map(|(priority, rest)| (rest, stream_id(priority)));
     parts.ok_or(Violation::size("HEADERS frame too short for its priority"))
 }
 
+/// The reason in RST_STREAM and GOAWAY (RFC 9113, section 7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ErrorCode(pub u32);
 

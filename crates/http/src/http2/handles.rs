@@ -24,7 +24,7 @@ pub struct RequestStream {
     key: usize,
 }
 
-/// Dropping it before the response is complete resets the stream.
+/// The sending half of a stream. Dropping it before the response is complete resets the stream.
 pub struct ResponseStream {
     state: Rc<RefCell<Http2State>>,
     key: usize,
@@ -52,12 +52,16 @@ impl RequestStream {
         let Poll::Ready(Some(Err(reset))) = polled else {
             return polled;
         };
-        Poll::Ready(self.state.borrow_mut().stream(self.key).and_then(|stream| {
-            match stream.inbox.pop() {
-                Some(data) => Some(Ok(data)),
-                None => (!stream.received).then_some(Err(reset)),
-            }
-        }))
+
+        let mut state = self.state.borrow_mut();
+        let Some(stream) = state.stream(self.key) else {
+            return Poll::Ready(None);
+        };
+        Poll::Ready(match stream.inbox.pop() {
+            Some(data) => Some(Ok(data)),
+            None if stream.received => None,
+            None => Some(Err(reset)),
+        })
     }
 
     /// Must be called after the end of the data.
@@ -145,7 +149,7 @@ impl response_stream::ResponseStream for ResponseStream {
             .map_err(|_| Reset)
     }
 
-    /// Lags by one call.
+    /// Returns the last measurement and requests the next, so the value lags by one call.
     fn progress(&mut self) -> u64 {
         self.state.borrow_mut().progress(self.key)
     }

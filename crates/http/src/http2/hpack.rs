@@ -15,5 +15,12 @@ const TABLE_SIZE: usize = 4096;
 /// Size of a field in addition to its text, for the table and for SETTINGS_MAX_HEADER_LIST_SIZE.
 const OVERHEAD: usize = 32;
 
+// The high bits of a first byte select the representation (RFC 7541, section 6). The other bits
+// are the prefix of an integer.
+const INDEXED: u8 = 0x80;
+const LITERAL_WITH_INDEXING: u8 = 0x40;
+const TABLE_SIZE_UPDATE: u8 = 0x20;
+const LITERAL_NEVER_INDEXED: u8 = 0x10;
+const LITERAL_WITHOUT_INDEXING: u8 = 0;
 #[cfg(test)]
 mod tests;

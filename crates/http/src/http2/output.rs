@@ -20,8 +20,10 @@ const COMPACT: usize = 64 * 1024;
 /// Maximum number of slices per write.
 const PIECES: usize = 16;
 
+/// The frames that wait to be written to the socket.
 #[derive(Default)]
 pub struct Output {
+    /// All frames, except the payloads in `large`.
     text: Vec<u8>,
     /// Number of bytes in `text` that were sent.
     sent: usize,
@@ -45,46 +47,47 @@ impl Output {
     }
 
     pub fn frame(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
+        let head = FrameHeader {
+            length: payload.len(),
+            kind,
+            flags,
+            stream,
+        };
         let text = self.text();
-        text.extend_from_slice(
-            &FrameHeader {
-                length: payload.len(),
-                kind,
-                flags,
-                stream,
-            }
-            .to_bytes(),
-        );
+        text.extend_from_slice(&head.to_bytes());
         text.extend_from_slice(payload);
     }
 
     pub fn data(&mut self, flags: u8, stream: u32, data: Bytes) {
         if data.len() < LARGE {
-            return self.frame(frame::DATA, flags, stream, &data);
+            self.frame(frame::DATA, flags, stream, &data);
+            return;
         }
-        self.text().extend_from_slice(
-            &FrameHeader {
-                length: data.len(),
-                kind: frame::DATA,
-                flags,
-                stream,
-            }
-            .to_bytes(),
-        );
+
+        let head = FrameHeader {
+            length: data.len(),
+            kind: frame::DATA,
+            flags,
+            stream,
+        };
+        self.text().extend_from_slice(&head.to_bytes());
         self.large_length += data.len();
         self.large.push_back((self.text.len(), data));
     }
 
     /// Appends a HEADERS frame with the block that `encode` writes. Adds CONTINUATION frames if it is long.
     pub fn headers(&mut self, flags: u8, stream: u32, encode: impl FnOnce(&mut Vec<u8>)) {
+        // The block is encoded in place, and the frame header is filled in when its length is known.
         let text = self.text();
         let start = text.len();
         text.extend_from_slice(&[0; frame::HEAD]);
         encode(text);
         let length = text.len() - start - frame::HEAD;
         if length > frame::MAX_PAYLOAD {
-            return self.split_headers(flags, stream, start);
+            self.split_headers(flags, stream, start);
+            return;
         }
+
         let head = FrameHeader {
             length,
             kind: frame::HEADERS,
@@ -100,6 +103,7 @@ impl Output {
     fn split_headers(&mut self, flags: u8, stream: u32, start: usize) {
         let block = self.text.split_off(start + frame::HEAD);
         self.text.truncate(start);
+
         let mut pieces = block.chunks(frame::MAX_PAYLOAD).peekable();
         let mut kind = frame::HEADERS;
         let mut flags = flags;
@@ -110,7 +114,8 @@ impl Output {
                 0
             };
             self.frame(kind, flags | last, stream, piece);
-            (kind, flags) = (frame::CONTINUATION, 0);
+            kind = frame::CONTINUATION;
+            flags = 0;
         }
     }
 
@@ -135,6 +140,7 @@ impl Output {
             }
             self.advance(written);
         }
+
         self.text.clear();
         self.sent = 0;
         Poll::Ready(Ok(()))
@@ -144,6 +150,7 @@ impl Output {
     fn pieces<'a>(&'a self, pieces: &mut [IoSlice<'a>; PIECES]) -> usize {
         let mut place = self.sent;
         let mut count = 0;
+        // Text and large payloads alternate. An empty payload at the end adds the last text.
         let large = self.large.iter().map(|(at, data)| (*at, &**data));
         for (at, data) in large.chain([(self.text.len(), &[][..])]) {
             for piece in [self.text.get(place..at).unwrap_or_default(), data] {
@@ -159,33 +166,36 @@ impl Output {
         count
     }
 
-    fn advance(&mut self, mut written: usize) {
-        self.skip(&mut written);
+    fn advance(&mut self, written: usize) {
+        self.skip(written);
         // Otherwise the buffer would grow if the client never reads everything.
         if self.sent >= COMPACT {
             self.text.drain(..self.sent);
-            self.large.iter_mut().for_each(|(at, _)| *at -= self.sent);
+            for (at, _) in &mut self.large {
+                *at -= self.sent;
+            }
             self.sent = 0;
         }
     }
 
-    fn skip(&mut self, written: &mut usize) {
-        while *written > 0 {
+    /// Marks bytes as sent, in the order of [`Self::pieces`].
+    fn skip(&mut self, mut written: usize) {
+        while written > 0 {
             match self.large.front_mut() {
                 Some((at, data)) if *at == self.sent => {
-                    let step = data.len().min(*written);
+                    let step = data.len().min(written);
                     data.advance(step);
                     self.large_length -= step;
-                    *written -= step;
+                    written -= step;
                     if data.is_empty() {
                         self.large.pop_front();
                     }
                 }
                 next => {
                     let end = next.map_or(self.text.len(), |(at, _)| *at);
-                    let step = (end - self.sent).min(*written);
+                    let step = (end - self.sent).min(written);
                     self.sent += step;
-                    *written -= step;
+                    written -= step;
                     if step == 0 {
                         // Impossible: more was written than available.
                         return;

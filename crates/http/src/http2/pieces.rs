@@ -5,6 +5,7 @@ use std::mem;
 
 use bytes::{Bytes, BytesMut};
 
+/// A queue of bytes that keeps large pieces as they are, and joins small ones.
 #[derive(Clone, Default)]
 pub struct Pieces {
     large: VecDeque<Bytes>,
@@ -19,7 +20,7 @@ impl Pieces {
     /// Smaller frames are copied into a common buffer, to avoid a separate allocation for each.
     const SEPARATE: usize = 4 << 10;
 
-    /// In bytes.
+    /// The number of bytes in the queue.
     pub fn len(&self) -> usize {
         self.length
     }
@@ -41,7 +42,7 @@ impl Pieces {
         }
     }
 
-    /// For the payload of a frame in a read buffer that cannot be shared.
+    /// Adds the payload of a frame from a read buffer that cannot be shared.
     pub fn push_frame(&mut self, data: &[u8]) {
         if data.len() < Self::SEPARATE {
             self.copy(data)

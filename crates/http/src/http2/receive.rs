@@ -23,7 +23,8 @@ pub struct Receiver {
     partial: Vec<u8>,
     /// The client has sent its preface and SETTINGS.
     started: bool,
-    greeted: bool,
+    /// The client has sent the fixed text of the preface.
+    has_preface: bool,
     /// Header block that continues in CONTINUATION frames.
     block: Option<Block>,
     /// Number of complete header blocks.
@@ -38,7 +39,7 @@ pub struct Receiver {
     pub refusing: bool,
     /// The client has replied to the PING after the first GOAWAY.
     pub shutdown_acknowledged: bool,
-    /// For streams that are not open yet.
+    /// Priorities of streams that are not open yet.
     priorities: Updates,
 }
 
@@ -48,6 +49,7 @@ struct Block {
     fragments: Vec<u8>,
 }
 
+/// A stream that a header block has opened.
 pub struct Opened {
     pub key: usize,
     pub head: Result<RequestHead, HeadFault>,
@@ -90,7 +92,8 @@ impl Receiver {
         state: &mut Http2State,
     ) -> Result<Option<Opened>, Violation> {
         while !input.is_empty() {
-            let whole = if self.greeted && self.partial.is_empty() {
+            // Most frames are complete in the input, and need no copy.
+            let whole = if self.has_preface && self.partial.is_empty() {
                 frame::split(input)?
             } else {
                 None
@@ -102,6 +105,7 @@ impl Receiver {
                 }
                 None => self.read_partial(input, state)?,
             };
+
             state.check_errors()?;
             if opened.is_some() {
                 return Ok(opened);
@@ -116,16 +120,17 @@ impl Receiver {
         input: &mut &[u8],
         state: &mut Http2State,
     ) -> Result<Option<Opened>, Violation> {
-        if !self.greeted {
-            self.greeted = self.fill(input, PREFACE.len());
+        if !self.has_preface {
+            self.has_preface = self.fill(input, PREFACE.len());
             if !PREFACE.starts_with(&self.partial) {
                 return Err(Violation::protocol("invalid connection preface"));
             }
-            if self.greeted {
+            if self.has_preface {
                 self.partial = Vec::new();
             }
             return Ok(None);
         }
+
         if !self.fill(input, HEAD) {
             return Ok(None);
         }
@@ -157,7 +162,7 @@ impl Receiver {
         state: &mut Http2State,
     ) -> Result<Option<Opened>, Violation> {
         if !self.started {
-            // RFC 9113, section 3.4.
+            // SETTINGS is part of the preface (RFC 9113, section 3.4).
             if head.kind != frame::SETTINGS || head.has(frame::ACK) {
                 return Err(Violation::protocol("the first frame must be SETTINGS"));
             }
@@ -165,11 +170,15 @@ impl Receiver {
             settings::apply(head, payload, state)?;
             return Ok(None);
         }
+
         let in_block = self.block.is_some();
         self.ends_with_block = matches!(head.kind, frame::HEADERS | frame::CONTINUATION);
+        // Nothing may interrupt a header block (RFC 9113, section 4.3).
         if in_block && head.kind != frame::CONTINUATION {
             return Err(Violation::protocol("expected a CONTINUATION frame"));
         }
+
+        // Frames that carry a request earn budget. All others spend it.
         match head.kind {
             frame::HEADERS => {
                 state.budget.add_request();
@@ -182,6 +191,7 @@ impl Receiver {
             }
             _ => state.budget.charge()?,
         }
+
         match head.kind {
             frame::DATA => self.data(head, payload, state)?,
             frame::PRIORITY => check_priority(head, payload, state)?,
@@ -195,6 +205,7 @@ impl Receiver {
             }
             frame::WINDOW_UPDATE => self.window_update(head, payload, state)?,
             frame::CONTINUATION => return self.continuation(head, payload, state),
+            // GOAWAY only limits pushes, and unknown types are ignored (RFC 9113, section 5.5).
             _ => {}
         }
         Ok(None)
@@ -209,6 +220,7 @@ impl Receiver {
         if head.stream.is_multiple_of(2) {
             return Err(Violation::protocol("invalid stream ID: must be odd"));
         }
+
         let (fragment, depends_on) = frame::header_fragment(head, payload)?;
         let ends_stream = head.has(frame::END_STREAM);
         let opened = if head.has(frame::END_HEADERS) {
@@ -221,6 +233,8 @@ impl Receiver {
             });
             None
         };
+
+        // A stream cannot depend on itself (RFC 7540, section 5.3.1).
         if depends_on == Some(head.stream) {
             state.reset_for_error(head.stream, ErrorCode::PROTOCOL_ERROR);
         }
@@ -240,17 +254,20 @@ impl Receiver {
         else {
             return Err(Violation::protocol("CONTINUATION without a header block"));
         };
+
         block.fragments.extend_from_slice(payload);
         state.open_block = if head.has(frame::END_HEADERS) {
             0
         } else {
             block.fragments.len()
         };
+
         // The encoded block is smaller than the size of its fields, unless a client uses Huffman coding for
         // unsuitable text.
         if block.fragments.len() > 2 * self.config.header_bytes as usize + MAX_PAYLOAD {
             return Err(Violation::flood("header block too large"));
         }
+
         if head.has(frame::END_HEADERS) {
             return self.finish_block(block.stream, block.ends_stream, &block.fragments, state);
         }
@@ -267,6 +284,7 @@ impl Receiver {
         state: &mut Http2State,
     ) -> Result<Option<Opened>, Violation> {
         self.blocks += 1;
+        // IDs only grow, so any other one belongs to an earlier stream (RFC 9113, section 5.1.1).
         let kind = if id > self.newest {
             Kind::Request
         } else {
@@ -279,6 +297,9 @@ impl Receiver {
             trailers(id, ends_stream, fields, state)?;
             return Ok(None);
         }
+
+        // REFUSED_STREAM lets the client send the request again (RFC 9113, section 8.7). Only a stream
+        // above the limit counts as its error.
         self.newest = id;
         self.requests += 1;
         if self.refusing {
@@ -289,23 +310,22 @@ impl Receiver {
             state.reset_for_error(id, ErrorCode::REFUSED_STREAM);
             return Ok(None);
         }
+
         let size = self.config.header_bytes as usize - fields.room();
         let mut head = fields.request();
         let length = head.as_ref().ok().and_then(|head| head.length);
+        // The stream ends without the content that it announces (RFC 9113, section 8.1.1).
         if ends_stream && length.is_some_and(|length| length > 0) {
             head = Err(HeadFault::Malformed);
         }
+
+        // An earlier PRIORITY_UPDATE replaces the `priority` field (RFC 9218, section 7).
         let requested = head.as_ref().map(|head| head.priority).unwrap_or_default();
-        let key = state.open(
-            id,
-            length,
-            ends_stream,
-            self.priorities.take(id.into()).unwrap_or(requested),
-        );
-        state
-            .stream(key)
-            .into_iter()
-            .for_each(|stream| stream.request_bytes = size);
+        let priority = self.priorities.take(id.into()).unwrap_or(requested);
+        let key = state.open(id, length, ends_stream, priority);
+        if let Some(stream) = state.stream(key) {
+            stream.request_bytes = size;
+        }
         Ok(Some(Opened {
             key,
             head,
@@ -313,6 +333,8 @@ impl Receiver {
         }))
     }
 
+    /// Passes DATA to its stream. A frame counts for the window of the connection even if it is
+    /// dropped, and that window must then be returned here (RFC 9113, section 6.9).
     fn data(
         &mut self,
         head: FrameHeader,
@@ -326,6 +348,7 @@ impl Receiver {
                 "flow-control window exceeded",
             ));
         }
+
         let data = unpadded(head, payload)?;
         let Some((key, stream)) = state
             .find(head.stream)
@@ -335,43 +358,45 @@ impl Receiver {
             late_data(head.stream, state);
             return Ok(());
         };
-        let length = data.len() as u64;
+
         let last = head.has(frame::END_STREAM);
-        let left = stream.left.map(|left| left.checked_sub(length));
-        if left == Some(None) || last && left.flatten().is_some_and(|left| left > 0) {
+        if !stream.count_content(data.len() as u64, last) {
             state.release_connection(payload.len());
             state.reset_for_error(head.stream, ErrorCode::PROTOCOL_ERROR);
             return Ok(());
         }
-        stream.left = left.flatten();
+
         if !stream.receive_window.receive(payload.len()) {
             state.reset_for_error(head.stream, ErrorCode::FLOW_CONTROL_ERROR);
             return Ok(());
         }
+
         match &mut stream.discard {
             None => {
                 stream.inbox.push_frame(data);
                 stream.wake();
+                // Only the padding is released now. The reader releases the data.
                 state.release(key, payload.len() - data.len());
             }
-            Some(limit) => match limit.checked_sub(payload.len()) {
-                Some(rest) => {
-                    *limit = rest;
-                    state.release(key, payload.len());
-                }
-                None => {
-                    stream.receive_window.withhold(payload.len());
-                    state.release_connection(payload.len());
-                }
-            },
+            // The body is no longer read. The client may finish a short one.
+            Some(limit) if payload.len() <= *limit => {
+                *limit -= payload.len();
+                state.release(key, payload.len());
+            }
+            // A longer one gets no more credit, which stops it.
+            Some(_) => {
+                stream.receive_window.withhold(payload.len());
+                state.release_connection(payload.len());
+            }
         }
+
         if last {
             state.end_received(key);
         }
         Ok(())
     }
 
-    /// Frames for a stream that was never opened are connection errors.
+    /// Frames for a stream that was never opened are connection errors (RFC 9113, section 5.1).
     fn check_known(&self, id: u32) -> Result<(), Violation> {
         if id == 0 || id > self.newest || id.is_multiple_of(2) {
             return Err(Violation::protocol("frame for an idle stream"));
@@ -408,6 +433,7 @@ impl Receiver {
                 "PRIORITY_UPDATE for a stream that is no request",
             ));
         }
+
         let priority = priority::parse(payload.get(4..).unwrap_or_default(), priority::EMPTY);
         if id > self.newest {
             self.priorities.insert(id.into(), priority);
@@ -429,6 +455,7 @@ impl Receiver {
         if payload.len() != 8 {
             return Err(Violation::size("invalid length of PING"));
         }
+
         if !head.has(frame::ACK) {
             state.output.frame(frame::PING, frame::ACK, 0, payload);
         } else if payload == SHUTDOWN_PING {
@@ -437,6 +464,8 @@ impl Receiver {
         Ok(())
     }
 
+    /// An increment of 0 or an overflow is an error of the connection or the stream whose window it is
+    /// (RFC 9113, section 6.9).
     fn window_update(
         &self,
         head: FrameHeader,
@@ -444,7 +473,7 @@ impl Receiver {
         state: &mut Http2State,
     ) -> Result<(), Violation> {
         let growth = number(payload).ok_or(Violation::size("invalid length of WINDOW_UPDATE"))?;
-        let growth = growth & (u32::MAX >> 1);
+        let growth = growth & frame::MAX_U31;
         if head.stream == 0 {
             if growth == 0 {
                 return Err(Violation::protocol("WINDOW_UPDATE with increment 0"));
@@ -453,6 +482,7 @@ impl Receiver {
             state.delivery.add_credit(growth);
             return Ok(());
         }
+
         self.check_known(head.stream)?;
         if growth == 0 {
             state.reset_for_error(head.stream, ErrorCode::PROTOCOL_ERROR);
@@ -482,7 +512,8 @@ fn check_priority(
     Ok(())
 }
 
-/// Handles DATA for a closed stream.
+/// Handles DATA for a closed stream. After our reset, frames in transit are no error (RFC 9113,
+/// section 5.1).
 fn late_data(id: u32, state: &mut Http2State) {
     if !state.is_recently_reset(id) {
         state.reset_for_error(id, ErrorCode::STREAM_CLOSED);
@@ -506,6 +537,8 @@ fn trailers(
             "header block for a closed stream",
         ));
     };
+
+    // Trailers must end the stream, after all of its content (RFC 9113, section 8.1).
     match fields.trailers() {
         Ok(trailers) if ends_stream && stream.left.is_none_or(|left| left == 0) => {
             stream.trailers = Some(trailers);

@@ -13,6 +13,7 @@ use super::priority;
 const LINES: usize = 28;
 const VALUE_BYTES: usize = 840;
 
+/// The validated head of a request over HTTP/2 or HTTP/3.
 #[derive(Debug)]
 pub struct RequestHead {
     pub method: Method,
@@ -22,7 +23,7 @@ pub struct RequestHead {
     pub headers: Fields,
     /// Host field in addition to `:authority`. It must contain the same host.
     pub second_host: Option<HeaderValue>,
-    /// From Content-Length.
+    /// The value of Content-Length.
     pub length: Option<u64>,
     pub priority: Priority,
     /// Whitespace was removed around a value, which makes the request malformed (RFC 9113, section 8.2.1).
@@ -46,6 +47,7 @@ pub enum HeadFault {
     TooLarge,
 }
 
+/// Builds a request head or trailers from decoded fields, and remembers a fault among them.
 pub struct FieldCollector {
     kind: Kind,
     method: Option<Method>,
@@ -65,6 +67,7 @@ pub struct FieldCollector {
     fault: Option<HeadFault>,
 }
 
+/// What a header block from a client contains.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     Request,
@@ -121,6 +124,8 @@ impl FieldCollector {
             self.was_padded = true;
             return self.header(name, value);
         }
+
+        // Pseudo-header fields come first, once each, and never in trailers (RFC 9113, section 8.3).
         if self.kind == Kind::Trailers || self.regular {
             return None;
         }
@@ -149,13 +154,13 @@ impl FieldCollector {
             }
             self.length = Some(parse_length(value.as_bytes())?);
         }
+
+        // `:authority` has taken the place of Host. The caller compares the two.
         if name == HOST && self.authority {
-            return self
-                .second_host
-                .replace(value.clone())
-                .is_none()
-                .then_some(());
+            let is_first = self.second_host.replace(value.clone()).is_none();
+            return is_first.then_some(());
         }
+
         if name.as_str() == "priority" {
             self.priority = Some(priority::parse(
                 value.as_bytes(),
@@ -167,8 +172,10 @@ impl FieldCollector {
     }
 
     pub fn trailers(self) -> Result<HeaderMap, HeadFault> {
-        self.fault
-            .map_or_else(|| self.headers.to_map().ok_or(HeadFault::TooLarge), Err)
+        if let Some(fault) = self.fault {
+            return Err(fault);
+        }
+        self.headers.to_map().ok_or(HeadFault::TooLarge)
     }
 
     #[inline]
@@ -177,7 +184,9 @@ impl FieldCollector {
             return Err(fault);
         }
         let method = self.method.ok_or(HeadFault::Malformed)?;
-        // RFC 9113, sections 8.3.1 and 8.5; RFC 8441, section 4.
+
+        // Extended CONNECT, CONNECT and other methods each require their own pseudo-header fields (RFC
+        // 8441, section 4; RFC 9113, sections 8.5 and 8.3.1).
         let is_complete = match method {
             _ if self.protocol => {
                 // The DATA of a tunnel is not content (RFC 9110, section 9.3.6).
@@ -190,6 +199,7 @@ impl FieldCollector {
         if !is_complete {
             return Err(HeadFault::Malformed);
         }
+
         Ok(RequestHead {
             method,
             path: self.path.unwrap_or_default(),
@@ -204,10 +214,8 @@ impl FieldCollector {
 
 /// Accepts up to 18 decimal digits.
 pub fn parse_length(value: &[u8]) -> Option<u64> {
-    let digits = !value.is_empty() && value.len() <= 18 && value.iter().all(u8::is_ascii_digit);
-    std::str::from_utf8(value)
-        .ok()
-        .filter(|_| digits)?
-        .parse()
-        .ok()
+    if value.is_empty() || value.len() > 18 || !value.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    std::str::from_utf8(value).ok()?.parse().ok()
 }

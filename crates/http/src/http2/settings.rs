@@ -39,9 +39,11 @@ pub fn announce(config: &Config, state: &mut Http2State) {
 /// Applies and acknowledges the settings of the client.
 pub fn apply(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
     let Some(settings) = read(head, payload)? else {
+        // The acknowledgement of our SETTINGS gives the round-trip time.
         state.path.answered();
         return Ok(());
     };
+
     for setting in settings {
         match setting? {
             (HEADER_TABLE_SIZE, size) => state.encoder.set_limit(size),
@@ -66,33 +68,41 @@ pub fn write(
         payload.extend(value.to_be_bytes());
     }
     output.frame(frame::SETTINGS, 0, 0, &payload);
+
+    // No setting changes the window of the connection (RFC 9113, section 6.9.2).
     if let Some(growth @ 1..) = connection_window.checked_sub(DEFAULT_WINDOW) {
         output.frame(frame::WINDOW_UPDATE, 0, 0, &growth.to_be_bytes());
     }
 }
 
-/// `None` for an acknowledgement.
+/// Returns the settings in a frame, or `None` for an acknowledgement.
 pub fn read(
     head: FrameHeader,
     payload: &[u8],
 ) -> Result<Option<impl Iterator<Item = Result<Setting, Violation>>>, Violation> {
+    if head.stream != 0 {
+        return Err(Violation::protocol("SETTINGS with a stream ID"));
+    }
+    if head.has(frame::ACK) {
+        return match payload {
+            [] => Ok(None),
+            _ => Err(Violation::size("SETTINGS acknowledgement with a payload")),
+        };
+    }
+
     match payload.as_chunks::<6>() {
-        _ if head.stream != 0 => Err(Violation::protocol("SETTINGS with a stream ID")),
-        ([], []) if head.has(frame::ACK) => Ok(None),
-        _ if head.has(frame::ACK) => {
-            Err(Violation::size("SETTINGS acknowledgement with a payload"))
-        }
         (settings, []) => Ok(Some(settings.iter().map(checked))),
         _ => Err(Violation::size("invalid length of SETTINGS")),
     }
 }
 
+/// Parses one setting, and checks its range (RFC 9113, section 6.5.2).
 fn checked([a, b, value @ ..]: &[u8; 6]) -> Result<Setting, Violation> {
     match (u16::from_be_bytes([*a, *b]), u32::from_be_bytes(*value)) {
         (ENABLE_PUSH | ENABLE_CONNECT_PROTOCOL | NO_RFC7540_PRIORITIES, 2..) => Err(
             Violation::protocol("a setting that is a switch must be 0 or 1"),
         ),
-        (INITIAL_WINDOW_SIZE, size) if size > u32::MAX >> 1 => Err(Violation::new(
+        (INITIAL_WINDOW_SIZE, size) if size > frame::MAX_U31 => Err(Violation::new(
             ErrorCode::FLOW_CONTROL_ERROR,
             "SETTINGS_INITIAL_WINDOW_SIZE is too large",
         )),

@@ -29,10 +29,11 @@ use super::stream::{Stream, watch};
 
 /// Maximum number of streams per connection that the server refuses or resets because of client errors
 /// (CVE-2025-8671).
-const ERRORS: u32 = 1000;
+const MAX_ERRORS: u32 = 1000;
 /// Number of reset streams whose late frames are ignored.
 const RECENT_RESETS: usize = 256;
 
+/// The streams, windows and pending output of a connection. Handles name their stream by its key.
 pub struct Http2State {
     pub output: Output,
     pub budget: Budget,
@@ -186,7 +187,9 @@ impl Http2State {
 
     pub fn abort_all(&mut self, code: ErrorCode) {
         let keys: Vec<usize> = self.order.iter().map(|(_, key)| *key).collect();
-        keys.into_iter().for_each(|key| self.abort(key, code));
+        for key in keys {
+            self.abort(key, code);
+        }
     }
 
     /// Sends RST_STREAM.
@@ -211,13 +214,13 @@ impl Http2State {
 
     /// Fails after too many client errors.
     pub fn check_errors(&self) -> Result<(), Violation> {
-        if self.errors > ERRORS {
+        if self.errors > MAX_ERRORS {
             return Err(Violation::flood("too many streams with errors"));
         }
         Ok(())
     }
 
-    /// Sets the initial window of streams that the client allows.
+    /// Applies the client's initial window, also to open streams (RFC 9113, section 6.9.2).
     pub fn change_window(&mut self, window: u32) -> Result<(), Violation> {
         let change = self.send_window.set_initial(window);
         for (_, stream) in &mut self.streams {
@@ -307,10 +310,8 @@ impl Http2State {
 
     /// Resets a stream with a malformed request after its response.
     pub fn reject(&mut self, key: usize) {
-        if let Some(stream) = self
-            .streams
-            .get(key)
-            .filter(|stream| stream.reset.is_none())
+        if let Some(stream) = self.streams.get(key)
+            && stream.reset.is_none()
         {
             self.reset_for_error(stream.id, ErrorCode::PROTOCOL_ERROR);
         }
@@ -350,13 +351,19 @@ impl Http2State {
         if let Some(stream) = self.streams.get_mut(key) {
             stream.request_bytes = stream.request_bytes.saturating_add(length);
             let is_read = stream.takes_data() && stream.discard.is_none();
-            if let Some(round_trip) = self.path.distance().filter(|_| is_read) {
+
+            // A distant client needs a window that covers its round trip.
+            if is_read && let Some(round_trip) = self.path.distance() {
                 let growth = stream.growth.get_or_insert_default();
                 self.receive_window
                     .resize(stream.receive_window.follow(growth, length, round_trip));
             }
+
             let update = stream.receive_window.release(length);
-            if let Some(mut update) = update.filter(|_| stream.takes_data()) {
+            if let Some(mut update) = update
+                && stream.takes_data()
+            {
+                // A stream whose data is read borrows more window, unless memory is scarce.
                 if is_read && !buffers::are_small() {
                     update += stream
                         .receive_window
@@ -368,10 +375,11 @@ impl Http2State {
                 self.wake();
             }
         }
+
         self.release_connection(length);
     }
 
-    /// The same for data of closed streams.
+    /// Returns `length` bytes of the window of the connection only.
     pub fn release_connection(&mut self, length: usize) {
         if let Some(update) = self.receive_window.release(length) {
             self.output
@@ -403,7 +411,9 @@ impl Http2State {
         if stream.handles > 0 {
             return;
         }
+
         if !stream.is_closed() {
+            // After a complete response, NO_ERROR only stops the upload (RFC 9113, section 8.1).
             let code = if stream.sent {
                 ErrorCode::NO_ERROR
             } else {
@@ -413,6 +423,7 @@ impl Http2State {
             self.abort(key, code);
             self.write_reset(id, code);
         }
+
         let stream = self.streams.remove(key);
         self.scheduler.remove(key);
         self.windows.spare += stream.receive_window.borrowed();

@@ -11,7 +11,7 @@ use super::flow::{ReceiveWindow, SendWindow};
 use super::frame::ErrorCode;
 use super::pieces::Pieces;
 
-/// Has up to two handles, which the same task polls.
+/// One stream of a client. It has up to two handles, which the same task polls.
 pub struct Stream {
     pub id: u32,
     /// Received DATA that was not read yet.
@@ -22,7 +22,7 @@ pub struct Stream {
     /// Size of the header fields, and of the data that was read.
     pub request_bytes: usize,
     pub receive_window: ReceiveWindow,
-    /// The part of it that the distance of the client needs.
+    /// The part of the receive window that was added because the client is far away.
     pub growth: Option<Box<Growth>>,
     pub send_window: SendWindow,
     /// The client (`received`) or the server (`sent`) has ended the stream.
@@ -32,6 +32,7 @@ pub struct Stream {
     /// Bytes that may still be discarded, if the request body is no longer read.
     pub discard: Option<usize>,
     pub handles: u8,
+    /// Its priority and its position among the streams that send.
     pub place: Place,
     /// Waits for its turn to send DATA.
     pub waits: bool,
@@ -82,6 +83,20 @@ impl Stream {
         OPEN + self.inbox.len() + self.request_bytes.min(BLOCKED) + response
     }
 
+    /// Counts received content. Returns `false` if it contradicts Content-Length, which makes the
+    /// request malformed (RFC 9113, section 8.1.1).
+    #[inline]
+    pub fn count_content(&mut self, length: u64, is_last: bool) -> bool {
+        let Some(left) = &mut self.left else {
+            return true;
+        };
+        if length > *left || is_last && length < *left {
+            return false;
+        }
+        *left -= length;
+        true
+    }
+
     pub fn wake(&self) {
         if let Some(task) = &self.task {
             task.wake_by_ref();
@@ -104,6 +119,7 @@ impl Stream {
     }
 }
 
+/// Stores the waker of `cx` in `task`, without a clone if it is already there.
 pub fn watch(task: &mut Option<Waker>, cx: &Context<'_>) {
     match task {
         Some(task) => task.clone_from(cx.waker()),

@@ -17,10 +17,13 @@ use crate::http2::priority::Updates;
 
 const MAX_FIELD_SECTION_SIZE: u64 = 6;
 const ENABLE_CONNECT_PROTOCOL: u64 = 8;
-const MAX_REQUEST_ID: u64 = (1 << 62) - 4;
+/// The distance between the IDs of a client's bidirectional streams (RFC 9000, section 2.1).
+const REQUEST_ID_STEP: u64 = 4;
+const MAX_REQUEST_ID: u64 = (1 << 62) - REQUEST_ID_STEP;
 const CONTROL_STOPPED: Violation =
     ErrorCode::ClosedCriticalStream.because("the control stream was stopped");
 
+/// Why a connection has ended.
 #[derive(Debug, thiserror::Error)]
 pub enum End {
     #[error(transparent)]
@@ -30,18 +33,18 @@ pub enum End {
     Violation(#[from] Violation),
 }
 
-/// Dropping it closes the connection.
+/// The server side of a connection. Dropping it closes the connection.
 pub struct Http3Connection {
     pub quic: quic::QuicConnection,
     quota: Rc<Quota>,
     /// `None` if the client allows no unidirectional stream.
     control: Option<SendStream>,
-    /// For the control stream.
+    /// Bytes that the control stream has not taken yet.
     unsent: Bytes,
     client_streams: Vec<(RecvStream, UniReader)>,
     client_stream_types: Seen,
     next_request_id: u64,
-    /// For requests that were not accepted yet.
+    /// Priorities of requests that were not accepted yet.
     priorities: Updates,
     /// Number of requests since the final GOAWAY.
     rejected: Option<u64>,
@@ -67,6 +70,8 @@ impl Http3Connection {
             priorities: Updates::default(),
             rejected: None,
         };
+
+        // SETTINGS must be the first frame of the control stream (RFC 9114, section 6.2.1).
         let settings = [
             MAX_FIELD_SECTION_SIZE,
             header_bytes as u64,
@@ -88,11 +93,13 @@ impl Http3Connection {
         if self.quic.take_uni_event() {
             self.read_client_streams(cx)?;
         }
+
         while let Some((stream, response)) = self.quic.accept_bi() {
-            self.next_request_id = response.id() + 4;
+            self.next_request_id = response.id() + REQUEST_ID_STEP;
             if let Some(priority) = self.priorities.take(response.id()) {
                 self.quic.set_priority(response.id(), priority);
             }
+
             let mut request = IncomingRequest::new(stream, response, self.quota.clone());
             match &mut self.rejected {
                 None => serve(request),
@@ -106,14 +113,18 @@ impl Http3Connection {
         Ok(())
     }
 
+    /// Accepts and reads the unidirectional streams of the client.
     fn read_client_streams(&mut self, cx: &Context<'_>) -> Result<(), Violation> {
+        // A control stream must stay open as long as the connection (RFC 9114, section 6.2.1).
         if self.control.as_ref().is_some_and(SendStream::is_stopped) {
             return Err(CONTROL_STOPPED);
         }
+
         while let Some(stream) = self.quic.accept_uni() {
             self.quota.charge(0)?;
             self.client_streams.push((stream, UniReader::default()));
         }
+
         let mut index = 0;
         while let Some((stream, reader)) = self.client_streams.get_mut(index) {
             match stream.poll_read(cx) {
@@ -122,10 +133,13 @@ impl Http3Connection {
                     reader.read(input, &mut self.client_stream_types, &self.quota)?
                 }
                 Poll::Ready(Ok(None) | Err(_)) => {
-                    self.client_streams.swap_remove(index).1.finish()?
+                    let (_, reader) = self.client_streams.swap_remove(index);
+                    reader.finish()?;
                 }
             }
         }
+
+        // An update can overtake the request that it refers to (RFC 9218, section 7).
         for (stream, priority) in self.quota.priority_updates.take() {
             if stream < self.next_request_id {
                 self.quic.set_priority(stream, priority);
@@ -153,9 +167,9 @@ impl Http3Connection {
     fn send_frame(&mut self, kind: u64, integers: &[u64]) {
         let mut unsent = self.unsent.to_vec();
         frame::write(kind, &mut unsent, |payload| {
-            integers
-                .iter()
-                .for_each(|integer| frame::write_integer(*integer, payload));
+            for integer in integers {
+                frame::write_integer(*integer, payload);
+            }
         });
         self.unsent = unsent.into();
     }

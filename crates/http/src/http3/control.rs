@@ -37,6 +37,7 @@ impl Seen {
     }
 }
 
+/// Validates one unidirectional stream, according to the type with which it starts.
 pub enum UniReader {
     /// The stream type is incomplete.
     Untyped(IntegerReader),
@@ -71,26 +72,11 @@ impl UniReader {
                 self.read(input, types, quota)
             }
             Self::Control(control) => control.read(input, quota),
-            Self::Encoder => {
-                input.iter().try_for_each(|byte| match *byte {
-                    SET_CAPACITY_0 => quota.charge(1),
-                    _ => Err(ErrorCode::EncoderStreamError
-                        .because("the capacity of the dynamic table is 0")),
-                })
+            Self::Encoder => read_encoder_instructions(&input, quota),
+            Self::Decoder { is_inside_integer } => {
+                read_decoder_instructions(&input, is_inside_integer, quota)
             }
-            // Only Stream Cancellation is valid (RFC 9204, section 4.4).
-            Self::Decoder { is_inside_integer } => input.iter().try_for_each(|byte| {
-                *is_inside_integer = match (*is_inside_integer, *byte) {
-                    (true, _) => byte & 0x80 != 0,
-                    (false, 0x40..=0x7f) => *byte == 0x7f,
-                    _ => {
-                        return Err(
-                            ErrorCode::DecoderStreamError.because("the dynamic table is not used")
-                        );
-                    }
-                };
-                quota.charge(1)
-            }),
+            // Streams of unknown types are discarded (RFC 9114, section 6.2).
             Self::Unknown => quota.charge(input.len()),
         }
     }
@@ -124,6 +110,37 @@ impl UniReader {
     }
 }
 
+fn read_encoder_instructions(input: &[u8], quota: &Quota) -> Result<(), Violation> {
+    for &byte in input {
+        if byte != SET_CAPACITY_0 {
+            return Err(
+                ErrorCode::EncoderStreamError.because("the capacity of the dynamic table is 0")
+            );
+        }
+        quota.charge(1)?;
+    }
+    Ok(())
+}
+
+/// Skips Stream Cancellations, the only valid instruction here (RFC 9204, section 4.4.2).
+fn read_decoder_instructions(
+    input: &[u8],
+    is_inside_integer: &mut bool,
+    quota: &Quota,
+) -> Result<(), Violation> {
+    for &byte in input {
+        *is_inside_integer = match (*is_inside_integer, byte) {
+            (true, _) => byte & 0x80 != 0,
+            // The bits 01 precede a stream ID, which continues if its first six bits are all set.
+            (false, 0x40..=0x7f) => byte == 0x7f,
+            _ => return Err(ErrorCode::DecoderStreamError.because("the dynamic table is not used")),
+        };
+        quota.charge(1)?;
+    }
+    Ok(())
+}
+
+/// Validates the frames of the client's control stream (RFC 9114, section 6.2.1).
 #[derive(Default)]
 pub struct ControlReader {
     frames: FrameReader,
@@ -177,6 +194,7 @@ impl ControlReader {
         }
     }
 
+    /// Reads the integers of a frame: pairs of identifier and value for SETTINGS, otherwise one ID.
     fn payload(&mut self, kind: u64, mut bytes: Bytes, is_last: bool) -> Result<(), Violation> {
         while let Some(value) = self.integer.read(&mut bytes) {
             match kind {
@@ -186,6 +204,7 @@ impl ControlReader {
             }
             self.integers += 1;
         }
+
         let is_complete = if kind == SETTINGS {
             self.integers.is_multiple_of(2)
         } else {
@@ -210,15 +229,18 @@ impl ControlReader {
         if !is_last {
             return Ok(());
         }
+
         let mut payload = Bytes::from(mem::take(&mut self.update));
         let stream = IntegerReader::default().read(&mut payload);
         let stream =
             stream.ok_or(ErrorCode::FrameError.because("PRIORITY_UPDATE without a stream ID"))?;
+        // Requests have the IDs 0, 4, 8 and so on (RFC 9000, section 2.1).
         if !stream.is_multiple_of(4) {
             return Err(
                 ErrorCode::IdError.because("PRIORITY_UPDATE for a stream that is no request")
             );
         }
+
         quota
             .priority_updates
             .borrow_mut()
@@ -227,12 +249,14 @@ impl ControlReader {
     }
 
     fn setting(&mut self, id: u64) -> Result<(), Violation> {
+        // The identifiers that only HTTP/2 uses are reserved (RFC 9114, section 7.2.4.1).
         if matches!(id, 0 | 2..=5) || self.settings.is_repeated(id) {
             return Err(ErrorCode::SettingsError.because("reserved or repeated setting"));
         }
         Ok(())
     }
 
+    /// The ID of GOAWAY must not rise, nor that of MAX_PUSH_ID fall (RFC 9114, sections 5.2 and 7.2.7).
     fn push_id(&mut self, kind: u64, id: u64) -> Result<(), Violation> {
         let is_valid = match kind {
             GOAWAY => self.goaway.replace(id).is_none_or(|before| id <= before),

@@ -1,5 +1,6 @@
 //! Error codes (RFC 9114, section 8.1, and RFC 9204, section 6).
 
+/// The reason with which a stream is reset or a connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorCode {
     NoError = 0x100,

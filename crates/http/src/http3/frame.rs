@@ -21,6 +21,7 @@ pub fn is_known(kind: u64) -> bool {
     )
 }
 
+/// Reads a variable-length integer that can be split between inputs.
 #[derive(Default)]
 pub struct IntegerReader {
     value: u64,
@@ -34,6 +35,7 @@ impl IntegerReader {
         loop {
             let byte = input.try_get_u8().ok()?;
             *self = match self.missing {
+                // The two high bits of the first byte give the length: 1, 2, 4 or 8 bytes.
                 0 => Self {
                     value: u64::from(byte & 0x3f),
                     missing: (1 << (byte >> 6)) - 1,
@@ -67,6 +69,7 @@ pub enum Piece {
     },
 }
 
+/// Splits the bytes of a stream into the pieces of its frames.
 #[derive(Default)]
 pub struct FrameReader {
     integer: IntegerReader,
@@ -78,7 +81,10 @@ pub struct FrameReader {
 impl FrameReader {
     /// Returns `None` at the end of `input`.
     pub fn read(&mut self, input: &mut Bytes) -> Option<Piece> {
-        self.kind = self.kind.or_else(|| self.integer.read(input));
+        // A frame is its type, its length and its payload. The input can end inside each of them.
+        if self.kind.is_none() {
+            self.kind = self.integer.read(input);
+        }
         let kind = self.kind?;
         let Some(left) = &mut self.left else {
             self.left = self.integer.read(input);
@@ -87,14 +93,12 @@ impl FrameReader {
                 length: self.left?,
             });
         };
+
         if input.is_empty() && *left > 0 {
             return None;
         }
-        let bytes = input.split_to(
-            input
-                .len()
-                .min(usize::try_from(*left).unwrap_or(usize::MAX)),
-        );
+        let wanted = usize::try_from(*left).unwrap_or(usize::MAX);
+        let bytes = input.split_to(input.len().min(wanted));
         *left -= bytes.len() as u64;
         let is_last = *left == 0;
         if is_last {

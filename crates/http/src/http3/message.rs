@@ -13,6 +13,7 @@ use crate::http2::{BlockKind, FieldCollector, HeadFault, RequestHead};
 
 const MALFORMED: Http3Error = Http3Error::Stream(ErrorCode::MessageError);
 
+/// A part of a request, in the order of arrival.
 pub enum Part {
     /// After a fault, the rest of the stream must not be read.
     Head(Result<RequestHead, HeadFault>),
@@ -27,6 +28,7 @@ enum Expected {
     End,
 }
 
+/// Turns the bytes of one request stream into its parts.
 pub struct MessageReader {
     pub quota: Rc<Quota>,
     frames: FrameReader,
@@ -64,7 +66,11 @@ impl MessageReader {
                     self.quota.budget.borrow_mut().add_data();
                     Some(Part::Data(bytes))
                 }
-                Piece::Payload { bytes, .. } => self.quota.charge(bytes.len()).map(|()| None)?,
+                // Empty DATA and unknown frames are ignored (RFC 9114, section 9), but not for free.
+                Piece::Payload { bytes, .. } => {
+                    self.quota.charge(bytes.len())?;
+                    None
+                }
             };
             if part.is_some() {
                 return Ok(part);
@@ -87,6 +93,7 @@ impl MessageReader {
         }
     }
 
+    /// Checks the type and length of a frame before its payload arrives.
     fn start(&mut self, kind: u64, length: u64) -> Result<Option<Part>, Http3Error> {
         let is_too_large = length > self.quota.header_bytes as u64;
         match (kind, self.expected) {
@@ -96,10 +103,9 @@ impl MessageReader {
             (HEADERS, Expected::Body) if is_too_large => Err(MALFORMED),
             (HEADERS, Expected::Body) => Ok(None),
             (DATA, Expected::Body) => {
-                self.left = self
-                    .left
-                    .map(|left| left.checked_sub(length).ok_or(MALFORMED))
-                    .transpose()?;
+                if let Some(left) = &mut self.left {
+                    *left = left.checked_sub(length).ok_or(MALFORMED)?;
+                }
                 Ok(None)
             }
             _ if frame::is_known(kind) => Err(ErrorCode::FrameUnexpected
@@ -109,10 +115,12 @@ impl MessageReader {
         }
     }
 
+    /// Collects the pieces of a header block, and decodes it after the last one.
     fn collect(&mut self, bytes: &[u8], is_last: bool) -> Result<Option<Part>, Http3Error> {
         if !is_last {
             if !self.quota.reserve(bytes.len()) {
                 return Err(Http3Error::Stream(match self.expected {
+                    // The request has not started, so the client may send it again.
                     Expected::Head => ErrorCode::RequestRejected,
                     Expected::Body | Expected::End => ErrorCode::ExcessiveLoad,
                 }));
@@ -120,6 +128,7 @@ impl MessageReader {
             self.block.extend_from_slice(bytes);
             return Ok(None);
         }
+
         if self.block.is_empty() {
             return self.decode(bytes).map(Some);
         }
@@ -141,16 +150,19 @@ impl MessageReader {
             self.quota.header_bytes,
             |field, size| fields.add(field, size),
         )?;
+
         if kind == BlockKind::Trailers {
             self.expected = Expected::End;
             return fields.trailers().map(Part::Trailers).map_err(|_| MALFORMED);
         }
+
         self.expected = Expected::Body;
         self.quota.budget.borrow_mut().add_request();
         let head = fields.request();
         match &head {
             Ok(head) => self.left = head.length,
             Err(HeadFault::Malformed) => return Err(MALFORMED),
+            // The caller responds with 431 (RFC 9114, section 4.2.2).
             Err(HeadFault::TooLarge) => {}
         }
         Ok(Part::Head(head))

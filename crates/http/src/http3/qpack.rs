@@ -13,10 +13,17 @@ use crate::http2::hpack::{decode_integer, encode_integer, huffman};
 const INVALID: Violation = ErrorCode::DecompressionFailed.because("invalid QPACK header block");
 /// Indexed field line of `:status: 200`.
 const STATUS_200: u8 = 0xc0 | 25;
+/// The first bits of a literal field line with a name from the static table, or with a literal
+/// name, and each with the bit that forbids indexing (RFC 9204, sections 4.5.4 and 4.5.6).
+const STATIC_NAME: u8 = 0x50;
+const STATIC_NAME_NEVER_INDEXED: u8 = 0x70;
+const LITERAL_NAME: u8 = 0x20;
+const LITERAL_NAME_NEVER_INDEXED: u8 = 0x30;
 
 /// Name and value.
 type Field<'a> = (&'a [u8], &'a [u8]);
 
+/// Reads the field lines of one header block.
 pub struct Decoder<'a> {
     rest: &'a [u8],
     /// Buffers for Huffman-coded text.
@@ -44,6 +51,9 @@ impl<'a> Decoder<'a> {
         let Some(first) = rest.first() else {
             return Ok(None);
         };
+
+        // The first bits select an entry of the static table, only its name, or a literal name (RFC
+        // 9204, sections 4.5.2, 4.5.4 and 4.5.6).
         let name = match first >> 4 {
             0b1100.. => return entry(rest, 6).map(Some),
             0b0101 | 0b0111 => entry(rest, 4)?.0,
@@ -84,6 +94,7 @@ fn string<'a, 'b: 'a>(
 
 /// Appends the block of a response head or, without a status, of trailers.
 pub fn encode(status: Option<StatusCode>, headers: &Fields, output: &mut Vec<u8>) {
+    // Required Insert Count and Base are 0 (RFC 9204, section 4.5.1).
     output.extend([0, 0]);
     match status {
         Some(StatusCode::OK) => output.push(STATUS_200),
@@ -103,17 +114,25 @@ pub fn encode(status: Option<StatusCode>, headers: &Fields, output: &mut Vec<u8>
 /// Appends a literal field line. Intermediaries must not index one that `is_sensitive`.
 pub fn encode_field(name: &str, value: &[u8], is_sensitive: bool, output: &mut Vec<u8>) {
     match static_table::index_of(name) {
-        Some(index) => encode_integer(if is_sensitive { 0x70 } else { 0x50 }, 4, index, output),
+        Some(index) => {
+            let form = if is_sensitive {
+                STATIC_NAME_NEVER_INDEXED
+            } else {
+                STATIC_NAME
+            };
+            encode_integer(form, 4, index, output);
+        }
         None => {
-            encode_integer(
-                if is_sensitive { 0x30 } else { 0x20 },
-                3,
-                name.len(),
-                output,
-            );
+            let form = if is_sensitive {
+                LITERAL_NAME_NEVER_INDEXED
+            } else {
+                LITERAL_NAME
+            };
+            encode_integer(form, 3, name.len(), output);
             output.extend_from_slice(name.as_bytes());
         }
     }
+
     encode_integer(0, 7, value.len(), output);
     output.extend_from_slice(value);
 }

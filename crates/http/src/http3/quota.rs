@@ -15,6 +15,7 @@ const BUFFERED_BLOCKS: usize = 32;
 /// Ignored data of this length counts as one control frame.
 const IGNORED_BYTES: usize = 1024;
 
+/// The budgets that all streams of a connection draw on, and what they report to its task.
 pub struct Quota {
     /// Maximum size of a header block, both encoded and decoded.
     pub header_bytes: usize,
@@ -29,27 +30,33 @@ pub struct Quota {
 
 impl Quota {
     pub fn new(header_bytes: usize, deadlines: &Deadlines) -> Self {
-        let budget = RefCell::new(Budget::new(deadlines));
-        let (buffered, recent_fields, violation, priority_updates) = Default::default();
         Self {
             header_bytes,
-            budget,
-            buffered,
-            recent_fields,
-            violation,
-            priority_updates,
+            budget: RefCell::new(Budget::new(deadlines)),
+            buffered: Cell::new(0),
+            recent_fields: RefCell::default(),
+            violation: Cell::new(None),
+            priority_updates: RefCell::default(),
         }
     }
 
+    /// Fails if a request stream has found a connection error.
     pub fn check(&self) -> Result<(), Violation> {
-        self.violation.get().map_or(Ok(()), Err)
+        match self.violation.get() {
+            Some(violation) => Err(violation),
+            None => Ok(()),
+        }
     }
 
     /// Counts a frame, instruction or stream of `length` bytes that carries no part of a request.
     pub fn charge(&self, length: usize) -> Result<(), Violation> {
         let mut budget = self.budget.borrow_mut();
-        let charged = (0..=length / IGNORED_BYTES).try_for_each(|_| budget.charge());
-        charged.map_err(|flood| ErrorCode::ExcessiveLoad.because(flood.what))
+        for _ in 0..=length / IGNORED_BYTES {
+            budget
+                .charge()
+                .map_err(|flood| ErrorCode::ExcessiveLoad.because(flood.what))?;
+        }
+        Ok(())
     }
 
     /// Returns `false` if there is no room for `length` more bytes of an incomplete header block.

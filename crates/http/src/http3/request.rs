@@ -19,6 +19,7 @@ pub struct IncomingRequest {
     reader: Reader,
     response: ResponseStream,
     head: Option<Result<RequestHead, HeadFault>>,
+    /// The part after the head, if it was read to learn whether there is a body.
     first: Option<Box<Part>>,
     has_body: bool,
 }
@@ -49,6 +50,7 @@ impl IncomingRequest {
                 Err(code) => return Poll::Ready(Err(code)),
             },
         };
+
         self.has_body = match head {
             Ok(_) if self.reader.is_end() => false,
             Ok(head) if self.reader.is_exhausted() || probably_ends(head) => {
@@ -70,12 +72,14 @@ impl IncomingRequest {
             first,
             has_body,
         } = self;
+
         if let Some(Ok(head)) = &head {
             response.set_priority(head.priority);
         }
         if has_body && !reader.stream.is_finished() {
             reader.stream.reserve_window();
         }
+
         let body = has_body.then(|| RequestStream {
             reader: Box::new(reader),
             first,
@@ -163,18 +167,22 @@ impl Reader {
 
     /// Returns `None` at the end of a valid message.
     fn poll_part(&mut self, cx: &Context<'_>) -> Poll<Result<Option<Part>, ErrorCode>> {
-        self.poll_message(cx).map_err(|fault| {
-            let code = match fault {
-                Http3Error::Stream(code) => code,
-                Http3Error::Connection(violation) => {
-                    self.message.quota.violation.set(Some(violation));
-                    violation.code
-                }
-            };
-            // Also wakes the task of the connection.
-            self.stream.stop(code.into());
-            code
-        })
+        self.poll_message(cx).map_err(|fault| self.fail(fault))
+    }
+
+    /// Stops the stream, and leaves a connection error for the task of the connection.
+    #[cold]
+    fn fail(&mut self, fault: Http3Error) -> ErrorCode {
+        let code = match fault {
+            Http3Error::Stream(code) => code,
+            Http3Error::Connection(violation) => {
+                self.message.quota.violation.set(Some(violation));
+                violation.code
+            }
+        };
+        // This also wakes that task.
+        self.stream.stop(code.into());
+        code
     }
 
     fn poll_message(&mut self, cx: &Context<'_>) -> Poll<Result<Option<Part>, Http3Error>> {

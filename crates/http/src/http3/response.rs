@@ -30,7 +30,7 @@ const HEAD_CAPACITY: usize = 1536;
 /// Error of the request body, which ends the response as well.
 pub(super) type UploadError = Rc<Cell<Option<ErrorCode>>>;
 
-/// Dropping it before the response is complete resets the stream.
+/// The sending half of a stream. Dropping it before the response is complete resets the stream.
 pub struct ResponseStream {
     stream: SendStream,
     collected: Vec<u8>,
@@ -99,12 +99,14 @@ impl ResponseStream {
         if self.failure().is_some() {
             return Poll::Ready(Err(Reset));
         }
+
         while !(self.blocked.is_empty() && self.collected.is_empty()) {
             if self.blocked.is_empty() {
                 self.blocked = mem::take(&mut self.collected).into();
             }
             ready!(self.stream.poll_write(cx, &mut self.blocked))?;
         }
+
         if self.phase == Phase::Ending {
             self.stream.finish()?;
             self.phase = Phase::Closed;
@@ -137,6 +139,7 @@ impl response_stream::ResponseStream for ResponseStream {
         data: &mut Bytes,
         last: bool,
     ) -> Poll<Result<usize, Reset>> {
+        // The first call for `data` starts one frame for all of it.
         if self.phase == Phase::Open && !data.is_empty() {
             if self.collected.len() >= MAX_COLLECTED || !self.blocked.is_empty() {
                 ready!(self.poll_flush(cx))?;
@@ -147,6 +150,8 @@ impl response_stream::ResponseStream for ResponseStream {
                 self.phase = Phase::InsideFrame;
             }
         }
+
+        // Large data goes to QUIC without a copy, after what precedes it.
         let sent = if self.phase == Phase::InsideFrame {
             ready!(self.poll_flush(cx))?;
             ready!(self.stream.poll_write(cx, data))?
@@ -188,7 +193,7 @@ impl response_stream::ResponseStream for ResponseStream {
         }
     }
 
-    /// Also true if the request body is malformed.
+    /// A malformed request body counts as a reset.
     fn is_reset(&self) -> bool {
         self.failure().is_some() || self.stream.is_stopped()
     }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::mem;
 
 use super::field::{Field, Name};
-use super::{TABLE_SIZE, huffman, static_table};
+use super::{INDEXED, LITERAL_WITH_INDEXING, TABLE_SIZE, TABLE_SIZE_UPDATE, huffman, static_table};
 use crate::http2::frame::{ErrorCode, Violation};
 
 /// Capacity of the text buffers that is kept between header blocks.
@@ -40,14 +40,17 @@ impl Decoder {
         mut accept: impl FnMut(&Field, usize),
     ) -> Result<(), Malformed> {
         let mut rest = block;
-        while let [first @ 0x20..0x40, ..] = *rest {
+
+        // The size of the table can change only at the start of a block (RFC 7541, section 4.2).
+        while let [first @ TABLE_SIZE_UPDATE..LITERAL_WITH_INDEXING, ..] = *rest {
             let size = integer(&mut rest, first, 5)?;
             self.unused = TABLE_SIZE.checked_sub(size).ok_or(Malformed)?;
             self.shrink(0);
         }
+
         while let [first, ..] = *rest {
             match first {
-                0x80.. => {
+                INDEXED.. => {
                     let index = integer(&mut rest, first, 7)?;
                     if let Some(index) = index.checked_sub(static_table::LENGTH + 1) {
                         let (field, size) = self.table.get(index).ok_or(Malformed)?;
@@ -57,12 +60,13 @@ impl Decoder {
                         accept(&field, size);
                     }
                 }
-                0x40.. => {
+                LITERAL_WITH_INDEXING.. => {
                     let (field, size) = self.literal(&mut rest, first, 6)?;
                     accept(&field, size);
                     self.insert(field, size);
                 }
-                0x20.. => return Err(Malformed),
+                TABLE_SIZE_UPDATE.. => return Err(Malformed),
+                // The other two forms of literals leave the table alone.
                 _ => {
                     let (field, size) = self.literal(&mut rest, first, 4)?;
                     accept(&field, size);
@@ -72,6 +76,7 @@ impl Decoder {
         Ok(())
     }
 
+    /// Decodes a literal field. Its name is an index, or follows as text (RFC 7541, section 6.2).
     fn literal(
         &mut self,
         rest: &mut &[u8],
@@ -90,6 +95,7 @@ impl Decoder {
             None => Name::parse(string(rest, &mut name_text)?),
         };
         let field = name.with(string(rest, &mut value_text)?);
+
         // Limits the memory of idle connections.
         name_text.shrink_to(SPARE_TEXT);
         value_text.shrink_to(SPARE_TEXT);
@@ -97,6 +103,7 @@ impl Decoder {
         Ok(field)
     }
 
+    /// An entry that is larger than the table only empties it (RFC 7541, section 4.4).
     fn insert(&mut self, field: Field, size: usize) {
         self.shrink(size);
         if size <= TABLE_SIZE - self.unused {
@@ -115,7 +122,8 @@ impl Decoder {
     }
 }
 
-/// RFC 7541, section 5.1. `first` must be the first byte of `rest`.
+/// Decodes an integer that starts in the low `prefix` bits of `first`, the first byte of `rest`
+/// (RFC 7541, section 5.1).
 #[inline]
 pub fn integer(rest: &mut &[u8], first: u8, prefix: u32) -> Result<usize, Malformed> {
     *rest = rest.get(1..).ok_or(Malformed)?;
@@ -124,6 +132,8 @@ pub fn integer(rest: &mut &[u8], first: u8, prefix: u32) -> Result<usize, Malfor
     if value < mask {
         return Ok(value);
     }
+
+    // At most four more bytes follow, with seven bits each.
     for shift in (0..28).step_by(7) {
         let (byte, after) = rest.split_first().ok_or(Malformed)?;
         *rest = after;
@@ -144,7 +154,9 @@ fn string<'a, 'b: 'a>(
     let length = integer(rest, first, 7)?;
     let (text, after) = rest.split_at_checked(length).ok_or(Malformed)?;
     *rest = after;
-    if first & 0x80 == 0 {
+
+    let is_huffman = first & 0x80 != 0;
+    if !is_huffman {
         return Ok(text);
     }
     decoded.clear();

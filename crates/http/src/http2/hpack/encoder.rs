@@ -9,7 +9,13 @@ use std::collections::VecDeque;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use portcullis_base::fields::{AsValue, Fields, Value};
 
-use super::{OVERHEAD, TABLE_SIZE, static_table};
+use super::static_table::{
+    self, AUTHORITY, FIRST_STATUS, METHOD_GET, METHOD_POST, PATH_ROOT, SCHEME_HTTP, SCHEME_HTTPS,
+};
+use super::{
+    INDEXED, LITERAL_NEVER_INDEXED, LITERAL_WITH_INDEXING, LITERAL_WITHOUT_INDEXING, OVERHEAD,
+    TABLE_SIZE, TABLE_SIZE_UPDATE,
+};
 
 /// Number of slots for recently sent fields.
 const RECENT: usize = 64;
@@ -66,15 +72,12 @@ impl Encoder {
     pub fn encode_response(&mut self, status: StatusCode, headers: &Fields, output: &mut Vec<u8>) {
         self.start(output);
         match static_table::index_of_status(status) {
-            Some(index) => output.push(0x80 | index),
-            None => {
-                output.extend([0x08, 3]);
-                output.extend(status.as_str().as_bytes());
-            }
+            Some(index) => output.push(INDEXED | index),
+            None => pseudo_literal(FIRST_STATUS, status.as_str().as_bytes(), output),
         }
-        headers
-            .iter()
-            .for_each(|(name, value)| self.field(name, value, output));
+        for (name, value) in headers.iter() {
+            self.field(name, value, output);
+        }
     }
 
     /// Starts a block with the pseudo-header fields. `target` has the path and whether the scheme is `https`; CONNECT
@@ -86,78 +89,87 @@ impl Encoder {
         target: Option<(bool, &str)>,
         output: &mut Vec<u8>,
     ) {
-        // The numbers are those of the static table.
-        let literal = |name: u8, value: &[u8], output: &mut Vec<u8>| {
-            output.push(name);
-            string(value, output);
-        };
         self.start(output);
         match *method {
-            Method::GET => output.push(0x80 | 2),
-            Method::POST => output.push(0x80 | 3),
-            _ => literal(2, method.as_str().as_bytes(), output),
+            Method::GET => output.push(INDEXED | METHOD_GET as u8),
+            Method::POST => output.push(INDEXED | METHOD_POST as u8),
+            _ => pseudo_literal(METHOD_GET, method.as_str().as_bytes(), output),
         }
-        literal(1, authority, output);
+        pseudo_literal(AUTHORITY, authority, output);
+
         if let Some((is_https, path)) = target {
-            output.push(0x80 | if is_https { 7 } else { 6 });
-            literal(4, path.as_bytes(), output);
+            let scheme = if is_https { SCHEME_HTTPS } else { SCHEME_HTTP };
+            output.push(INDEXED | scheme as u8);
+            pseudo_literal(PATH_ROOT, path.as_bytes(), output);
         }
     }
 
     /// Continues a block with a field that no table may hold.
     pub fn secret_field(name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
-        literal(0x10, 4, name, value, output);
+        literal(LITERAL_NEVER_INDEXED, 4, name, value, output);
     }
 
     pub fn encode_trailers(&mut self, trailers: &HeaderMap, output: &mut Vec<u8>) {
         self.start(output);
-        trailers
-            .iter()
-            .for_each(|(name, value)| self.field(name, value.as_value(), output));
+        for (name, value) in trailers {
+            self.field(name, value.as_value(), output);
+        }
     }
 
+    /// Starts a block. After a new limit, the size 0 makes the peer empty its table too.
     fn start(&mut self, output: &mut Vec<u8>) {
         if std::mem::take(&mut self.resized) {
-            integer(0x20, 5, 0, output);
+            integer(TABLE_SIZE_UPDATE, 5, 0, output);
             if self.limit > 0 {
-                integer(0x20, 5, self.limit, output);
+                integer(TABLE_SIZE_UPDATE, 5, self.limit, output);
             }
         }
     }
 
-    /// Continues a block.
+    /// Continues a block with a field: as a literal the first two times, and then as an index.
     pub fn field(&mut self, name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
         let size = name.as_str().len() + value.len() + OVERHEAD;
         if value.is_sensitive() || value.len() > MAX_INDEXED || size > self.limit {
-            return literal(
-                if value.is_sensitive() { 0x10 } else { 0 },
-                4,
-                name,
-                value,
-                output,
-            );
+            let form = if value.is_sensitive() {
+                LITERAL_NEVER_INDEXED
+            } else {
+                LITERAL_WITHOUT_INDEXING
+            };
+            literal(form, 4, name, value, output);
+            return;
         }
+
+        // A new field is only remembered.
         let hash = hash(name, value);
         let slot = hash as usize % RECENT;
         let known = self.recent[slot];
         if known.hash != hash {
             self.recent[slot] = Recent { hash, number: 0 };
-            return literal(0, 4, name, value, output);
+            literal(LITERAL_WITHOUT_INDEXING, 4, name, value, output);
+            return;
         }
-        // Distance from the newest entry.
+
+        // Indexes count from the newest entry (RFC 7541, section 2.3.3). The entry may have been evicted,
+        // or belong to another field with this hash.
         let age = self.added.wrapping_sub(known.number) as usize;
         if known.number > 0
-            && let Some((known_name, known_value)) = self
-                .table
-                .len()
-                .checked_sub(age + 1)
-                .and_then(|place| self.table.get(place))
+            && let Some(place) = self.table.len().checked_sub(age + 1)
+            && let Some((known_name, known_value)) = self.table.get(place)
             && known_name == name
             && value == known_value
         {
-            return integer(0x80, 7, static_table::LENGTH + 1 + age, output);
+            integer(INDEXED, 7, static_table::LENGTH + 1 + age, output);
+            return;
         }
-        literal(0x40, 6, name, value, output);
+
+        literal(LITERAL_WITH_INDEXING, 6, name, value, output);
+        self.insert(name, value, size);
+        self.recent[slot].number = self.added;
+    }
+
+    /// Adds an entry, and evicts the same old ones as the peer does (RFC 7541, section 4.4).
+    #[inline]
+    fn insert(&mut self, name: &HeaderName, value: Value<'_>, size: usize) {
         while self.size + size > self.limit
             && let Some((name, value)) = self.table.pop_front()
         {
@@ -166,7 +178,6 @@ impl Encoder {
         self.table.push_back((name.clone(), value.owned()));
         self.size += size;
         self.added = self.added.wrapping_add(1).max(1);
-        self.recent[slot].number = self.added;
     }
 }
 
@@ -203,18 +214,27 @@ fn literal(form: u8, prefix: u32, name: &HeaderName, value: Value<'_>, output: &
     string(value.as_bytes(), output);
 }
 
+/// Encodes a pseudo-header field with the name of the static entry `index`, and another value.
+#[inline]
+fn pseudo_literal(index: usize, value: &[u8], output: &mut Vec<u8>) {
+    output.push(LITERAL_WITHOUT_INDEXING | index as u8);
+    string(value, output);
+}
+
 fn string(text: &[u8], output: &mut Vec<u8>) {
     integer(0, 7, text.len(), output);
     output.extend_from_slice(text);
 }
 
-/// RFC 7541, section 5.1.
+/// Encodes an integer that starts in the low `prefix` bits after `form` (RFC 7541, section 5.1).
 #[inline]
 pub fn integer(form: u8, prefix: u32, value: usize, output: &mut Vec<u8>) {
     let mask = (1 << prefix) - 1;
     if value < mask {
-        return output.push(form | value as u8);
+        output.push(form | value as u8);
+        return;
     }
+
     output.push(form | mask as u8);
     let mut rest = value - mask;
     while rest >= 0x80 {

@@ -6,6 +6,7 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 
 use super::OVERHEAD;
 
+/// A decoded field, with its value in the type that its name calls for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Field {
     Method(Method),
@@ -17,12 +18,13 @@ pub enum Field {
     Protocol(HeaderValue),
     Status(StatusCode),
     Header(HeaderName, HeaderValue),
-    /// Without the whitespace that was around the value.
+    /// A field whose value had whitespace around it, which was removed.
     Padded(HeaderName, HeaderValue),
     /// Makes the message malformed (RFC 9113, sections 8.2 and 8.3).
     Malformed(Name),
 }
 
+/// The name of a field. Invalid ones keep their length, which counts for the size of the table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Name {
     Method,
@@ -47,6 +49,7 @@ impl Name {
             b":path" => Self::Path,
             b":protocol" => Self::Protocol,
             b":status" => Self::Status,
+            // Fields that are specific to a connection are forbidden (RFC 9113, section 8.2.2).
             b"connection" | b"keep-alive" | b"proxy-connection" | b"transfer-encoding"
             | b"upgrade" => Self::Malformed(name.len()),
             // The only other character than those of a token that `from_lowercase` accepts.
@@ -77,6 +80,7 @@ impl Name {
             Self::Protocol => text(value)
                 .filter(|value| !value.is_empty())
                 .map(Field::Protocol),
+            // TE may have no other value (RFC 9113, section 8.2.2).
             Self::Header(name)
                 if *name == TE && !value.trim_ascii().eq_ignore_ascii_case(b"trailers") =>
             {
@@ -106,14 +110,14 @@ fn text(value: &[u8]) -> Option<HeaderValue> {
 
 #[cold]
 fn padded(name: &HeaderName, value: &[u8]) -> Option<Field> {
-    // Rejects the whitespace other than spaces and tabs.
-    HeaderValue::from_bytes(value)
-        .ok()
-        .filter(|_| name != CONTENT_LENGTH && name != HOST)?;
-    Some(Field::Padded(
-        name.clone(),
-        HeaderValue::from_bytes(value.trim_ascii()).ok()?,
-    ))
+    if name == CONTENT_LENGTH || name == HOST {
+        return None;
+    }
+
+    // The untrimmed value is validated too, to reject whitespace other than spaces and tabs.
+    HeaderValue::from_bytes(value).ok()?;
+    let trimmed = HeaderValue::from_bytes(value.trim_ascii()).ok()?;
+    Some(Field::Padded(name.clone(), trimmed))
 }
 
 impl Field {

@@ -38,6 +38,7 @@ const CODES: Codes = {
         first: [(0, 0); MAX_CODE_LENGTH + 1],
         end: [0; MAX_CODE_LENGTH + 1],
     };
+
     let mut code = 0u32;
     let mut place = 0;
     let mut length = 1;
@@ -84,29 +85,34 @@ const SHORT: [(u8, u8); 256] = {
 pub fn decode(input: &[u8], output: &mut Vec<u8>) -> Option<()> {
     // The shortest code has 5 bits.
     output.reserve(input.len() * 8 / 5);
+
     // The next bits to decode are on the left.
     let mut bits = 0u64;
-    let mut have = 0u32;
+    let mut bit_count = 0u32;
     let mut input = input.iter();
     loop {
-        while have <= 56
+        // Refill while a whole byte fits.
+        while bit_count <= 56
             && let Some(byte) = input.next()
         {
-            bits |= u64::from(*byte) << (56 - have);
-            have += 8;
+            bits |= u64::from(*byte) << (56 - bit_count);
+            bit_count += 8;
         }
+
         let (symbol, length) = match SHORT[usize::from((bits >> 56) as u8)] {
             (_, 0) => long((bits >> 32) as u32)?,
             short => short,
         };
-        if u32::from(length) > have {
-            // Padding must be shorter than a byte and consist of ones.
-            let is_padding = have < 8 && bits.leading_ones() == have;
+        if u32::from(length) > bit_count {
+            // The input has ended. What is left must be padding: fewer than eight ones (RFC 7541,
+            // section 5.2).
+            let is_padding = bit_count < 8 && bits.leading_ones() == bit_count;
             return is_padding.then_some(());
         }
+
         output.push(symbol);
         bits <<= length;
-        have -= u32::from(length);
+        bit_count -= u32::from(length);
     }
 }
 

@@ -8,7 +8,15 @@ use super::field::{Field, Name};
 
 /// Number of entries. The dynamic table starts after them.
 pub const LENGTH: usize = 61;
-const FIRST_STATUS: usize = 8;
+
+pub const AUTHORITY: usize = 1;
+pub const METHOD_GET: usize = 2;
+pub const METHOD_POST: usize = 3;
+pub const PATH_ROOT: usize = 4;
+const PATH_INDEX_HTML: usize = 5;
+pub const SCHEME_HTTP: usize = 6;
+pub const SCHEME_HTTPS: usize = 7;
+pub const FIRST_STATUS: usize = 8;
 const FIRST_HEADER: usize = 15;
 
 const STATUSES: [StatusCode; FIRST_HEADER - FIRST_STATUS] = [
@@ -74,27 +82,33 @@ static NAMES: [HeaderName; LENGTH + 1 - FIRST_HEADER] = [
 const ACCEPT_ENCODING: usize = 16;
 const TRANSFER_ENCODING: usize = 57;
 
-/// Also returns the size of the field.
+/// The size of an entry (RFC 7541, section 4.1).
+#[inline]
+const fn size(name: &str, value: &str) -> usize {
+    name.len() + value.len() + OVERHEAD
+}
+
+/// Returns an entry with its size.
 pub fn field(index: usize) -> Option<(Field, usize)> {
     Some(match index {
-        2 => (Field::Method(Method::GET), 7 + 3 + OVERHEAD),
-        3 => (Field::Method(Method::POST), 7 + 4 + OVERHEAD),
-        4 => (Field::Path(Bytes::from_static(b"/")), 5 + 1 + OVERHEAD),
-        5 => (
+        METHOD_GET => (Field::Method(Method::GET), size(":method", "GET")),
+        METHOD_POST => (Field::Method(Method::POST), size(":method", "POST")),
+        PATH_ROOT => (Field::Path(Bytes::from_static(b"/")), size(":path", "/")),
+        PATH_INDEX_HTML => (
             Field::Path(Bytes::from_static(b"/index.html")),
-            5 + 11 + OVERHEAD,
+            size(":path", "/index.html"),
         ),
-        6 => (Field::Scheme, 7 + 4 + OVERHEAD),
-        7 => (Field::Scheme, 7 + 5 + OVERHEAD),
+        SCHEME_HTTP => (Field::Scheme, size(":scheme", "http")),
+        SCHEME_HTTPS => (Field::Scheme, size(":scheme", "https")),
         _ if (FIRST_STATUS..FIRST_HEADER).contains(&index) => (
             Field::Status(*STATUSES.get(index - FIRST_STATUS)?),
-            7 + 3 + OVERHEAD,
+            size(":status", "200"),
         ),
         ACCEPT_ENCODING => {
             let value = HeaderValue::from_static("gzip, deflate");
             (
                 Field::Header(header::ACCEPT_ENCODING, value),
-                15 + 13 + OVERHEAD,
+                size("accept-encoding", "gzip, deflate"),
             )
         }
         _ => name(index)?.with(b""),
@@ -103,12 +117,13 @@ pub fn field(index: usize) -> Option<(Field, usize)> {
 
 pub fn name(index: usize) -> Option<Name> {
     Some(match index {
-        1 => Name::Authority,
-        2 | 3 => Name::Method,
-        4 | 5 => Name::Path,
-        6 | 7 => Name::Scheme,
+        AUTHORITY => Name::Authority,
+        METHOD_GET | METHOD_POST => Name::Method,
+        PATH_ROOT | PATH_INDEX_HTML => Name::Path,
+        SCHEME_HTTP | SCHEME_HTTPS => Name::Scheme,
         FIRST_STATUS..FIRST_HEADER => Name::Status,
-        TRANSFER_ENCODING => Name::Malformed(17),
+        // The table has it, although HTTP/2 forbids it (RFC 9113, section 8.2.2).
+        TRANSFER_ENCODING => Name::Malformed("transfer-encoding".len()),
         _ => Name::Header(NAMES.get(index.checked_sub(FIRST_HEADER)?)?.clone()),
     })
 }

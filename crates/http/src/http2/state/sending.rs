@@ -18,7 +18,7 @@ pub const MAX_QUEUED: usize = 64 * 1024;
 /// Bytes of small responses that can skip the wait between two rounds.
 const SKIPPING: usize = 16 * 1024;
 
-/// Streams are given by their keys.
+/// The queue of streams that want to send DATA. It holds their keys.
 pub struct Scheduler {
     pub turns: Turns,
     /// Length of the output buffer up to which streams can send.
@@ -34,14 +34,13 @@ pub struct Scheduler {
 
 impl Default for Scheduler {
     fn default() -> Self {
-        let (turns, waiting, allowed, delivering) = Default::default();
         Self {
-            turns,
+            turns: Turns::default(),
             capacity: MAX_QUEUED,
             skipped: 0,
-            waiting,
-            allowed,
-            delivering,
+            waiting: Vec::new(),
+            allowed: Vec::new(),
+            delivering: Vec::new(),
         }
     }
 }
@@ -83,6 +82,9 @@ impl Http2State {
             allowed,
             ..
         } = &mut self.scheduler;
+
+        // A stream sends if no other one competes, if it has its turn, or if it is small enough to skip
+        // the wait.
         stream.place.wanted = data.len();
         let is_free = waiting.is_empty() && allowed.is_empty() && self.output.len() < *capacity;
         let has_turn = is_free || stream.allowance > 0;
@@ -97,16 +99,20 @@ impl Http2State {
             .min(MAX_PAYLOAD)
             .min(stream.send_window.room())
             .min(room);
+
+        // An empty frame that ends the stream needs no window (RFC 9113, section 6.9.1).
         if length == 0 && !data.is_empty() {
             stream.watch(cx);
             // A stream whose own window is closed waits for that alone.
             if stream.send_window.room() > 0 && !stream.waits {
-                (stream.waits, stream.allowance) = (true, 0);
+                stream.waits = true;
+                stream.allowance = 0;
                 waiting.push(key);
                 self.wake();
             }
             return Poll::Pending;
         }
+
         if skips {
             *skipped += length;
         }
@@ -118,6 +124,7 @@ impl Http2State {
             self.delivery.queued += length as u64;
             stream.position = self.delivery.queued;
         }
+
         let piece = data.split_to(length);
         stream.place.wanted = data.len();
         let ends = last && data.is_empty();
@@ -149,12 +156,14 @@ impl Http2State {
             ..
         } = &mut self.scheduler;
         let streams = &mut self.streams;
+
+        // What is left of the last round expires.
         for key in allowed.drain(..) {
-            streams
-                .get_mut(key)
-                .into_iter()
-                .for_each(|stream| stream.allowance = 0);
+            if let Some(stream) = streams.get_mut(key) {
+                stream.allowance = 0;
+            }
         }
+
         let mut room = capacity
             .saturating_sub(self.output.len())
             .min(self.send_window.room());
@@ -162,6 +171,8 @@ impl Http2State {
             return false;
         }
         *skipped = 0;
+
+        // The round belongs to the first stream by priority, and to its peers.
         turns.order(waiting, |key| streams[*key].place);
         let Some((first, others)) = waiting.split_first() else {
             return false;
@@ -170,6 +181,7 @@ impl Http2State {
             .iter()
             .take_while(|key| streams[**key].place.is_peer_of(&streams[*first].place))
             .count();
+
         let share = MAX_PAYLOAD.max(room / (1 + peers));
         for key in waiting.iter().take(1 + peers) {
             let stream = &mut streams[*key];
@@ -226,10 +238,10 @@ impl Http2State {
         if self.undelivered(key) == 0 || self.delivery.has_ended {
             return Poll::Ready(());
         }
-        self.streams
-            .get_mut(key)
-            .into_iter()
-            .for_each(|stream| stream.watch(cx));
+
+        if let Some(stream) = self.streams.get_mut(key) {
+            stream.watch(cx);
+        }
         if !self.scheduler.delivering.contains(&key) {
             self.scheduler.delivering.push(key);
             self.wake();

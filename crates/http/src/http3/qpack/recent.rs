@@ -11,6 +11,7 @@ const MAX_LINES: usize = 24;
 /// Fields that end later in their block, in decoded bytes, are not kept.
 const MAX_SIZE: usize = 2048;
 
+/// A cache of decoded field lines, by their position in the block.
 #[derive(Default)]
 pub struct RecentFields(Vec<Option<Line>>);
 
@@ -35,6 +36,7 @@ impl RecentFields {
         let mut decoder = Decoder::new(block)?;
         let mut position = 0;
         let mut total = 0;
+
         while total <= limit {
             let input = decoder.rest;
             // A line contains its lengths, so none is the start of another.
@@ -51,6 +53,7 @@ impl RecentFields {
                 };
                 let (field, size) = Name::parse(name).with(value);
                 total += size;
+
                 // The path differs between most requests.
                 let is_kept =
                     position < MAX_LINES && total <= MAX_SIZE && !matches!(field, Field::Path(_));
@@ -60,17 +63,23 @@ impl RecentFields {
                     field: field.clone(),
                     size,
                 });
-                match self.0.get_mut(position) {
-                    Some(previous) => *previous = line,
-                    None if position < MAX_LINES => self.0.push(line),
-                    None => {}
-                }
+                self.replace(position, line);
                 add(&field, size);
             }
             position += 1;
         }
+
         self.0.truncate(position);
         Ok(())
+    }
+
+    #[inline]
+    fn replace(&mut self, position: usize, line: Option<Line>) {
+        match self.0.get_mut(position) {
+            Some(previous) => *previous = line,
+            None if position < MAX_LINES => self.0.push(line),
+            None => {}
+        }
     }
 }
 
