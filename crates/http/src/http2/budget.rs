@@ -40,16 +40,19 @@ impl Budget {
     }
 
     /// Counts a header block from the client.
+    #[inline]
     pub fn add_request(&mut self) {
         self.earned = self.earned.saturating_add(PER_REQUEST);
     }
 
     /// Counts a DATA frame from the client.
+    #[inline]
     pub fn add_data(&mut self) {
         self.earned = self.earned.saturating_add(1);
     }
 
     /// Counts a DATA frame to the client, which it may acknowledge.
+    #[inline]
     pub fn add_sent(&mut self) {
         self.earned = self.earned.saturating_add(PER_DATA_SENT);
     }

@@ -24,6 +24,7 @@ impl Delivery {
         self.is_requested = true;
     }
 
+    #[inline]
     pub fn needs_measurement(&self) -> bool {
         self.is_requested || self.queued - self.measured > UNTRACKED
     }
@@ -40,11 +41,13 @@ impl Delivery {
     }
 
     /// Grows while the client takes the data before `position`.
+    #[inline]
     pub fn progress(&self, position: u64) -> u64 {
         self.sent.min(position) + self.credited.min(position)
     }
 
     /// Bytes before `position` that were not sent. A few may be the headers of later frames, and do not count.
+    #[inline]
     pub fn missing(&self, position: u64) -> u64 {
         let missing = position.saturating_sub(self.sent);
         if missing >= MIN_PROGRESS { missing } else { 0 }

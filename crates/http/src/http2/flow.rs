@@ -36,10 +36,12 @@ impl SendWindow {
         }
     }
 
+    #[inline]
     pub fn room(&self) -> usize {
         usize::try_from(self.window).unwrap_or_default()
     }
 
+    #[inline]
     pub fn take(&mut self, length: usize) {
         self.window -= length as i64;
     }
@@ -80,6 +82,7 @@ pub struct ReceiveWindow {
 }
 
 impl ReceiveWindow {
+    #[inline]
     pub fn new(size: u32, step: u32) -> Self {
         Self {
             size,
@@ -91,6 +94,7 @@ impl ReceiveWindow {
         }
     }
 
+    #[inline]
     pub fn size(&self) -> u32 {
         self.size
     }
@@ -129,6 +133,7 @@ impl ReceiveWindow {
     }
 
     /// Returns `false` if the client exceeds its window.
+    #[inline]
     pub fn receive(&mut self, length: usize) -> bool {
         self.held += length;
         self.held as i64 + self.released <= self.size.into()
@@ -143,6 +148,7 @@ impl ReceiveWindow {
     }
 
     /// Returns the value for a WINDOW_UPDATE if one is due.
+    #[inline]
     pub fn release(&mut self, length: usize) -> Option<u32> {
         let length = length.min(self.held);
         self.held -= length;

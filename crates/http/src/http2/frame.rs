@@ -37,6 +37,7 @@ pub struct FrameHeader {
 }
 
 impl FrameHeader {
+    #[inline]
     pub fn parse([a, b, c, kind, flags, stream @ ..]: [u8; HEAD]) -> Self {
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
         Self {
@@ -47,10 +48,12 @@ impl FrameHeader {
         }
     }
 
+    #[inline]
     pub fn has(&self, flag: u8) -> bool {
         self.flags & flag != 0
     }
 
+    #[inline]
     pub fn to_bytes(self) -> [u8; HEAD] {
         // Payloads are never longer than `MAX_PAYLOAD`.
         let [_, a, b, c] = (self.length as u32).to_be_bytes();

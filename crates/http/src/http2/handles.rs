@@ -31,6 +31,7 @@ pub struct ResponseStream {
 }
 
 impl RequestStream {
+    #[inline]
     pub(super) fn new(state: &Rc<RefCell<Http2State>>, key: usize) -> Self {
         Self {
             state: state.clone(),
@@ -39,6 +40,7 @@ impl RequestStream {
     }
 
     /// Returns the next data. The flow-control window is returned to the client by [`Self::release`].
+    #[inline]
     pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, frame::Reset>>> {
         self.state.borrow_mut().poll_data(self.key, cx)
     }
@@ -65,16 +67,19 @@ impl RequestStream {
     }
 
     /// Must be called after the end of the data.
+    #[inline]
     pub fn take_trailers(&mut self) -> Option<HeaderMap> {
         self.state.borrow_mut().stream(self.key)?.trailers.take()
     }
 
     /// Returns `length` bytes of the flow-control window to the client.
+    #[inline]
     pub fn release(&mut self, length: usize) {
         self.state.borrow_mut().release(self.key, length);
     }
 
     /// A position in bytes that grows while the client takes the responses that precede its credit for this stream.
+    #[inline]
     pub fn progress(&self) -> u64 {
         let state = self.state.borrow();
         state
@@ -84,6 +89,7 @@ impl RequestStream {
     }
 
     /// Whether the complete body was read.
+    #[inline]
     pub fn is_end(&self) -> bool {
         let mut state = self.state.borrow_mut();
         state.stream(self.key).is_none_or(|stream| {
@@ -96,12 +102,14 @@ impl RequestStream {
 }
 
 impl Drop for RequestStream {
+    #[inline]
     fn drop(&mut self) {
         self.state.borrow_mut().discard(self.key, DISCARD);
     }
 }
 
 impl ResponseStream {
+    #[inline]
     pub(super) fn new(state: &Rc<RefCell<Http2State>>, key: usize) -> Self {
         Self {
             state: state.clone(),
@@ -123,6 +131,7 @@ impl ResponseStream {
 impl response_stream::ResponseStream for ResponseStream {
     const VERSION: Version = Version::HTTP_2;
 
+    #[inline]
     fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Reset> {
         self.state
             .borrow_mut()
@@ -130,6 +139,7 @@ impl response_stream::ResponseStream for ResponseStream {
             .map_err(|_| Reset)
     }
 
+    #[inline]
     fn poll_send(
         &mut self,
         cx: &mut Context<'_>,
@@ -142,6 +152,7 @@ impl response_stream::ResponseStream for ResponseStream {
             .map_err(|_| Reset)
     }
 
+    #[inline]
     fn send_trailers(&mut self, trailers: &HeaderMap) -> Result<(), Reset> {
         self.state
             .borrow_mut()
@@ -150,15 +161,18 @@ impl response_stream::ResponseStream for ResponseStream {
     }
 
     /// Returns the last measurement and requests the next, so the value lags by one call.
+    #[inline]
     fn progress(&mut self) -> u64 {
         self.state.borrow_mut().progress(self.key)
     }
 
+    #[inline]
     fn undelivered(&self) -> u64 {
         self.state.borrow().undelivered(self.key)
     }
 
     /// An idle connection notices the delivery only after a call of `progress`.
+    #[inline]
     fn poll_delivered(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.state.borrow_mut().poll_delivered(self.key, cx)
     }
@@ -172,6 +186,7 @@ impl response_stream::ResponseStream for ResponseStream {
         }
     }
 
+    #[inline]
     fn is_reset(&self) -> bool {
         self.state
             .borrow_mut()
@@ -179,6 +194,7 @@ impl response_stream::ResponseStream for ResponseStream {
             .is_none_or(|stream| stream.reset.is_some())
     }
 
+    #[inline]
     fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<Reset> {
         self.state
             .borrow_mut()
@@ -187,16 +203,19 @@ impl response_stream::ResponseStream for ResponseStream {
     }
 
     /// Waits for a client that is still sending, because some clients discard the response after a reset.
+    #[inline]
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.state.borrow_mut().poll_closed(self.key, cx)
     }
 
+    #[inline]
     fn close_timeout(_: Duration) -> Duration {
         LINGER
     }
 }
 
 impl Drop for ResponseStream {
+    #[inline]
     fn drop(&mut self) {
         self.state.borrow_mut().drop_handle(self.key);
     }

@@ -35,10 +35,12 @@ pub struct Output {
 
 impl Output {
     /// Number of unsent bytes.
+    #[inline]
     pub fn len(&self) -> usize {
         self.text.len() - self.sent + self.large_length
     }
 
+    #[inline]
     pub fn text(&mut self) -> &mut Vec<u8> {
         if self.text.capacity() == 0 {
             self.text.reserve(ROOM);
@@ -166,6 +168,7 @@ impl Output {
         count
     }
 
+    #[inline]
     fn advance(&mut self, written: usize) {
         self.skip(written);
         // Otherwise the buffer would grow if the client never reads everything.
@@ -179,6 +182,7 @@ impl Output {
     }
 
     /// Marks bytes as sent, in the order of [`Self::pieces`].
+    #[inline]
     fn skip(&mut self, mut written: usize) {
         while written > 0 {
             match self.large.front_mut() {
@@ -206,6 +210,7 @@ impl Output {
     }
 
     /// Releases the buffer if everything was sent.
+    #[inline]
     pub fn release(&mut self) {
         if self.len() == 0 {
             *self = Self::default();

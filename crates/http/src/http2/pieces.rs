@@ -21,19 +21,23 @@ impl Pieces {
     const SEPARATE: usize = 4 << 10;
 
     /// The number of bytes in the queue.
+    #[inline]
     pub fn len(&self) -> usize {
         self.length
     }
 
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.length == 0
     }
 
+    #[inline]
     pub fn copy(&mut self, data: &[u8]) {
         self.length += data.len();
         self.small.extend_from_slice(data);
     }
 
+    #[inline]
     pub fn push(&mut self, data: &Bytes) {
         if data.len() < Self::SHARED {
             self.copy(data)
@@ -59,6 +63,7 @@ impl Pieces {
         self.large.push_back(data);
     }
 
+    #[inline]
     pub fn pop(&mut self) -> Option<Bytes> {
         if self.is_empty() {
             return None;

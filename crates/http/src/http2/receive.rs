@@ -65,6 +65,7 @@ impl Receiver {
         }
     }
 
+    #[inline]
     pub fn has_started(&self) -> bool {
         self.started
     }
@@ -74,6 +75,7 @@ impl Receiver {
     }
 
     /// Returns the number of the header block that is incomplete, if any.
+    #[inline]
     pub fn open_block(&self) -> Option<u64> {
         let in_headers = || {
             matches!(
@@ -86,6 +88,7 @@ impl Receiver {
     }
 
     /// Processes frames from `input` until one opens a stream. Removes them from `input`.
+    #[inline]
     pub fn read(
         &mut self,
         input: &mut &[u8],

@@ -213,6 +213,7 @@ impl FieldCollector {
 }
 
 /// Accepts up to 18 decimal digits.
+#[inline]
 pub fn parse_length(value: &[u8]) -> Option<u64> {
     if value.is_empty() || value.len() > 18 || !value.iter().all(u8::is_ascii_digit) {
         return None;

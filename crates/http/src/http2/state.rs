@@ -91,16 +91,19 @@ impl Http2State {
     }
 
     /// Called when the connection is polled. It sends everything that is written until [`Self::end_poll`].
+    #[inline]
     pub fn watch(&mut self, cx: &Context<'_>) {
         watch(&mut self.task, cx);
         self.woken = true;
     }
 
     /// Called when the connection has been polled, so that new output wakes it.
+    #[inline]
     pub fn end_poll(&mut self) {
         self.woken = false;
     }
 
+    #[inline]
     fn wake(&mut self) {
         if !std::mem::replace(&mut self.woken, true)
             && let Some(task) = &self.task
@@ -114,6 +117,7 @@ impl Http2State {
     }
 
     /// Whether a stream has open handles.
+    #[inline]
     pub fn has_streams(&self) -> bool {
         !self.streams.is_empty()
     }
@@ -147,6 +151,7 @@ impl Http2State {
         Some((key, self.streams.get_mut(key)?))
     }
 
+    #[inline]
     pub fn stream(&mut self, key: usize) -> Option<&mut Stream> {
         self.streams.get_mut(key)
     }
@@ -213,6 +218,7 @@ impl Http2State {
     }
 
     /// Fails after too many client errors.
+    #[inline]
     pub fn check_errors(&self) -> Result<(), Violation> {
         if self.errors > MAX_ERRORS {
             return Err(Violation::flood("too many streams with errors"));
@@ -283,6 +289,7 @@ impl Http2State {
         }
     }
 
+    #[inline]
     pub fn poll_reset(&mut self, key: usize, cx: &Context<'_>) -> Poll<ErrorCode> {
         let Some(stream) = self.streams.get_mut(key) else {
             return Poll::Ready(ErrorCode::INTERNAL_ERROR);
@@ -296,6 +303,7 @@ impl Http2State {
         }
     }
 
+    #[inline]
     pub fn poll_closed(&mut self, key: usize, cx: &Context<'_>) -> Poll<()> {
         let Some(stream) = self
             .streams

@@ -97,6 +97,7 @@ impl Stream {
         true
     }
 
+    #[inline]
     pub fn wake(&self) {
         if let Some(task) = &self.task {
             task.wake_by_ref();
@@ -104,22 +105,26 @@ impl Stream {
     }
 
     /// Wakes the task of `cx` when the stream changes.
+    #[inline]
     pub fn watch(&mut self, cx: &Context<'_>) {
         watch(&mut self.task, cx);
     }
 
     /// Whether the client can send data.
+    #[inline]
     pub fn takes_data(&self) -> bool {
         !self.received && self.reset.is_none()
     }
 
     /// Whether both sides have ended the stream or it was reset.
+    #[inline]
     pub fn is_closed(&self) -> bool {
         self.reset.is_some() || self.received && self.sent
     }
 }
 
 /// Stores the waker of `cx` in `task`, without a clone if it is already there.
+#[inline]
 pub fn watch(task: &mut Option<Waker>, cx: &Context<'_>) {
     match task {
         Some(task) => task.clone_from(cx.waker()),

@@ -151,6 +151,7 @@ impl Http3Connection {
     }
 
     /// Sends pending packets, and registers the task to be woken for further work.
+    #[inline]
     pub fn flush(&mut self, cx: &mut Context<'_>) -> Result<(), Violation> {
         let forbidden =
             ErrorCode::GeneralProtocolError.because("the client allows no control stream");
@@ -187,15 +188,18 @@ impl Http3Connection {
         }
     }
 
+    #[inline]
     pub fn rejected(&self) -> u64 {
         self.rejected.unwrap_or(0)
     }
 
+    #[inline]
     pub fn has_had_requests(&self) -> bool {
         self.next_request_id > 0
     }
 
     /// Whether there is a request whose response the client has not acknowledged completely.
+    #[inline]
     pub fn has_open_streams(&self) -> bool {
         // The control stream is always open.
         self.quic.sending_streams() > 1

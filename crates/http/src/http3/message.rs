@@ -40,6 +40,7 @@ pub struct MessageReader {
 }
 
 impl MessageReader {
+    #[inline]
     pub fn new(quota: Rc<Quota>) -> Self {
         Self {
             quota,
@@ -170,6 +171,7 @@ impl MessageReader {
 }
 
 impl Drop for MessageReader {
+    #[inline]
     fn drop(&mut self) {
         self.quota.release(self.block.len());
     }

@@ -41,6 +41,7 @@ impl Quota {
     }
 
     /// Fails if a request stream has found a connection error.
+    #[inline]
     pub fn check(&self) -> Result<(), Violation> {
         match self.violation.get() {
             Some(violation) => Err(violation),
@@ -69,6 +70,7 @@ impl Quota {
         fits
     }
 
+    #[inline]
     pub fn release(&self, length: usize) {
         self.buffered.set(self.buffered.get() - length);
     }

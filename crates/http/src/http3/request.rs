@@ -25,6 +25,7 @@ pub struct IncomingRequest {
 }
 
 impl IncomingRequest {
+    #[inline]
     pub(super) fn new(stream: RecvStream, response: SendStream, quota: Rc<Quota>) -> Self {
         let reader = Reader {
             stream,
@@ -138,11 +139,13 @@ impl RequestStream {
     }
 
     /// Must be called after the end of the data.
+    #[inline]
     pub fn take_trailers(&mut self) -> Option<HeaderMap> {
         self.trailers.take().map(|trailers| *trailers)
     }
 
     /// Whether the complete body was read.
+    #[inline]
     pub fn is_end(&self) -> bool {
         let has_more =
             self.first.is_some() || self.trailers.is_some() || self.error.get().is_some();
@@ -157,10 +160,12 @@ struct Reader {
 }
 
 impl Reader {
+    #[inline]
     fn is_exhausted(&self) -> bool {
         self.input.is_empty() && self.stream.is_finished()
     }
 
+    #[inline]
     fn is_end(&self) -> bool {
         self.is_exhausted() && self.message.finish().is_ok()
     }
@@ -202,6 +207,7 @@ impl Reader {
 }
 
 impl Drop for Reader {
+    #[inline]
     fn drop(&mut self) {
         // With any other code, clients discard the response (RFC 9114, section 4.1).
         if !self.stream.is_finished() {

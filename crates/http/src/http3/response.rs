@@ -51,6 +51,7 @@ enum Phase {
 }
 
 impl ResponseStream {
+    #[inline]
     pub(super) fn new(stream: SendStream) -> Self {
         Self {
             stream,
@@ -65,10 +66,12 @@ impl ResponseStream {
         self.upload_error.get_or_insert_default().clone()
     }
 
+    #[inline]
     pub(super) fn set_priority(&mut self, priority: Priority) {
         self.stream.set_priority(priority);
     }
 
+    #[inline]
     fn failure(&self) -> Option<ErrorCode> {
         self.upload_error.as_ref()?.get()
     }
@@ -115,6 +118,7 @@ impl ResponseStream {
     }
 
     /// Resets the stream unless the response is complete.
+    #[inline]
     pub fn reset(&mut self, code: ErrorCode) {
         if mem::replace(&mut self.phase, Phase::Closed) != Phase::Closed {
             self.stream.reset(self.failure().unwrap_or(code).into());
@@ -125,6 +129,7 @@ impl ResponseStream {
 impl response_stream::ResponseStream for ResponseStream {
     const VERSION: Version = Version::HTTP_3;
 
+    #[inline]
     fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Reset> {
         // Interim responses must not accumulate for a client that does not read.
         if status.is_informational() && self.collected.len() > MAX_COLLECTED {
@@ -169,16 +174,19 @@ impl response_stream::ResponseStream for ResponseStream {
         self.send_block(None, &trailers.into(), true)
     }
 
+    #[inline]
     fn progress(&mut self) -> u64 {
         self.stream.progress()
     }
 
     /// The bytes that QUIC has not taken.
+    #[inline]
     fn undelivered(&self) -> u64 {
         (self.blocked.len() + self.collected.len()) as u64
     }
 
     /// QUIC takes only what the client has room for.
+    #[inline]
     fn poll_delivered(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.poll_flush(cx).map(drop)
     }
@@ -194,10 +202,12 @@ impl response_stream::ResponseStream for ResponseStream {
     }
 
     /// A malformed request body counts as a reset.
+    #[inline]
     fn is_reset(&self) -> bool {
         self.failure().is_some() || self.stream.is_stopped()
     }
 
+    #[inline]
     fn poll_reset(&mut self, cx: &mut Context<'_>) -> Poll<Reset> {
         match ready!(self.poll_flush(cx)) {
             Ok(()) => self.stream.poll_stopped(cx).map(Reset::from),
@@ -206,10 +216,12 @@ impl response_stream::ResponseStream for ResponseStream {
     }
 
     /// Flow control also applies to header blocks.
+    #[inline]
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.poll_flush(cx).map(drop)
     }
 
+    #[inline]
     fn close_timeout(pause_limit: Duration) -> Duration {
         pause_limit
     }
@@ -222,6 +234,7 @@ impl From<Aborted> for Reset {
 }
 
 impl Drop for ResponseStream {
+    #[inline]
     fn drop(&mut self) {
         self.reset(ErrorCode::RequestCancelled);
     }

@@ -104,6 +104,7 @@ impl Decoder {
     }
 
     /// An entry that is larger than the table only empties it (RFC 7541, section 4.4).
+    #[inline]
     fn insert(&mut self, field: Field, size: usize) {
         self.shrink(size);
         if size <= TABLE_SIZE - self.unused {
@@ -113,6 +114,7 @@ impl Decoder {
     }
 
     /// Evicts entries until `size` bytes are free.
+    #[inline]
     fn shrink(&mut self, size: usize) {
         while self.size + size > TABLE_SIZE - self.unused
             && let Some((_, evicted)) = self.table.pop_back()

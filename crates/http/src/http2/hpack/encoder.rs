@@ -82,6 +82,7 @@ impl Encoder {
 
     /// Starts a block with the pseudo-header fields. `target` has the path and whether the scheme is `https`; CONNECT
     /// has none.
+    #[inline]
     pub fn start_request(
         &mut self,
         method: &Method,
@@ -105,6 +106,7 @@ impl Encoder {
     }
 
     /// Continues a block with a field that no table may hold.
+    #[inline]
     pub fn secret_field(name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
         literal(LITERAL_NEVER_INDEXED, 4, name, value, output);
     }
@@ -117,6 +119,7 @@ impl Encoder {
     }
 
     /// Starts a block. After a new limit, the size 0 makes the peer empty its table too.
+    #[inline]
     fn start(&mut self, output: &mut Vec<u8>) {
         if std::mem::take(&mut self.resized) {
             integer(TABLE_SIZE_UPDATE, 5, 0, output);
@@ -221,6 +224,7 @@ fn pseudo_literal(index: usize, value: &[u8], output: &mut Vec<u8>) {
     string(value, output);
 }
 
+#[inline]
 fn string(text: &[u8], output: &mut Vec<u8>) {
     integer(0, 7, text.len(), output);
     output.extend_from_slice(text);

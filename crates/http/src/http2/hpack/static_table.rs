@@ -89,6 +89,7 @@ const fn size(name: &str, value: &str) -> usize {
 }
 
 /// Returns an entry with its size.
+#[inline]
 pub fn field(index: usize) -> Option<(Field, usize)> {
     Some(match index {
         METHOD_GET => (Field::Method(Method::GET), size(":method", "GET")),

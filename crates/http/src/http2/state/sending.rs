@@ -56,6 +56,7 @@ impl Scheduler {
         }
     }
 
+    #[inline]
     pub fn has_deliveries(&self) -> bool {
         !self.delivering.is_empty()
     }
