@@ -1,4 +1,5 @@
-//! The wire protocols [`http2`] and [`http3`], for a single thread. They know neither routes nor TLS.
+//! The wire protocols [`http2`] and [`http3`], for a single thread. They know neither routes nor
+//! TLS.
 //!
 //! Start at [`http2::Http2Connection::poll`], which turns frames into requests, and at
 //! [`response_stream::ResponseStream`], through which both versions send responses. The timeouts of

@@ -11,7 +11,7 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
@@ -27,7 +27,7 @@ use portcullis_telemetry::worker_stats::Relayed;
 pub use self::passthrough::pass_through;
 pub use self::tcp::serve_tcp;
 use super::client::stream::ClientStream;
-use super::exchange::guards::Peer;
+use super::exchange::guards::{ExchangeGuard, Peer};
 use super::exchange::record::Record;
 use super::pipeline::shared::Pipeline;
 use super::upstream::admission::admit;
@@ -69,6 +69,27 @@ struct RecordedRelay<'a> {
     /// Length of the PROXY protocol header.
     header_length: u64,
     started: Instant,
+}
+
+impl RecordedRelay<'_> {
+    /// Ready when the connection has ended, in order or not.
+    fn poll(&mut self, guard: &ExchangeGuard, cx: &mut Context<'_>) -> Poll<()> {
+        let reason = if guard.poll_denied(cx).is_ready() {
+            "policy_changed"
+        } else {
+            match ready!(self.relay.poll(cx)) {
+                Ok(()) => return Poll::Ready(()),
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => "idle",
+                Err(_) => "reset",
+            }
+        };
+
+        self.record.set_reason(reason);
+        // Reset both sides, so that neither takes the data for complete.
+        self.relay.a.reset_at_end();
+        self.relay.b.abort();
+        Poll::Ready(())
+    }
 }
 
 impl Drop for RecordedRelay<'_> {
@@ -166,22 +187,7 @@ async fn relay(
         header_length,
         started,
     };
-    let RecordedRelay { relay, record, .. } = &mut recorded;
-    let ended = poll_fn(|cx| match guard.poll_denied(cx) {
-        Poll::Ready(()) => Poll::Ready(Err("policy_changed")),
-        Poll::Pending => relay.poll(cx).map_err(|error| match error.kind() {
-            io::ErrorKind::TimedOut => "idle",
-            _ => "reset",
-        }),
-    })
-    .await;
-
-    if let Err(reason) = ended {
-        record.set_reason(reason);
-        // Reset both sides, so that neither takes the data for complete.
-        relay.a.reset_at_end();
-        relay.b.abort();
-    }
+    poll_fn(|cx| recorded.poll(&guard, cx)).await;
 }
 
 /// Records a connection that is not relayed.

@@ -226,7 +226,8 @@ impl Upstream {
         request: &mut Request<B>,
         interim: Option<&Interim>,
     ) -> Result<Response<ResponseBody<B>>, UpstreamError> {
-        // The request is passed by reference, because each `async fn` on the way would store it twice.
+        // The request is passed by reference, because each `async fn` on the way would store it
+        // twice.
         let (parts, body) = mem::take(request).into_parts();
         if parts.method == Method::CONNECT {
             return Err(FailureReason::Method.into());
@@ -252,7 +253,8 @@ impl Upstream {
             Some(_) => Box::pin(self.live(configured, policy.connect_timeout, admit)).await?,
         };
 
-        // A login with NTLM or Negotiate ties the client to one endpoint and to connections of its own.
+        // A login with NTLM or Negotiate ties the client to one endpoint and to connections of its
+        // own.
         let binding = Binding::of(head, bound, configured, preference);
         let preference = binding
             .as_ref()
@@ -338,11 +340,12 @@ impl Upstream {
                 if configured.name().is_some()
                     && outcome.as_ref().is_err_and(UpstreamError::is_unreachable)
                 {
-                    // The name may have moved. Otherwise the first error stands.
+                    // The name may have new addresses. If the lookup fails, the first error stands.
                     let _ = Box::pin(self.connector.resolver.resolve(configured)).await;
                 }
 
-                // If the endpoint has left the backend meanwhile, a retry chooses among the new ones.
+                // If the endpoint has left the backend meanwhile, a retry chooses among the new
+                // ones.
                 let elapsed = self.deadlines.now().since(started);
                 let newer = self.newer_without(configured, endpoint);
                 if newer.is_some() {
@@ -616,9 +619,9 @@ impl Upstream {
     }
 }
 
-/// How many streams a connection may have had before a request that GOAWAYs have excluded `too_late`
-/// times. A backend may take only a few requests on each connection, so each repetition moves
-/// closer to the front of one.
+/// How many streams a connection may have had before a request that GOAWAYs have excluded
+/// `too_late` times. A backend may take only a few requests on each connection, so each repetition
+/// moves closer to the front of one.
 #[inline]
 fn max_earlier_streams(too_late: u32) -> u32 {
     if too_late < 2 {

@@ -103,8 +103,8 @@ async fn serve(parts: WorkerParts) -> io::Result<()> {
         &snapshot.settings,
     );
 
-    // The callbacks load a snapshot themselves, because they can run while the worker reads its own.
-    // Only names and retries need them.
+    // The callbacks load a snapshot themselves, because they can run while the worker reads its
+    // own. Only names and retries need them.
     let newest = parts.shared.clone();
     let backends = parts.shared.clone();
     let is_protected = move |address| {

@@ -76,7 +76,8 @@ enum Shutdown {
     Final,
 }
 
-/// The deadlines of [`Http2Connection::linger`]. They start when the client has acknowledged all data.
+/// The deadlines of [`Http2Connection::linger`]. They start when the client has acknowledged all
+/// data.
 struct LingerDeadlines {
     /// The server no longer waits for the client to send the first FIN.
     fin: Deadline,
@@ -208,7 +209,7 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
     /// Sends buffered output.
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut state = self.state.borrow_mut();
-        if state.output.len() > 0 {
+        if !state.output.is_empty() {
             self.unflushed = true;
             ready!(state.output.poll_write(cx, &mut self.stream))?;
         }

@@ -41,6 +41,11 @@ impl Output {
     }
 
     #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    #[inline]
     pub fn text(&mut self) -> &mut Vec<u8> {
         if self.text.capacity() == 0 {
             self.text.reserve(ROOM);
@@ -79,7 +84,8 @@ impl Output {
 
     /// Appends a HEADERS frame with the block that `encode` writes. Adds CONTINUATION frames if it is long.
     pub fn headers(&mut self, flags: u8, stream: u32, encode: impl FnOnce(&mut Vec<u8>)) {
-        // The block is encoded in place, and the frame header is filled in when its length is known.
+        // The block is encoded in place, and the frame header is filled in when its length is
+        // known.
         let text = self.text();
         let start = text.len();
         text.extend_from_slice(&[0; frame::HEAD]);
@@ -127,7 +133,7 @@ impl Output {
         cx: &mut Context<'_>,
         mut stream: impl AsyncWrite + Unpin,
     ) -> Poll<io::Result<()>> {
-        while self.len() > 0 {
+        while !self.is_empty() {
             let written = if self.large.is_empty() {
                 let rest = self.text.get(self.sent..).unwrap_or_default();
                 ready!(Pin::new(&mut stream).poll_write(cx, rest))?
@@ -212,7 +218,7 @@ impl Output {
     /// Releases the buffer if everything was sent.
     #[inline]
     pub fn release(&mut self) {
-        if self.len() == 0 {
+        if self.is_empty() {
             *self = Self::default();
         }
     }

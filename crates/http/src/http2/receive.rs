@@ -301,8 +301,8 @@ impl Receiver {
             return Ok(None);
         }
 
-        // REFUSED_STREAM lets the client send the request again (RFC 9113, section 8.7). Only a stream
-        // above the limit counts as its error.
+        // REFUSED_STREAM lets the client send the request again (RFC 9113, section 8.7). Only a
+        // stream above the limit counts as its error.
         self.newest = id;
         self.requests += 1;
         if self.refusing {
@@ -467,8 +467,8 @@ impl Receiver {
         Ok(())
     }
 
-    /// An increment of 0 or an overflow is an error of the connection or the stream whose window it is
-    /// (RFC 9113, section 6.9).
+    /// An increment of 0 or an overflow is an error of the connection or the stream whose window it
+    /// is (RFC 9113, section 6.9).
     fn window_update(
         &self,
         head: FrameHeader,

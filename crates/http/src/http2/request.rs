@@ -125,7 +125,8 @@ impl FieldCollector {
             return self.header(name, value);
         }
 
-        // Pseudo-header fields come first, once each, and never in trailers (RFC 9113, section 8.3).
+        // Pseudo-header fields come first, once each, and never in trailers (RFC 9113, section
+        // 8.3).
         if self.kind == Kind::Trailers || self.regular {
             return None;
         }
@@ -185,8 +186,8 @@ impl FieldCollector {
         }
         let method = self.method.ok_or(HeadFault::Malformed)?;
 
-        // Extended CONNECT, CONNECT and other methods each require their own pseudo-header fields (RFC
-        // 8441, section 4; RFC 9113, sections 8.5 and 8.3.1).
+        // Extended CONNECT, CONNECT and other methods each require their own pseudo-header fields
+        // (RFC 8441, section 4; RFC 9113, sections 8.5 and 8.3.1).
         let is_complete = match method {
             _ if self.protocol => {
                 // The DATA of a tunnel is not content (RFC 9110, section 9.3.6).

@@ -256,7 +256,8 @@ impl ControlReader {
         Ok(())
     }
 
-    /// The ID of GOAWAY must not rise, nor that of MAX_PUSH_ID fall (RFC 9114, sections 5.2 and 7.2.7).
+    /// The ID of GOAWAY must not rise, nor that of MAX_PUSH_ID fall (RFC 9114, sections 5.2 and
+    /// 7.2.7).
     fn push_id(&mut self, kind: u64, id: u64) -> Result<(), Violation> {
         let is_valid = match kind {
             GOAWAY => self.goaway.replace(id).is_none_or(|before| id <= before),

@@ -67,7 +67,8 @@ impl MessageReader {
                     self.quota.budget.borrow_mut().add_data();
                     Some(Part::Data(bytes))
                 }
-                // Empty DATA and unknown frames are ignored (RFC 9114, section 9), but not for free.
+                // Empty DATA and unknown frames are ignored (RFC 9114, section 9), but not for
+                // free.
                 Piece::Payload { bytes, .. } => {
                     self.quota.charge(bytes.len())?;
                     None

@@ -265,7 +265,8 @@ impl<S: Services> Hbone<S> {
         Box::pin(self.services.connect_pod(address)).await
     }
 
-    /// Serves a tunnel to a Service: as bytes with one authorization, or as HTTP requests with one each.
+    /// Serves a tunnel to a Service: as bytes with one authorization, or as HTTP requests with one
+    /// each.
     async fn serve_service(&self, mut connect: Connect, target: ServiceTarget) {
         let tunnel = Rc::new(ServiceTunnel {
             service: target.name,
@@ -391,7 +392,8 @@ impl<S: Services> Hbone<S> {
         record.status = refusal.status;
         record.set_reason(refusal.reason);
         if is_accepted {
-            // The 200 was sent to detect the protocol, so only a reset is left (RFC 9113, section 8.5).
+            // The 200 was sent to detect the protocol, so only a reset is left (RFC 9113, section
+            // 8.5).
             stream.send.reset(ErrorCode::CONNECT_ERROR);
         } else {
             record.sent = refusal.send(&mut stream.send);

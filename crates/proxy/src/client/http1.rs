@@ -106,7 +106,8 @@ pub async fn serve(
     let _ = deadlines
         .timeout(SHUTDOWN_TIMEOUT, connection.shutdown())
         .await;
-    // With pipelining, responses are not delivered one by one, so the send queue can still hold some.
+    // With pipelining, responses are not delivered one by one, so the send queue can still hold
+    // some.
     if client_may_send
         || drain.started()
         || connection.written() > UNTRACKED && connection.unsent() > MIN_PROGRESS

@@ -146,7 +146,8 @@ fn admit_client(
         route, clusters, ..
     }) = listener
     else {
-        // The port belongs to no Gateway, but to a UDP service. If that was removed, it closes soon.
+        // The port belongs to no Gateway, but to a UDP service. If that was removed, it closes
+        // soon.
         return worker.with_snapshot(|snapshot| snapshot.streams.udp.get(&client.port).cloned());
     };
 

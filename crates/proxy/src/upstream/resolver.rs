@@ -280,7 +280,8 @@ struct NameRecord<'a> {
 }
 
 impl NameRecord<'_> {
-    /// The addresses of the cluster's last answer, or else the last ones that were seen for the name.
+    /// The addresses of the cluster's last answer, or else the last ones that were seen for the
+    /// name.
     fn known(&self) -> Option<Arc<Cluster>> {
         match self.cluster.live() {
             LiveCluster::Newer(known) => Some(known),
@@ -295,7 +296,8 @@ impl NameRecord<'_> {
         Arc::new(self.cluster.resolved_to(self.host, addresses))
     }
 
-    /// Keeps the known addresses valid for as long as a lookup can take. Returns whether there are any.
+    /// Keeps the known addresses valid for as long as a lookup can take. Returns whether there are
+    /// any.
     fn extend_known(&self) -> bool {
         let Some(known) = self.known() else {
             return false;

@@ -166,8 +166,8 @@ impl<'a> Retries<'a> {
         tried: &mut Attempts,
         elapsed: Duration,
     ) -> Option<Duration> {
-        // The backend has not processed a request that its graceful GOAWAY excludes (RFC 9113, section
-        // 8.7). That is no failure, so it uses up none of the tries.
+        // The backend has not processed a request that its graceful GOAWAY excludes (RFC 9113,
+        // section 8.7). That is no failure, so it uses up none of the tries.
         if let Failure::Error(error) = failure
             && error.is_handover()
             && tried.handovers < MAX_HANDOVERS

@@ -156,8 +156,8 @@ impl Substitution {
             };
             let length = match found {
                 Found::Start => {
-                    // The rest waits for the next frame. As a slice, it would keep the whole buffer of
-                    // the connection.
+                    // The rest waits for the next frame. As a slice, it would keep the whole buffer
+                    // of the connection.
                     self.input = Bytes::copy_from_slice(&self.input);
                     return output.into();
                 }

@@ -112,8 +112,8 @@ impl ExchangeTimer {
         Ok(())
     }
 
-    /// Ready after the timeout, or if the request can move from a host that is gone. `response_wait` is set until the head
-    /// of the response has arrived.
+    /// Ready after the timeout, or if the request can move from a host that is gone.
+    /// `response_wait` is set until the head of the response has arrived.
     pub fn poll(
         &mut self,
         wait: Wait,

@@ -1,5 +1,5 @@
-//! Serves a client connection: reads the PROXY protocol header, awaits the TLS handshake, and starts
-//! the server for the protocol.
+//! Serves a client connection: reads the PROXY protocol header, awaits the TLS handshake, and
+//! starts the server for the protocol.
 
 use std::future::poll_fn;
 use std::net::{IpAddr, SocketAddr};
@@ -134,8 +134,8 @@ impl Drop for CountedConnection {
 
 /// Serves an accepted TCP connection until it closes.
 ///
-/// Every open connection holds this future. The steps stay in one function, and rare ones are boxed,
-/// to keep it small.
+/// Every open connection holds this future. The steps stay in one function, and rare ones are
+/// boxed, to keep it small.
 pub async fn serve(
     worker: Rc<Worker>,
     mut stream: TcpStream,
@@ -212,7 +212,8 @@ pub async fn serve(
     };
 
     let port = destination.map(|destination| destination.port());
-    // Plain HTTP starts as HTTP/1. That server returns the stream if it meets the preface of HTTP/2.
+    // Plain HTTP starts as HTTP/1. That server returns the stream if it meets the preface of
+    // HTTP/2.
     let Some(tls) = tls else {
         let mut client = ClientConnection::new(worker.pipeline.clone(), peer, port, None)
             .at(site)

@@ -24,8 +24,8 @@ use super::plain_http;
 use super::shared::Worker;
 
 impl Worker {
-    /// Reads the ClientHello, and then finishes the handshake, answers an ACME challenge or hands the
-    /// connection over for passthrough. Returns `None` after counting a failure.
+    /// Reads the ClientHello, and then finishes the handshake, answers an ACME challenge or hands
+    /// the connection over for passthrough. Returns `None` after counting a failure.
     ///
     /// `destination` is the address in the PROXY protocol header.
     pub(super) async fn handshake(
@@ -46,7 +46,8 @@ impl Worker {
         };
         let may_pass = port == TlsPort::Https && self.state.with_snapshot(has_passthrough);
 
-        // The local address costs a system call, so it is read only if it can select the certificate.
+        // The local address costs a system call, so it is read only if it can select the
+        // certificate.
         let selects_by_address = self
             .state
             .with_snapshot(|snapshot| snapshot.address_certificates.has_several());
@@ -151,7 +152,8 @@ impl Worker {
         }
     }
 
-    /// Counts the handshake and applies its timeout. Until its first request, the connection can be evicted.
+    /// Counts the handshake and applies its timeout. Until its first request, the connection can be
+    /// evicted.
     pub(super) async fn limit_handshake<T>(
         &self,
         handshake: Pin<&mut impl Future<Output = Result<T, HandshakeError>>>,

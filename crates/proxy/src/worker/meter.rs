@@ -23,8 +23,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(5);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// A smaller change of the machine's socket buffers is no reason to measure each socket, in bytes.
 const SOCKETS_CHANGED: u64 = 1 << 20;
-/// Without pressure, free pages are released at most this often, when half of at least [`MIN_PEAK_FOR_RELEASE`] connections and
-/// requests have ended.
+/// Without pressure, free pages are released at most this often, when half of at least
+/// [`MIN_PEAK_FOR_RELEASE`] connections and requests have ended.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 const MIN_PEAK_FOR_RELEASE: u64 = 16;
 /// Under pressure, half of the growth of the last one to two periods is added, up to this fraction of the limit.
@@ -155,8 +155,8 @@ impl Meter {
         self.stats.resident.set(self.probe.resident());
         self.stats.other_processes.set(self.others.memory());
 
-        // Measuring each of our sockets is expensive. The total of the machine shows whether they can
-        // have changed enough to matter.
+        // Measuring each of our sockets is expensive. The total of the machine shows whether they
+        // can have changed enough to matter.
         let at_most = self.stats.used() + machine.saturating_sub(self.machine_sockets);
         let has_changed = machine.abs_diff(self.machine_sockets) > SOCKETS_CHANGED;
         if started >= self.sockets_due

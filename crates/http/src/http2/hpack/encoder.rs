@@ -152,8 +152,8 @@ impl Encoder {
             return;
         }
 
-        // Indexes count from the newest entry (RFC 7541, section 2.3.3). The entry may have been evicted,
-        // or belong to another field with this hash.
+        // Indexes count from the newest entry (RFC 7541, section 2.3.3). The entry may have been
+        // evicted, or belong to another field with this hash.
         let age = self.added.wrapping_sub(known.number) as usize;
         if known.number > 0
             && let Some(place) = self.table.len().checked_sub(age + 1)

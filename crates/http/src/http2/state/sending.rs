@@ -84,8 +84,8 @@ impl Http2State {
             ..
         } = &mut self.scheduler;
 
-        // A stream sends if no other one competes, if it has its turn, or if it is small enough to skip
-        // the wait.
+        // A stream sends if no other one competes, if it has its turn, or if it is small enough to
+        // skip the wait.
         stream.place.wanted = data.len();
         let is_free = waiting.is_empty() && allowed.is_empty() && self.output.len() < *capacity;
         let has_turn = is_free || stream.allowance > 0;

@@ -89,7 +89,8 @@ impl Copied {
             return;
         }
 
-        // The backend never waits for the mirror. A mirror that falls too far behind loses its copy.
+        // The backend never waits for the mirror. A mirror that falls too far behind loses its
+        // copy.
         self.behind += data.len();
         if self.behind > MAX_BEHIND || !self.share.grow(size_of::<Bytes>() + data.len()) {
             self.data = VecDeque::new();

@@ -193,8 +193,8 @@ impl<B: UploadBody> Http1ResponseBody<B> {
 }
 
 impl BodyDecoder {
-    /// Without `close_notify`, a body that ends with its connection may have been cut off (RFC 9112,
-    /// section 9.8).
+    /// Without `close_notify`, a body that ends with its connection may have been cut off (RFC
+    /// 9112, section 9.8).
     #[cold]
     fn on_read_error(&self, error: io::Error) -> Item {
         let truncated = UpstreamError::new(FailureReason::BodyTruncated);

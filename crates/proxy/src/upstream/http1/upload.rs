@@ -174,8 +174,8 @@ impl<B: UploadBody> Http1Upload<B> {
         )
     }
 
-    /// Puts the next frame of the body into `output`; `None` is its end. A body that differs from its
-    /// stated length is an error.
+    /// Puts the next frame of the body into `output`; `None` is its end. A body that differs from
+    /// its stated length is an error.
     fn encode_frame(
         &mut self,
         frame: Option<Frame<Bytes>>,

@@ -49,7 +49,8 @@ impl<B: UploadBody> Http2Exchange<B> {
             }
         }
 
-        // A backend need not send `100 Continue`, so the wait for it ends (RFC 9110, section 10.1.1).
+        // A backend need not send `100 Continue`, so the wait for it ends (RFC 9110, section
+        // 10.1.1).
         if self.upload.is_paused()
             && let Some(expectation) = &mut pending.expectation
             && expectation.poll_passed(cx).is_ready()

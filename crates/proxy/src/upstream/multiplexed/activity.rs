@@ -131,8 +131,8 @@ impl PingTimer {
         self.deadline.reset(PING_TIMEOUT);
     }
 
-    /// Once the reply is late, asks the kernel whether the host still acknowledges. A late reply alone
-    /// proves nothing: a server with one event loop answers no PING while it computes.
+    /// Once the reply is late, asks the kernel whether the host still acknowledges. A late reply
+    /// alone proves nothing: a server with one event loop answers no PING while it computes.
     fn poll_gone(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             ready!(self.deadline.poll_passed(cx));

@@ -75,8 +75,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         };
         self.activity.state.borrow_mut().fail_after(0, error);
 
-        // A socket that still works gets a GOAWAY. Its last stream ID is 0, because the peer has opened
-        // no stream (RFC 9113, section 6.8).
+        // A socket that still works gets a GOAWAY. Its last stream ID is 0, because the peer has
+        // opened no stream (RFC 9113, section 6.8).
         let Some(code) = code else { return };
         let payload = [[0; 4], code.0.to_be_bytes()].concat();
         self.activity
@@ -160,7 +160,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let output = &mut self.activity.state.borrow_mut().output;
-        if output.len() > 0 {
+        if !output.is_empty() {
             self.is_unflushed = true;
             ready!(output.poll_write(cx, &mut self.stream))?;
         }

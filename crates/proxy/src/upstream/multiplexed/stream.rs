@@ -126,7 +126,8 @@ impl Stream {
         Ok(())
     }
 
-    /// Counts `length` bytes of content, which must agree with Content-Length (RFC 9113, section 8.1.1).
+    /// Counts `length` bytes of content, which must agree with Content-Length (RFC 9113, section
+    /// 8.1.1).
     pub fn count(&mut self, length: usize, is_last: bool) -> Result<(), &'static str> {
         let Phase::Body(left) = self.phase else {
             return Err("DATA outside of its body");
