@@ -1,5 +1,14 @@
 //! Types that both the client side and the backend side of an exchange use. An exchange is a request with its
 //! response.
+//!
+//! | subject | modules |
+//! |---|---|
+//! | logging and metrics | [`record`] (start here), [`journal`], [`log_fields`], [`trace`] |
+//! | mesh policies and revocation | [`guards`] |
+//! | limits | [`limiter`] for clients, [`budgets`] for the resources of a worker |
+//! | header fields | [`headers`], [`own_cookies`], [`field_case`], [`sloppy`] |
+//! | bodies | [`chunked`], [`buffered`], [`stored`], [`spool`] |
+//! | caches of all workers | [`providers`], [`renewals`], [`password_cache`], [`last_addresses`] |
 
 pub mod body_error;
 pub mod budgets;

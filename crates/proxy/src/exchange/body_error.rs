@@ -4,6 +4,7 @@ use std::io;
 
 use portcullis_http::http2::Reset;
 
+/// Why the body of a request could not be read to its end.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestBodyError {
     #[error("the client closed the connection before the end of the request body")]

@@ -86,7 +86,7 @@ pub struct Budgets {
     /// Size of a queue if the worker has one request, in bytes.
     queue: Cell<usize>,
     backends: Backends,
-    /// In bytes.
+    /// Bytes of memory that encoders hold.
     encoders: Shares,
     mirrors: Shares,
     /// Bytes of request bodies that wait for mirrors.
@@ -231,6 +231,7 @@ impl Budgets {
         } else {
             0
         };
+
         backend.held().max(least) > memory.kept()
             && requests >= (memory.room() / BLOCKED).max(MIN_REQUESTS)
     }

@@ -25,7 +25,7 @@ const MAX_IN_MEMORY: usize = 64 << 10;
 /// Returns a file with its count as an open descriptor.
 pub type OpenFile = dyn Fn() -> Result<(SpoolFile, InFlight), Exhausted>;
 
-/// `E` is the error of `B`.
+/// A body `B` with error type `E`, and the data that was read from it but not yet passed on.
 pub struct Buffered<B, E> {
     /// `None` after its end.
     pub source: Option<B>,
@@ -43,17 +43,18 @@ pub enum Overflow {
     NoFile,
 }
 
-/// In order: the unread part of the file, the data that is being written, and `newest`.
+/// The waiting data, in this order: the unread part of the file, `unwritten`, and `newest`.
 #[derive(Default)]
 struct Queue {
-    /// In bytes.
+    /// The bytes in all three parts.
     length: usize,
+    /// `None` once opening or writing a file has failed.
     open: Option<Box<OpenFile>>,
     file: Option<(SpoolFile, InFlight)>,
     unread: std::ops::Range<usize>,
     reading: Option<LocalBoxFuture<'static, io::Result<Read>>>,
     writing: Option<LocalBoxFuture<'static, io::Result<()>>>,
-    /// Also data that could not be written.
+    /// The data that is being written, or that could not be written.
     unwritten: Bytes,
     newest: BytesMut,
     /// Counts `newest`, if that has a budget.
@@ -91,6 +92,7 @@ impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
         } else {
             [&*unwritten, &*newest].concat().into()
         };
+
         Stored::new(Content {
             file,
             in_file: unread.end,
@@ -113,12 +115,16 @@ impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
                     self.queue.push(&frame.into_data().unwrap_or_default());
                     self.source.take_if(|source| source.is_end_stream());
                 }
-                end => (self.source, self.end) = (None, end),
+                end => {
+                    self.source = None;
+                    self.end = end;
+                }
             }
         }
         self.queue.poll_written(cx)
     }
 
+    /// Returns the waiting data first. `unreadable` converts an error of the temporary file.
     pub fn poll_frame(
         &mut self,
         cx: &mut Context<'_>,
@@ -157,8 +163,12 @@ impl Queue {
     fn push(&mut self, data: &[u8]) {
         self.length += data.len();
         self.newest.extend_from_slice(data);
-        self.is_over_budget |=
-            !data.is_empty() && self.memory.as_mut().is_some_and(|it| !it.grow(data.len()));
+        if !data.is_empty()
+            && let Some(memory) = &mut self.memory
+            && !memory.grow(data.len())
+        {
+            self.is_over_budget = true;
+        }
     }
 
     /// Moves the data in memory to the file, if it is too much.
@@ -172,6 +182,7 @@ impl Queue {
         if self.newest.len() <= most && !self.is_over_budget {
             return Poll::Ready(Ok(()));
         }
+
         let open = self.open.as_ref().ok_or(Overflow::NoFile)?;
         let (file, _) = match &mut self.file {
             Some(file) => file,
@@ -183,6 +194,7 @@ impl Queue {
                 }
             },
         };
+
         let room = file.reserve(self.newest.len()).map_err(Overflow::NoRoom)?;
         self.unwritten = take(&mut self.newest).freeze();
         self.writing = Some(file.write(room, self.unwritten.clone()).boxed_local());
@@ -196,6 +208,7 @@ impl Queue {
         };
         let written = ready!(writing.poll_unpin(cx));
         self.writing = None;
+
         match written {
             Ok(()) => self.unread.end += take(&mut self.unwritten).len(),
             Err(_) => self.open = None,
@@ -203,12 +216,13 @@ impl Queue {
         Poll::Ready(written.map_err(|error| Overflow::NoRoom(error.into())))
     }
 
-    /// The queue must not be empty.
+    /// Takes the oldest data. The queue must not be empty.
     fn poll_pop(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
         if self.unread.is_empty() {
             // After a failure, the data is still in memory.
             let _ = ready!(self.poll_written(cx));
         }
+
         let data = match &mut self.file {
             Some((file, _)) if !self.unread.is_empty() => {
                 let start = self.unread.start;
@@ -218,25 +232,27 @@ impl Queue {
                     .get_or_insert_with(|| file.read(start..start + size).boxed_local());
                 let read = ready!(reading.poll_unpin(cx));
                 self.reading = None;
-                let data = file.settle(read?);
+                let data = file.finish_read(read?);
                 self.unread.start += data.len();
                 data
             }
             _ if !self.unwritten.is_empty() => take(&mut self.unwritten),
             _ => take(&mut self.newest).freeze(),
         };
+
         self.length -= data.len();
         if self.length == 0 {
-            (self.file, self.unread) = (None, 0..0);
+            self.file = None;
+            self.unread = 0..0;
             self.release_memory();
         }
         Poll::Ready(Ok(data))
     }
 
     fn release_memory(&mut self) {
-        self.memory
-            .iter_mut()
-            .for_each(|memory| memory.shrink(usize::MAX));
+        if let Some(memory) = &mut self.memory {
+            memory.shrink(usize::MAX);
+        }
         self.is_over_budget = false;
     }
 }

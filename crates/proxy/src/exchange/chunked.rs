@@ -19,6 +19,7 @@ const MAX_TRAILER_FIELDS: usize = 256;
 const MAX_CHUNK: u64 = 1 << 60;
 const MAX_DIGITS: usize = 16;
 
+/// Decodes one chunked body from input that arrives in arbitrary pieces.
 #[derive(Debug, Default)]
 pub struct ChunkDecoder {
     state: State,
@@ -44,6 +45,7 @@ enum State {
     End,
 }
 
+/// The next part of a chunked body.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decoded {
     Data(Bytes),
@@ -78,6 +80,7 @@ impl ChunkDecoder {
         if let Some(trailers) = self.decode_end(input)? {
             return Ok(Some(Decoded::End(trailers)));
         }
+
         match self.state {
             State::Data(left) if !input.is_empty() => {
                 let length = usize::try_from(left).unwrap_or(usize::MAX).min(input.len());
@@ -108,6 +111,7 @@ impl ChunkDecoder {
                         State::Data(size)
                     };
                 }
+
                 State::Data(_) => return Ok(None),
                 State::DataEnd => match &**input {
                     [b'\r', b'\n', ..] => {
@@ -117,6 +121,7 @@ impl ChunkDecoder {
                     [] | [b'\r'] => return Ok(None),
                     _ => return Err(ChunkError("chunk longer than its size")),
                 },
+
                 State::Trailers => {
                     let Some(mut trailers) = self.take_trailers(input)? else {
                         return Ok(None);
@@ -127,6 +132,7 @@ impl ChunkDecoder {
                     self.state = State::End;
                     return Ok(Some((!trailers.is_empty()).then_some(trailers)));
                 }
+
                 State::End => return Ok(Some(None)),
             }
         }
@@ -136,6 +142,7 @@ impl ChunkDecoder {
         self.state == State::End
     }
 
+    /// Takes the line with a chunk size from `input`. Returns `None` if it is not complete yet.
     fn take_size(&mut self, input: &mut BytesMut) -> Result<Option<u64>, ChunkError> {
         let searched = input.get(..MAX_SIZE_LINE).unwrap_or(input);
         let Some(end) = memchr(b'\n', searched) else {
@@ -148,18 +155,14 @@ impl ChunkDecoder {
         let line = line
             .strip_suffix(b"\r\n")
             .ok_or(ChunkError("chunk size line without CR"))?;
+
         let digits = line
             .iter()
             .take_while(|byte| byte.is_ascii_hexdigit())
             .count();
         let (digits, extension) = line.split_at(digits);
-        let digits = std::str::from_utf8(digits)
-            .ok()
-            .filter(|digits| digits.len() <= MAX_DIGITS);
-        let size = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
-        let size = size
-            .filter(|size| *size < MAX_CHUNK)
-            .ok_or(ChunkError("bad chunk size"))?;
+        let size = parse_size(digits).ok_or(ChunkError("bad chunk size"))?;
+
         self.extensions += extension.len();
         if self.extensions > MAX_EXTENSIONS {
             return Err(ChunkError("too many chunk extensions"));
@@ -174,19 +177,22 @@ impl ChunkDecoder {
     fn take_trailers(&mut self, input: &mut BytesMut) -> Result<Option<HeaderMap>, ChunkError> {
         let section = input.get(..MAX_TRAILERS).unwrap_or(input);
         let unseen = section.get(self.searched..).unwrap_or_default();
+
         for end in memchr_iter(b'\n', unseen).map(|at| self.searched + at) {
-            // httparse accepts a bare LF as line end.
+            // httparse would accept a bare LF as line end, so it is refused here.
             let line = section
                 .get(..end)
                 .and_then(|before| before.strip_suffix(b"\r"));
             let line = line.ok_or(ChunkError("trailer without CR"))?;
             if line.is_empty() || line.ends_with(b"\r\n") {
                 let section = input.split_to(end + 1);
-                return parse_trailers(&section)
-                    .map_or_else(|| self.parse_sloppy(&section), Ok)
-                    .map(Some);
+                return match parse_trailers(&section) {
+                    Some(trailers) => Ok(Some(trailers)),
+                    None => self.parse_sloppy(&section).map(Some),
+                };
             }
         }
+
         self.searched = section.len();
         if self.searched == MAX_TRAILERS {
             return Err(ChunkError("trailers too large"));
@@ -205,6 +211,14 @@ impl ChunkDecoder {
     }
 }
 
+#[inline]
+fn parse_size(digits: &[u8]) -> Option<u64> {
+    if digits.len() > MAX_DIGITS {
+        return None;
+    }
+    let size = u64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
+    (size < MAX_CHUNK).then_some(size)
+}
 /// Whether `rest` is a valid chunk extension. Whitespace is allowed before the `;` (RFC 9112, section 7.1.1).
 fn is_extension(rest: &[u8], padded: bool) -> bool {
     let is_clean = rest
@@ -223,6 +237,7 @@ fn parse_trailers(section: &[u8]) -> Option<HeaderMap> {
     else {
         return None;
     };
+
     let mut trailers = HeaderMap::with_capacity(fields.len());
     for field in fields {
         let name = HeaderName::from_bytes(field.name.as_bytes()).ok()?;

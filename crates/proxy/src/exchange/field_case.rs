@@ -25,6 +25,7 @@ pub fn respell(head: &mut [u8], received: Option<&ReceivedHead>) {
         .flat_map(|received| received.0.split(is_line_end).skip(1));
     let names = lines.filter_map(|line| line.split(|byte| *byte == b':').next());
     let known: Vec<&[u8]> = names.chain(USUAL.map(str::as_bytes)).collect();
+
     for line in head.split_mut(is_line_end).skip(1) {
         let Some(name) = line.split_mut(|byte| *byte == b':').next() else {
             continue;
@@ -33,9 +34,9 @@ pub fn respell(head: &mut [u8], received: Option<&ReceivedHead>) {
             Some(known) => name.copy_from_slice(known),
             None => {
                 let words = name.split_mut(|byte| *byte == b'-');
-                words
-                    .filter_map(<[u8]>::first_mut)
-                    .for_each(u8::make_ascii_uppercase);
+                for initial in words.filter_map(<[u8]>::first_mut) {
+                    initial.make_ascii_uppercase();
+                }
             }
         }
     }

@@ -35,7 +35,7 @@ use self::service::ServiceExchange;
 pub use self::service::ServiceTunnel;
 use super::budgets::{Budgets, Exhausted, InFlight};
 
-/// Clones share their state.
+/// The open exchanges of a worker, which a policy change can close. Clones share their state.
 #[derive(Clone, Default)]
 pub struct ExchangeRegistry(Rc<Inner>);
 
@@ -70,7 +70,7 @@ struct Exchange {
     destination: Option<Destination>,
     service: Option<Box<ServiceExchange>>,
     authorization: AuthorizationRecord,
-    /// With the revision of the snapshot at its last check.
+    /// The grant, with the revision of the snapshot at its last check.
     grant: Option<(Rc<Grant>, Option<u64>)>,
     in_flight: Option<InFlight>,
     /// The client's certificate had expired before the exchange or its tunnel was opened.
@@ -79,10 +79,11 @@ struct Exchange {
     waker: Option<Waker>,
 }
 
+/// The client of an exchange, as mesh policies see it.
 #[derive(Clone)]
 pub struct Peer {
     pub source: IpAddr,
-    /// From the client certificate that was verified on this connection.
+    /// The identity in the client certificate that was verified on this connection.
     pub client: Option<Rc<MeshClient>>,
     /// Its memory counts for the backend. `None` for relays and tunnels.
     pub connection: Option<Rc<OpenConnection>>,
@@ -110,6 +111,7 @@ pub struct AuthorizationRecord {
     pub policy: Option<ObjectName>,
 }
 
+/// The policy that has decided about an exchange, and why. Metrics count by it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PolicyDecision {
     /// `None` if no policy applies.
@@ -117,6 +119,15 @@ pub struct PolicyDecision {
     pub reason: Reason,
 }
 
+impl PolicyDecision {
+    /// An exchange is allowed if no ALLOW policy restricts it.
+    const BY_DEFAULT: Self = Self {
+        policy: None,
+        reason: Reason::NoAllowPolicy,
+    };
+}
+
+/// Why the mesh refuses an exchange.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Denial {
     pub policy: Option<ObjectName>,
@@ -124,6 +135,21 @@ pub struct Denial {
 }
 
 impl Denial {
+    #[inline]
+    fn without_policy(reason: Reason) -> Self {
+        Self {
+            policy: None,
+            reason,
+        }
+    }
+
+    fn into_decision(self) -> PolicyDecision {
+        PolicyDecision {
+            policy: self.policy,
+            reason: self.reason,
+        }
+    }
+
     pub fn describe(&self) -> String {
         match &self.policy {
             Some(policy) => format!("{}: {policy}", self.reason),
@@ -133,7 +159,7 @@ impl Denial {
 }
 
 impl Exchange {
-    /// In Unix seconds; `u64::MAX` without a client certificate.
+    /// The end of the client certificate in Unix seconds, or `u64::MAX` without one.
     fn certificate_expiry(&self) -> u64 {
         self.peer
             .client
@@ -145,49 +171,41 @@ impl Exchange {
         let Some(client) = &self.peer.client else {
             return Ok(());
         };
-        if self.is_late || snapshot.settings.mesh_close_at_expiry && now() > client.not_after() {
+        if self.is_late || (snapshot.settings.mesh_close_at_expiry && now() > client.not_after()) {
             return Err(Reason::Untrusted);
         }
-        match snapshot
-            .trust
-            .as_ref()
-            .map(|trust| client.chain_status(trust))
-        {
+
+        let trust = snapshot.trust.as_ref();
+        match trust.map(|trust| client.chain_status(trust)) {
             None | Some(ChainStatus::Valid) => Ok(()),
             Some(ChainStatus::Revoked) => Err(Reason::Revoked),
             Some(ChainStatus::Untrusted) => Err(Reason::Untrusted),
         }
     }
 
+    /// Checks the client certificate, the policies of the waypoint and those of the pod. Each must
+    /// allow the exchange.
     fn authorize(
         &self,
         snapshot: &Snapshot,
         now: impl Fn() -> u64,
     ) -> Result<PolicyDecision, Denial> {
         self.verify_certificate(snapshot, now)
-            .map_err(|reason| Denial {
-                policy: None,
-                reason,
-            })?;
+            .map_err(Denial::without_policy)?;
         let at_waypoint = self.authorize_at_waypoint(snapshot)?;
         let Some(destination) = &self.destination else {
             return Ok(at_waypoint);
         };
-        if snapshot.workloads.is_undecidable(
-            destination.address.ip(),
-            &snapshot.settings.mesh_root_namespace,
-        ) {
-            return Err(Denial {
-                policy: None,
-                reason: Reason::Undecidable,
-            });
+
+        let workloads = &snapshot.workloads;
+        let root_namespace = &snapshot.settings.mesh_root_namespace;
+        if workloads.is_undecidable(destination.address.ip(), root_namespace) {
+            return Err(Denial::without_policy(Reason::Undecidable));
         }
         let connection = self.connection(snapshot, destination);
-        let at_pod = outcome(
-            snapshot
-                .workloads
-                .decide(&destination.service_namespace, &connection),
-        )?;
+        let at_pod = outcome(workloads.decide(&destination.service_namespace, &connection))?;
+
+        // Both have allowed it, but only one policy is reported.
         Ok(if at_waypoint.policy.is_some() {
             at_waypoint
         } else {
@@ -196,22 +214,17 @@ impl Exchange {
     }
 
     fn authorize_at_waypoint(&self, snapshot: &Snapshot) -> Result<PolicyDecision, Denial> {
-        if let Some(service) = &self.service
-            && let Some(policies) = service.policies(snapshot).map_err(|reason| Denial {
-                policy: None,
-                reason,
-            })?
-        {
-            return outcome(
-                policies.decide_request(&service.to_service(), service.request.as_ref()),
-            );
-        }
-        Ok(PolicyDecision {
-            policy: None,
-            reason: Reason::NoAllowPolicy,
-        })
+        let Some(service) = &self.service else {
+            return Ok(PolicyDecision::BY_DEFAULT);
+        };
+        let Some(policies) = service.policies(snapshot).map_err(Denial::without_policy)? else {
+            return Ok(PolicyDecision::BY_DEFAULT);
+        };
+
+        outcome(policies.decide_request(&service.to_service(), service.request.as_ref()))
     }
 
+    /// The connection that the policies of the destination pod see.
     fn connection<'a>(
         &'a self,
         snapshot: &'a Snapshot,
@@ -223,9 +236,10 @@ impl Exchange {
             destination: destination.address.ip(),
             port: destination.address.port(),
         };
-        self.service
-            .as_ref()
-            .map_or(from_client, |service| service.to_pod(snapshot, from_client))
+        match &self.service {
+            Some(service) => service.to_pod(snapshot, from_client),
+            None => from_client,
+        }
     }
 }
 
@@ -245,6 +259,7 @@ fn outcome(
 }
 
 impl ExchangeRegistry {
+    /// Starts to track an exchange of `peer`, until the guard is dropped.
     pub fn register(&self, peer: Peer) -> ExchangeGuard {
         let exchange = Exchange {
             is_late: peer
@@ -260,11 +275,12 @@ impl ExchangeRegistry {
             denied: false,
             waker: None,
         };
+
         if !exchange.is_late {
-            self.0
-                .next_expiry
-                .set(self.0.next_expiry.get().min(exchange.certificate_expiry()));
+            let next_expiry = &self.0.next_expiry;
+            next_expiry.set(next_expiry.get().min(exchange.certificate_expiry()));
         }
+
         ExchangeGuard {
             registry: self.clone(),
             key: self.0.exchanges.borrow_mut().insert(exchange),
@@ -286,20 +302,18 @@ impl ExchangeRegistry {
     /// Closes exchanges that are no longer allowed, after a change of policies or an expired client certificate. `now`
     /// is in Unix seconds.
     pub fn reauthorize(&self, snapshot: &Snapshot, now: u64) {
-        let unchanged = self.0.change_count.replace(snapshot.workloads.change_count)
-            == snapshot.workloads.change_count;
+        let change_count = snapshot.workloads.change_count;
+        let unchanged = self.0.change_count.replace(change_count) == change_count;
         if unchanged && now <= self.0.next_expiry.get() {
             return;
         }
+
         let mut next_expiry = u64::MAX;
         let mut wakers = Vec::new();
-        for (_, exchange) in self
-            .0
-            .exchanges
-            .borrow_mut()
-            .iter_mut()
-            .filter(|(_, exchange)| !exchange.denied)
-        {
+        for (_, exchange) in self.0.exchanges.borrow_mut().iter_mut() {
+            if exchange.denied {
+                continue;
+            }
             if let Err(denial) = exchange.authorize(snapshot, || now) {
                 tracing::info!(
                     source = %exchange.peer.source,
@@ -309,44 +323,47 @@ impl ExchangeRegistry {
                 );
                 exchange.denied = true;
                 wakers.extend(exchange.waker.take());
-                self.count(PolicyDecision {
-                    policy: denial.policy,
-                    reason: denial.reason,
-                });
+                self.count(denial.into_decision());
             } else if now <= exchange.certificate_expiry() {
                 next_expiry = next_expiry.min(exchange.certificate_expiry());
             }
         }
+
         self.0.next_expiry.set(next_expiry);
-        wakers.into_iter().for_each(Waker::wake);
+        for waker in wakers {
+            waker.wake();
+        }
     }
 
     /// Divides the memory of each connection among the backends of its requests.
     pub fn divide_memory(&self, budgets: &Budgets) {
         let exchanges = self.0.exchanges.borrow();
-        let requests = exchanges
-            .iter()
-            .filter_map(|(_, it)| it.in_flight.as_ref().zip(it.peer.connection.as_ref()));
+        let requests = exchanges.iter().filter_map(|(_, exchange)| {
+            let in_flight = exchange.in_flight.as_ref()?;
+            Some((in_flight, exchange.peer.connection.as_ref()?))
+        });
+
         let mut counts = HashMap::<_, usize>::new();
-        requests
-            .clone()
-            .for_each(|(_, connection)| *counts.entry(Rc::as_ptr(connection)).or_default() += 1);
+        for (_, connection) in requests.clone() {
+            *counts.entry(Rc::as_ptr(connection)).or_default() += 1;
+        }
+
         let part = |connection: &Rc<OpenConnection>| {
             connection.held() / counts.get(&Rc::as_ptr(connection)).unwrap_or(&1)
         };
         budgets.set_held(requests.map(|(in_flight, connection)| (in_flight, part(connection))));
     }
 
+    /// Moves the counts of decisions to the metrics that all workers share.
     pub fn flush(&self, stats: &PolicyStats) {
         let mut decisions = self.0.decisions.borrow_mut();
         let mut dry_run_results = self.0.dry_run_results.borrow_mut();
+
         if !decisions.is_empty() {
-            let decisions = decisions.drain();
-            stats.add(
-                decisions.map(|(PolicyDecision { policy, reason }, count)| {
-                    (policy, reason.label(), count)
-                }),
-            );
+            let counts = decisions
+                .drain()
+                .map(|(decision, count)| (decision.policy, decision.reason.label(), count));
+            stats.add(counts);
         }
         if !dry_run_results.is_empty() {
             stats.add_dry_run(dry_run_results.drain());
@@ -360,12 +377,8 @@ impl ExchangeRegistry {
                 action: policy.action.as_str(),
                 matches,
             };
-            *self
-                .0
-                .dry_run_results
-                .borrow_mut()
-                .entry(result)
-                .or_default() += 1;
+            let mut counts = self.0.dry_run_results.borrow_mut();
+            *counts.entry(result).or_default() += 1;
         }
     }
 
@@ -388,7 +401,7 @@ impl ExchangeGuard {
                 tunnel: tunnel.clone(),
                 request,
             }));
-            // It is part of the stream that the tunnel is.
+            // The certificate was checked when the tunnel was opened, and this is part of it.
             exchange.is_late = false;
         }
     }
@@ -397,27 +410,22 @@ impl ExchangeGuard {
     #[inline]
     pub fn check_waypoint(&self, snapshot: &Snapshot, service: &ObjectName) -> Result<(), Denial> {
         let is_in_tunnel = || {
-            self.registry
-                .0
-                .exchanges
-                .borrow()
-                .get(self.key)
-                .is_some_and(|it| it.service.is_some())
+            let exchanges = self.registry.0.exchanges.borrow();
+            let exchange = exchanges.get(self.key);
+            exchange.is_some_and(|exchange| exchange.service.is_some())
         };
         if !snapshot.workloads.requires_waypoint(service) || is_in_tunnel() {
             return Ok(());
         }
-        let reason = Reason::WaypointRequired;
-        self.registry.count(PolicyDecision {
-            policy: None,
-            reason,
-        });
-        Err(Denial {
-            policy: None,
-            reason,
-        })
+
+        let denial = Denial::without_policy(Reason::WaypointRequired);
+        self.registry.count(denial.clone().into_decision());
+        Err(denial)
     }
 
+    /// Decides whether the exchange may reach the endpoint at `address`, and records that for the
+    /// access log and the metrics.
+    ///
     /// Must be called for each endpoint that is tried, before anything is sent to it.
     pub fn authorize(
         &self,
@@ -427,17 +435,17 @@ impl ExchangeGuard {
     ) -> Result<PolicyDecision, Denial> {
         let mut exchanges = self.registry.0.exchanges.borrow_mut();
         let Some(exchange) = exchanges.get_mut(self.key) else {
-            return Err(Denial {
-                policy: None,
-                reason: Reason::DanglingPolicy,
-            });
+            return Err(Denial::without_policy(Reason::DanglingPolicy));
         };
         exchange.destination = Some(Destination {
             address,
             service_namespace: service_namespace.clone(),
         });
+
         // ExternalName endpoints have the unspecified address until DNS resolution.
         let endpoint = Some(address).filter(|address| !address.ip().is_unspecified());
+
+        // Without a mesh, there is nothing to decide.
         if exchange.peer.client.is_none()
             && exchange.service.is_none()
             && snapshot.workloads.is_empty()
@@ -446,11 +454,9 @@ impl ExchangeGuard {
                 endpoint,
                 ..AuthorizationRecord::default()
             };
-            return Ok(PolicyDecision {
-                policy: None,
-                reason: Reason::NoAllowPolicy,
-            });
+            return Ok(PolicyDecision::BY_DEFAULT);
         }
+
         let result = exchange.authorize(snapshot, clock::seconds);
         let workloads = snapshot.workloads.at(address.ip(), service_namespace);
         exchange.authorization = AuthorizationRecord {
@@ -463,6 +469,7 @@ impl ExchangeGuard {
                 Err(denial) => denial.policy.clone(),
             },
         };
+
         let waypoint = exchange
             .service
             .as_ref()
@@ -473,20 +480,18 @@ impl ExchangeGuard {
         if result.is_err() || has_policies {
             let decision = match &result {
                 Ok(decision) => decision.clone(),
-                Err(denial) => PolicyDecision {
-                    policy: denial.policy.clone(),
-                    reason: denial.reason,
-                },
+                Err(denial) => denial.clone().into_decision(),
             };
             self.registry.count(decision);
         }
-        if let Some(destination) = exchange.destination.as_ref().filter(|_| has_policies) {
+
+        // Policies in dry-run mode decide nothing, but their results are counted.
+        if has_policies && let Some(destination) = &exchange.destination {
             let connection = exchange.connection(snapshot, destination);
-            self.registry.count_dry_run(
-                workloads
-                    .iter()
-                    .flat_map(|workload| workload.policies.dry_run(&connection)),
-            );
+            let results = workloads
+                .iter()
+                .flat_map(|workload| workload.policies.dry_run(&connection));
+            self.registry.count_dry_run(results);
         }
         if let Some((service, policies)) = waypoint {
             self.registry.count_dry_run(
@@ -503,20 +508,21 @@ impl ExchangeGuard {
         admit: impl FnOnce() -> Result<InFlight, Exhausted>,
     ) -> Result<(), Exhausted> {
         let mut exchanges = self.registry.0.exchanges.borrow_mut();
-        if let Some(exchange) = exchanges
-            .get_mut(self.key)
-            .filter(|exchange| exchange.in_flight.is_none())
+        if let Some(exchange) = exchanges.get_mut(self.key)
+            && exchange.in_flight.is_none()
         {
             exchange.in_flight = Some(admit()?);
         }
         Ok(())
     }
 
+    /// Authorizes the exchange as it is now, without recording or counting the result.
     pub fn check(&self, snapshot: &Snapshot) -> Result<(), Denial> {
         let exchanges = self.registry.0.exchanges.borrow();
-        exchanges.get(self.key).map_or(Ok(()), |exchange| {
-            exchange.authorize(snapshot, clock::seconds).map(drop)
-        })
+        if let Some(exchange) = exchanges.get(self.key) {
+            exchange.authorize(snapshot, clock::seconds)?;
+        }
+        Ok(())
     }
 
     /// Follows [`Self::authorize`] for an endpoint that has no address.
@@ -543,6 +549,7 @@ impl ExchangeGuard {
         if exchange.denied {
             return Poll::Ready(());
         }
+
         match &mut exchange.waker {
             Some(waker) => waker.clone_from(cx.waker()),
             None => exchange.waker = Some(cx.waker().clone()),

@@ -90,6 +90,7 @@ pub fn strip_request(headers: &mut Fields, underscores: bool) -> Option<HeaderVa
     } else {
         None
     };
+
     if headers.may_have_odd_names() {
         strip_aliases(headers, underscores);
     }
@@ -119,6 +120,7 @@ pub fn has_reserved_names(headers: &Fields) -> bool {
 fn strip_hop_by_hop(headers: &mut Fields) -> Option<HeaderValue> {
     let upgrade = wanted_upgrade(headers);
     let trailers = takes_trailers(headers);
+
     strip_connection(headers);
     headers.remove(TE);
     headers.remove(&PROXY);
@@ -223,9 +225,12 @@ pub fn strip_response(headers: &mut Fields, status: StatusCode) {
     if !has_hop_by_hop(headers) {
         return;
     }
-    let protocol = headers.take(UPGRADE).filter(|_| names_protocol(status));
+
+    let protocol = headers.take(UPGRADE);
     strip_connection(headers);
-    if let Some(protocol) = protocol {
+    if let Some(protocol) = protocol
+        && names_protocol(status)
+    {
         headers.insert(UPGRADE, protocol);
     }
 }
@@ -278,7 +283,11 @@ fn wanted_upgrade(headers: &Fields) -> Option<HeaderValue> {
     let listed = headers
         .get_all(CONNECTION)
         .any(|value| has_token(value, "upgrade"));
-    listed.then(|| upgrade::offer(headers))?
+    if listed {
+        upgrade::offer(headers)
+    } else {
+        None
+    }
 }
 
 /// Whether the client sent `TE: trailers`.
@@ -305,7 +314,11 @@ fn strip_aliases(headers: &mut Fields, underscores: bool) {
 /// Whether a request has more than `limit` fields. All `Cookie` fields count as one, because browsers split them in
 /// HTTP/2 (RFC 9113, section 8.2.3).
 pub fn exceeds(headers: &Fields, limit: usize) -> bool {
-    headers.len() > limit && headers.len() + 1 > limit + headers.get_all(COOKIE).count().max(1)
+    if headers.len() <= limit {
+        return false;
+    }
+    let further_cookies = headers.get_all(COOKIE).count().saturating_sub(1);
+    headers.len() - further_cookies > limit
 }
 
 #[cfg(test)]

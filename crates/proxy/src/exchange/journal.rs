@@ -1,7 +1,7 @@
 //! Access log and counters of a worker.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,13 +24,14 @@ use portcullis_telemetry::worker_stats::WorkerStats;
 use portcullis_tls::spiffe::SpiffeId;
 
 use super::headers::request_id;
-use super::log_fields::{LogFields, NamedFields};
+use super::log_fields::{LogFields, LoggedUpstreams, NamedFields};
 use super::matcher::Matcher;
 use super::nginx_record::NginxRecord;
 
 /// The most [`LogFields`] that a worker keeps for later requests.
 const SPARE: usize = 256;
 
+/// Where the records of a worker's requests end up: its access log, counters and host events.
 pub struct Journal {
     pub stats: Arc<WorkerStats>,
     /// `None` without `nginx-metrics`.
@@ -75,6 +76,39 @@ pub(super) struct EndedRequest<'a> {
     pub nginx: &'a Option<Box<NginxRecord>>,
 }
 
+impl EndedRequest<'_> {
+    /// The bytes of the request body.
+    #[inline]
+    fn body_length(&self) -> u64 {
+        match self.counted {
+            Some(counted) => counted.get(),
+            None => self.received,
+        }
+    }
+
+    /// The backend whose response the client got, if any. `reason` is that of the log line.
+    #[inline]
+    fn responder(
+        &self,
+        upstreams: &LoggedUpstreams,
+        address: Option<SocketAddr>,
+        reason: &str,
+    ) -> Option<Upstream> {
+        if upstreams.page.is_some() {
+            return upstreams.page;
+        }
+
+        let is_failed_tunnel =
+            self.method == Method::CONNECT && !reason.is_empty() && !self.status.is_success();
+        let has_responded = self.upstream.is_some() && !upstreams.is_discarded && !is_failed_tunnel;
+        has_responded.then_some(Upstream {
+            status: self.status,
+            address,
+            duration: *self.upstream,
+        })
+    }
+}
+
 impl Journal {
     pub fn new(
         stats: Arc<WorkerStats>,
@@ -106,6 +140,7 @@ impl Journal {
             skipped: Matcher::new(&settings.skip_access_log_urls),
             is_nginx: settings.is_nginx(),
         }));
+
         let is_for_log = logged && settings.is_nginx() && settings.log_format_upstream.is_some();
         self.measures_as_nginx
             .set(is_for_log || self.buckets.is_some());
@@ -126,19 +161,16 @@ impl Journal {
     ) -> Option<Box<LogFields>> {
         let logging = self.logging.borrow();
         let AccessLogOptions { named, skipped, .. } = logging.as_ref()?;
-        let target = || {
-            request
-                .uri()
-                .path_and_query()
-                .map_or("", |target| target.as_str())
-                .as_bytes()
-        };
-        if skipped
-            .as_ref()
-            .is_some_and(|it| work::bounded(|| it.matches(target())) == Some(true))
-        {
-            return None;
+
+        if let Some(skipped) = skipped {
+            let target = request.uri().path_and_query();
+            let target = target.map_or("", |target| target.as_str());
+            // A target that is too expensive to match is logged.
+            if work::bounded(|| skipped.matches(target.as_bytes())) == Some(true) {
+                return None;
+            }
         }
+
         let mut log = self.spare.borrow_mut().pop().unwrap_or_default();
         log.start(request, client, tls, named.as_ref());
         Some(log)
@@ -155,6 +187,7 @@ impl Journal {
             self.write(&log, request, logging);
             self.deadlines.wake();
         }
+
         let mut spare = self.spare.borrow_mut();
         if log.clear() && spare.len() < SPARE {
             spare.push(log);
@@ -170,46 +203,43 @@ impl Journal {
         } else {
             log.reason
         };
-        let nginx = request.nginx.as_deref().filter(|_| options.is_nginx);
+
+        // ingress-nginx counts heads in its lengths. For a request to a canary, it logs the Service
+        // of the main route, and the canary beside it.
+        let nginx = if options.is_nginx {
+            request.nginx.as_deref()
+        } else {
+            None
+        };
         let main = nginx.and_then(|nginx| nginx.main.as_ref());
-        let canary = main.and_then(|_| Some(backend(request.route.as_ref()?)?.upstream_name()));
+        let canary = match (main, request.route) {
+            (Some(_), Some(route)) => backend(route).map(ClusterKey::upstream_name),
+            _ => None,
+        };
+
+        // Only a custom format reads these.
         let details = log.custom().map(|custom| Details {
             named: Some(log),
             user: &custom.user,
             received: request
-                .counted
-                .as_ref()
-                .map_or(request.received, |counted| counted.get())
+                .body_length()
                 .saturating_add(nginx.map_or(0, |nginx| nginx.request_head)),
             response_head: nginx.map_or(0, |nginx| nginx.response_head),
             path: custom.path.as_ref().map(|text| texts.get(text)),
             original_length: custom.original_length,
             earlier_upstreams: &custom.upstreams.earlier,
-            upstream: custom.upstreams.page.or_else(|| {
-                let is_failed_tunnel = request.method == Method::CONNECT
-                    && !reason.is_empty()
-                    && !request.status.is_success();
-                let has_responded = request.upstream.is_some()
-                    && !custom.upstreams.is_discarded
-                    && !is_failed_tunnel;
-                let status = request.status;
-                let address = authorization.endpoint;
-                has_responded.then_some(Upstream {
-                    status,
-                    address,
-                    duration: *request.upstream,
-                })
-            }),
+            upstream: request.responder(&custom.upstreams, authorization.endpoint, reason),
             service: main
                 .or(request.route.as_ref())
-                .and_then(|it| backend(it))
-                .map(|it| (&*it.service.name, &it.port)),
+                .and_then(|route| backend(route))
+                .map(|key| (&*key.service.name, &key.port)),
             canary: nginx.map(|_| canary.as_deref().unwrap_or_default()),
             forwarded_for: custom.forwarded_for.as_ref().map(|text| texts.get(text)),
             tls_version: custom.tls_version,
             tls_cipher: custom.tls_cipher,
             sni: custom.sni.as_ref().map_or("", HostName::as_str),
         });
+
         let entry = AccessLogEntry {
             client: log.client,
             method: request.method,

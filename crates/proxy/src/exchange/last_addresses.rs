@@ -9,18 +9,27 @@ use serde::{Deserialize, Serialize};
 
 /// When full, the table is cleared. Names in use return with their next lookup.
 const MAX_NAMES: usize = 4096;
-/// For each name.
+/// The most addresses that are kept for one name.
 const MAX_ADDRESSES: usize = 16;
 /// Seconds for which a failed lookup counts. Requests repeat it, so after that the name is not in use.
 const OUTAGE_LIFE: i64 = 60;
 
-/// Shared by all workers. Only lookups and the monitor take its lock.
+/// The last DNS results, shared by all workers. Only lookups and the monitor take the lock.
 #[derive(Default)]
 pub struct LastAddresses(Mutex<AHashMap<Name, Entry>>);
 
 struct Entry {
     addresses: Vec<SocketAddr>,
     outage: Option<Outage>,
+}
+
+impl Entry {
+    fn new(addresses: Vec<SocketAddr>) -> Self {
+        Self {
+            addresses,
+            outage: None,
+        }
+    }
 }
 
 /// Lookups of a name that have failed in a row. Times are Unix seconds.
@@ -39,6 +48,7 @@ struct Name {
     is_of_tenant: bool,
 }
 
+/// The table in the form in which the next generation receives it.
 #[derive(Default, Serialize, Deserialize)]
 pub struct SavedAddresses(Vec<(Name, Vec<SocketAddr>)>);
 
@@ -57,22 +67,16 @@ impl LastAddresses {
         SavedAddresses(
             self.table()
                 .iter()
-                .map(|(name, it)| (name.clone(), it.addresses.clone()))
+                .map(|(name, entry)| (name.clone(), entry.addresses.clone()))
                 .collect(),
         )
     }
 
     pub fn restore_state(&self, SavedAddresses(saved): SavedAddresses) {
-        self.table()
-            .extend(saved.into_iter().map(|(name, addresses)| {
-                (
-                    name,
-                    Entry {
-                        addresses,
-                        outage: None,
-                    },
-                )
-            }));
+        let mut table = self.table();
+        for (name, addresses) in saved {
+            table.insert(name, Entry::new(addresses));
+        }
     }
 
     pub fn get(&self, host: &EndpointHost, port: u16) -> Option<Vec<SocketAddr>> {
@@ -90,7 +94,7 @@ impl LastAddresses {
     pub fn has_outage(&self, now: i64) -> bool {
         self.table()
             .values()
-            .flat_map(|it| &it.outage)
+            .flat_map(|entry| &entry.outage)
             .any(|outage| now < outage.until)
     }
 
@@ -99,8 +103,8 @@ impl LastAddresses {
         if let Some(Entry { outage, .. }) = self.table().get_mut(&Name::new(host, port)) {
             let since = outage
                 .take()
-                .filter(|it| now < it.until)
-                .map_or(now, |it| it.since);
+                .filter(|outage| now < outage.until)
+                .map_or(now, |outage| outage.since);
             *outage = Some(Outage {
                 error: error.into(),
                 since,
@@ -116,15 +120,10 @@ impl LastAddresses {
         if table.len() >= MAX_NAMES {
             table.clear();
         }
+
         if !addresses.is_empty() {
             let addresses = addresses.iter().take(MAX_ADDRESSES).copied().collect();
-            table.insert(
-                name,
-                Entry {
-                    addresses,
-                    outage: None,
-                },
-            );
+            table.insert(name, Entry::new(addresses));
         }
     }
 

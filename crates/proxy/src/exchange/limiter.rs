@@ -32,13 +32,14 @@ use self::set::{Owner, Set};
 /// Room for about 500,000 clients in 10 MiB. Allocated on first use.
 const SETS: usize = 1 << 16;
 const SHARDS: usize = 256;
-/// Each holds a connection or a stream.
+/// The most requests that `limit_req` delays at a time. Each holds a connection or a stream.
 const MAX_WAITING: u32 = 10_000;
 /// Maximum number of clients that are handed over to the next process.
 const MAX_SAVED_CLIENTS: usize = 10_000;
 /// Clients that are closer to idle than this are not handed over.
 const MIN_SAVED_DELAY: Duration = Duration::from_secs(1);
 
+/// The counters of all rate and connection limits in the process.
 pub struct Limiter {
     started: Instant,
     seeds: [u64; 4],
@@ -65,11 +66,12 @@ type RateShard = OnceLock<Box<[Mutex<Set>]>>;
 /// In-flight requests by client key.
 type Shard = Mutex<HashMap<u64, u32>>;
 
+/// The kind of limit that refuses a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExceededLimit {
     Requests,
     Connections,
-    /// With the time until the next request is allowed.
+    /// A global rate limit, with the time until the next request is allowed.
     Global(Duration),
 }
 
@@ -107,7 +109,7 @@ struct Count<'a> {
 pub struct Slot {
     limiter: Arc<Limiter>,
     key: u64,
-    /// That of the Gateway.
+    /// The slot in the limit of the Gateway, which is released together with this one.
     outer: Option<Box<Self>>,
 }
 
@@ -166,6 +168,8 @@ impl Limiter {
                     .filter(|(.., ahead)| *ahead >= MIN_SAVED_DELAY),
             );
         }
+
+        // Namespaces take turns, each with the clients first that are furthest above their rate.
         clients.sort_unstable_by_key(|(.., ahead)| std::cmp::Reverse(*ahead));
         let clients: Vec<_> = in_turns(clients, |(_, owner, _)| *owner)
             .take(MAX_SAVED_CLIENTS)
@@ -197,12 +201,13 @@ impl Limiter {
         object: LimitedObject<'_>,
         client: IpAddr,
     ) -> Result<Option<Slot>, ExceededLimit> {
-        let Some(most) = limits
-            .connections
-            .filter(|_| !limits.exempt.contains(client))
-        else {
+        let Some(most) = limits.connections else {
             return Ok(None);
         };
+        if limits.exempt.contains(client) {
+            return Ok(None);
+        }
+
         let key = self
             .keys
             .hash_one((object, network_of(client), LimitKind::Connections));
@@ -229,23 +234,30 @@ impl Limiter {
         let counts: [_; Limits::MAX_RATES] = std::array::from_fn(|_| rates.next());
         let owner = self.owner(&object.name.namespace);
         let time = self.since_start(now);
-        // A set is always found, because the table is not empty.
+
+        // The sets are locked one at a time. A set is always found, because the table is not empty.
         let sets = || {
             counts
                 .iter()
                 .flatten()
-                .filter_map(|it| Some((it, locked(self.set_for(it.key)?))))
+                .filter_map(|count| Some((count, locked(self.set_for(count.key)?))))
         };
-        if matches!(counts, [_, Some(_), ..]) {
+
+        // All rates are checked first, so that a refused request uses up none of the others.
+        let has_several = matches!(counts, [_, Some(_), ..]);
+        if has_several {
             for (Count { limit, key, .. }, mut set) in sets() {
                 set.check(*key, owner, limit.rate, time)
                     .map_err(|wait| ExceededLimit::of(limit.kind, wait))?;
             }
         }
+
         for (Count { limit, key, digest }, mut set) in sets() {
             set.charge(*key, owner, limit.rate, time)
                 .map_err(|wait| ExceededLimit::of(limit.kind, wait))?;
-            if let Some(digest) = digest.filter(|_| limit.is_shared) {
+            if limit.is_shared
+                && let Some(digest) = *digest
+            {
                 // Under the lock of the set, so that `merge` sees the request in both places or in neither.
                 self.pending
                     .add(&object.name.namespace, digest, limit.rate, now);
@@ -265,13 +277,15 @@ impl Limiter {
         let owner = self.keys.hash_one(("zone", zone)) as Owner;
         let key = self.keys.hash_one((zone, key));
         let now = self.since_start(now);
+
         let mut set = locked(self.set_for(key)?);
         let arrival = set.check(key, owner, rate, now).ok()?;
-        let early = std::mem::replace(arrival, arrival.saturating_add(rate.interval)) - now;
+        let early = *arrival - now;
+        *arrival = arrival.saturating_add(rate.interval);
         Some(Duration::from_nanos(early))
     }
 
-    /// A place among the requests that wait for their turn in any zone. `None` if all are taken.
+    /// Takes a slot among the requests that wait for their turn in any zone. `None` if all are taken.
     pub fn wait(self: &Arc<Self>) -> Option<Slot> {
         self.enter(self.keys.hash_one("waiting"), MAX_WAITING)
     }
@@ -301,13 +315,10 @@ impl Limiter {
         let Some(mut set) = self.set_for(key).map(locked) else {
             return;
         };
+
         let ahead = ahead.saturating_add(self.pending.cost(namespace, digest));
-        set.advance(
-            key,
-            self.owner(namespace),
-            now.saturating_add(nanoseconds(ahead)),
-            now,
-        );
+        let arrival = now.saturating_add(nanoseconds(ahead));
+        set.advance(key, self.owner(namespace), arrival, now);
     }
 
     fn owner(&self, namespace: &str) -> Owner {
@@ -316,10 +327,8 @@ impl Limiter {
 
     fn set_for(&self, key: u64) -> Option<&Mutex<Set>> {
         let allocate = || (0..SETS / SHARDS).map(|_| Mutex::default()).collect();
-        shard_for(
-            shard_for(&self.rates, key)?.get_or_init(allocate),
-            key / SHARDS as u64,
-        )
+        let sets = shard_for(&self.rates, key)?.get_or_init(allocate);
+        shard_for(sets, key / SHARDS as u64)
     }
 
     fn since_start(&self, now: Instant) -> u64 {
@@ -341,11 +350,8 @@ impl Limiter {
     }
 
     fn running(&self, key: u64) -> Option<&Shard> {
-        shard_for(
-            self.running
-                .get_or_init(|| (0..SHARDS).map(|_| Mutex::default()).collect()),
-            key,
-        )
+        let allocate = || (0..SHARDS).map(|_| Mutex::default()).collect();
+        shard_for(self.running.get_or_init(allocate), key)
     }
 }
 

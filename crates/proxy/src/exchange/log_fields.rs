@@ -23,7 +23,7 @@ use super::own_cookies;
 /// The most bytes of text that are kept for the next request.
 const REUSED_TEXT: usize = 2048;
 
-/// Values one after the other.
+/// One buffer with the text values of a log line, one after the other.
 #[derive(Default)]
 pub(super) struct Texts(Vec<u8>);
 
@@ -61,6 +61,7 @@ impl Texts {
     }
 }
 
+/// The values for the log line of one request, copied before the stages change its head.
 pub(super) struct LogFields {
     pub texts: Texts,
     pub client: IpAddr,
@@ -83,11 +84,11 @@ pub(super) struct LogFields {
 #[derive(Default)]
 pub(super) struct CustomFields {
     fields: Vec<(HeaderName, LoggedValue)>,
-    /// Those of snippets that the format names.
+    /// The variables of snippets that the format names.
     pub variables: Vec<(Box<str>, Vec<u8>)>,
     pub upstreams: LoggedUpstreams,
     pub user: Vec<u8>,
-    /// As `$uri`.
+    /// The decoded path, for `$uri`.
     pub path: Option<Text>,
     /// Bytes of the response body, if it was compressed or changed.
     pub original_length: Option<u64>,
@@ -130,7 +131,7 @@ impl NamedFields {
             .any(|(name, _)| strip_prefix(name, "cookie_").is_some());
         let names = form.fields().cloned().chain(has_cookie.then_some(COOKIE));
         Self {
-            // Credentials on every route, whether the gateway verifies them or the backend does.
+            // These carry credentials on every route, whether the gateway or the backend checks them.
             names: names
                 .filter(|name| name != AUTHORIZATION && name != PROXY_AUTHORIZATION)
                 .collect(),
@@ -171,20 +172,19 @@ impl LogFields {
         tls: bool,
         named: Option<&NamedFields>,
     ) {
-        (self.client, self.tls, self.protocol) =
-            (client, tls, LoggedProtocol::Http(request.version()));
+        self.client = client;
+        self.tls = tls;
+        self.protocol = LoggedProtocol::Http(request.version());
+
         let target = request
             .uri()
             .path_and_query()
             .map_or("", |target| target.as_str());
         self.target = self.texts.add(target.as_bytes());
-        self.user_agent = self.texts.add(
-            request
-                .headers()
-                .get(USER_AGENT)
-                .map_or(&[], Value::as_bytes),
-        );
-        // The query has an authorization code.
+        let user_agent = request.headers().get(USER_AGENT);
+        self.user_agent = self.texts.add(user_agent.map_or(&[], Value::as_bytes));
+
+        // The query of a login callback has an authorization code.
         if target
             .strip_prefix(CALLBACK_PATH)
             .is_some_and(|rest| rest.starts_with('?'))
@@ -204,6 +204,7 @@ impl LogFields {
                 .map_or(LoggedValue::Absent, LoggedValue::Present);
             (name.clone(), value)
         }));
+
         if named.has_user {
             custom.user = user(headers).unwrap_or_default();
         }
@@ -222,14 +223,14 @@ impl LogFields {
     #[inline]
     pub fn clear(&mut self) -> bool {
         self.texts.0.clear();
-        (
-            self.host,
-            self.is_query_withheld,
-            self.request_id,
-            self.reason,
-        ) = (0..0, false, None, "");
+        self.host = 0..0;
+        self.is_query_withheld = false;
+        self.request_id = None;
+        self.reason = "";
         self.authorization = AuthorizationRecord::default();
+
         if std::mem::take(&mut self.is_custom) {
+            // Everything is reset, but the list of fields keeps its allocation.
             let mut fields = std::mem::take(&mut self.custom).fields;
             fields.clear();
             self.custom.fields = fields;
@@ -246,8 +247,9 @@ impl LogFields {
     }
 
     pub fn withhold_query(&mut self) {
-        let query = memchr::memchr(b'?', self.texts.get(&self.target));
-        self.target.end = query.map_or(self.target.end, |at| self.target.start + at);
+        if let Some(at) = memchr::memchr(b'?', self.texts.get(&self.target)) {
+            self.target.end = self.target.start + at;
+        }
         self.is_query_withheld = true;
     }
 
@@ -259,24 +261,18 @@ impl LogFields {
     }
 
     pub fn withhold_fields(&mut self, is_withheld: impl Fn(&HeaderName) -> bool) {
-        for (_, value) in self
-            .custom
-            .fields
-            .iter_mut()
-            .filter(|(name, _)| is_withheld(name))
-        {
-            *value = LoggedValue::Withheld;
+        for (name, value) in &mut self.custom.fields {
+            if is_withheld(name) {
+                *value = LoggedValue::Withheld;
+            }
         }
     }
 
     pub fn set_field(&mut self, field: &HeaderName, new: &[u8]) {
-        for (_, value) in self
-            .custom
-            .fields
-            .iter_mut()
-            .filter(|(name, _)| name == field)
-        {
-            *value = LoggedValue::Present(self.texts.add(new));
+        for (name, value) in &mut self.custom.fields {
+            if *name == *field {
+                *value = LoggedValue::Present(self.texts.add(new));
+            }
         }
     }
 
@@ -303,18 +299,19 @@ impl NamedValues for LogFields {
             Some(cookie) => {
                 [own_cookies::PREFIX, own_cookies::PATH_PREFIX]
                     .iter()
-                    .any(|it| strip_prefix(cookie, it).is_some())
+                    .any(|prefix| strip_prefix(cookie, prefix).is_some())
                     || matches!(self.value(&COOKIE), None | Some(LoggedValue::Withheld))
             }
             None => self.is_query_withheld && reads_query(name),
         };
-        let variable = self
-            .custom
+        if is_withheld {
+            return &[];
+        }
+
+        self.custom
             .variables
             .iter()
-            .find(|(known, _)| **known == *name);
-        variable
-            .filter(|_| !is_withheld)
+            .find(|(known, _)| **known == *name)
             .map_or(&[], |(_, value)| value)
     }
 }
@@ -328,7 +325,7 @@ fn reads_query(variable: &str) -> bool {
         "escaped_request_uri",
     ];
     strip_prefix(variable, "arg_").is_some()
-        || whole.iter().any(|it| it.eq_ignore_ascii_case(variable))
+        || whole.iter().any(|name| name.eq_ignore_ascii_case(variable))
 }
 
 /// The names of variables are case-insensitive.

@@ -11,7 +11,7 @@ const BOUNDS: Bounds = Bounds {
 
 /// Matches if any of the patterns does.
 pub struct Matcher {
-    /// In lower case.
+    /// The literal patterns, in lower case.
     texts: Vec<Vec<u8>>,
     expressions: Vec<BoundedRegex>,
     /// A pattern is too large to compile, so that every text counts as a match.
@@ -26,6 +26,7 @@ impl Matcher {
             expressions: Vec::new(),
             matches_all: false,
         };
+
         for pattern in patterns {
             let (text, ignores_case) = match pattern.compared() {
                 Compared::Text(text) => {
@@ -34,14 +35,12 @@ impl Matcher {
                 }
                 Compared::Expression { text, ignores_case } => (text, ignores_case),
             };
-            match BoundedRegex::with(
-                text,
-                Options {
-                    ignores_case,
-                    ..Options::default()
-                },
-                BOUNDS,
-            ) {
+
+            let options = Options {
+                ignores_case,
+                ..Options::default()
+            };
+            match BoundedRegex::with(text, options, BOUNDS) {
                 Ok(expression) => {
                     expression.compile();
                     matcher.expressions.push(expression);
@@ -49,6 +48,7 @@ impl Matcher {
                 Err(_) => matcher.matches_all = true,
             }
         }
+
         (!patterns.is_empty()).then_some(matcher)
     }
 

@@ -10,7 +10,7 @@ use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::route_stats::nginx::Measured;
 use portcullis_telemetry::route_stats::{Observation, micros};
 
-/// Heads count as HTTP/1.1 would send them.
+/// Sizes and times as nginx measures them. Heads count as HTTP/1.1 would send them.
 #[derive(Default)]
 pub(super) struct NginxRecord {
     pub request_head: u64,
@@ -37,10 +37,8 @@ impl NginxRecord {
 
     #[inline(never)]
     pub fn set_response(&mut self, status: StatusCode, headers: &Fields) {
-        self.response_head = length(
-            "HTTP/1.1 200 ".len() + status.canonical_reason().map_or(0, str::len),
-            headers,
-        );
+        let line = "HTTP/1.1 200 ".len() + status.canonical_reason().map_or(0, str::len);
+        self.response_head = length(line, headers);
     }
 
     pub fn measured(&self, request: &Observation<'_>) -> Measured {

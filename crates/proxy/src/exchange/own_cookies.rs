@@ -66,6 +66,7 @@ fn join_others(field: &[u8]) -> Vec<u8> {
     let is_own = |pair: &[u8]| {
         pair.starts_with(PREFIX.as_bytes()) || pair.starts_with(PATH_PREFIX.as_bytes())
     };
+
     for pair in pairs(field).filter(|pair| !pair.is_empty() && !is_own(pair)) {
         if kept.is_empty() {
             kept.reserve(field.len());
@@ -82,12 +83,13 @@ pub fn remove_planted(response: &mut Fields) {
     if response.get_all(SET_COOKIE).any(are_in) {
         let kept: Vec<_> = response
             .get_all(SET_COOKIE)
-            .filter(|it| !are_in(*it))
+            .filter(|line| !are_in(*line))
             .map(Value::owned)
             .collect();
         response.remove(SET_COOKIE);
-        kept.into_iter()
-            .for_each(|line| response.append(SET_COOKIE, line));
+        for line in kept {
+            response.append(SET_COOKIE, line);
+        }
     }
 }
 

@@ -15,9 +15,10 @@ use portcullis_snapshot::access::passwords::PasswordHash;
 use zeroize::Zeroizing;
 
 const MAX_ENTRIES: usize = 4096;
-/// When the cache is full. Each of these users then needs a slow check again.
+/// The entries that a full cache drops. Each of these users then needs a slow check again.
 const EVICTED: usize = MAX_ENTRIES / 8;
 
+/// The passwords that are known to match their hash. Reading it takes no lock.
 #[derive(Default)]
 pub struct PasswordCache {
     /// Generated on first use. `None` if the system has no random numbers; then nothing is cached.
@@ -25,6 +26,7 @@ pub struct PasswordCache {
     entries: ArcSwap<HashSet<PasswordDigest>>,
 }
 
+/// The keyed hash of a password together with its hash in the Secret.
 pub type PasswordDigest = [u8; 32];
 
 struct Key {
@@ -50,12 +52,14 @@ impl Key {
 impl PasswordCache {
     /// Returns the cache in base64 for the next process. Empty if there are no entries.
     pub fn save_state(&self) -> SecretText {
-        let (Some(Some(key)), entries) = (self.key.get(), self.entries.load()) else {
+        let Some(Some(key)) = self.key.get() else {
             return SecretText::default();
         };
+        let entries = self.entries.load();
         if entries.is_empty() {
             return SecretText::default();
         }
+
         let bytes = key.bytes.iter().chain(entries.iter().flatten());
         STANDARD
             .encode(Zeroizing::new(bytes.copied().collect::<Vec<_>>()))

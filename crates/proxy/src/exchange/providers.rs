@@ -24,11 +24,14 @@ const OUTDATED: u64 = 2 * REFRESH;
 const RETRY: u64 = 5;
 /// The pause between fetches for unknown keys, which any client can cause.
 const UNKNOWN_KEY_INTERVAL: u64 = 10;
-/// For the documents of all providers.
+/// The limit for the documents of all providers.
 const MAX_BYTES: usize = 16 << 20;
 /// What a provider costs besides its name and documents.
 const ENTRY_BYTES: usize = 512;
+/// What a string in a list costs besides its text: a header, and an allocation of its own.
+const STRING_BYTES: usize = 48;
 
+/// What an identity provider publishes: its keys and its discovery document.
 pub struct Documents {
     pub keys: KeySet,
     /// `None` without discovery.
@@ -38,14 +41,13 @@ pub struct Documents {
 
 impl Documents {
     pub fn new(keys: KeySet, metadata: Option<Metadata>) -> Self {
-        // Each string of a list has a header and an allocation of its own.
-        let strings = |it: &Metadata| {
-            it.scopes_supported.len() + it.token_endpoint_auth_methods_supported.len()
-        };
-        let size = keys.to_json().len()
-            + metadata
-                .as_ref()
-                .map_or(0, |it| it.to_json().len() + 48 * strings(it));
+        let mut size = keys.to_json().len();
+        if let Some(metadata) = &metadata {
+            let strings = metadata.scopes_supported.len()
+                + metadata.token_endpoint_auth_methods_supported.len();
+            size += metadata.to_json().len() + STRING_BYTES * strings;
+        }
+
         Self {
             keys,
             metadata: metadata.map(Arc::new),
@@ -60,9 +62,10 @@ pub struct Fetched {
     pub error: Option<String>,
 }
 
+/// Fetches from a provider that have failed in a row.
 #[derive(Clone)]
 pub struct Outage {
-    /// Of the last fetch.
+    /// The error of the last fetch.
     pub error: String,
     pub since: u64,
 }
@@ -74,12 +77,14 @@ pub struct Verified {
     pub documents: Option<Weak<Documents>>,
 }
 
+/// The state about identity providers that all workers share.
 pub struct Providers {
     table: Mutex<Table>,
-    /// For fetches of documents, by namespace.
+    /// Limits the concurrent fetches of documents, by namespace.
     pub fetches: FairSlots<Arc<str>>,
     pub renewals: Renewals,
-    /// The same for authorization codes: with navigation preload, a browser sends its callback twice at once.
+    /// Authorization codes are redeemed once too: with navigation preload, a browser sends its
+    /// callback twice at the same time.
     pub redemptions: Renewals,
 }
 
@@ -105,6 +110,7 @@ pub enum Lookup {
 pub struct Fetch(#[expect(dead_code, reason = "only its drop is observed")] watch::Sender<()>);
 
 impl Providers {
+    /// Returns the documents or a way to wait for them, and a [`Fetch`] if the caller must start one.
     /// `insufficient` are documents that lack the key of a token.
     pub fn look_up(
         &self,
@@ -119,68 +125,42 @@ impl Providers {
     }
 
     pub fn current(&self, provider: &Provider) -> Option<Arc<Documents>> {
-        self.lock()
-            .namespaces
-            .get(&provider.namespace)?
-            .entries
-            .get(&provider.id)?
-            .documents
-            .clone()
+        self.lock().get(provider)?.documents.clone()
     }
 
     /// Set if the last fetch failed, with whether there are keys nevertheless.
     pub fn outage(&self, provider: &Provider) -> Option<(Outage, bool)> {
         let table = self.lock();
-        let entry = table
-            .namespaces
-            .get(&provider.namespace)?
-            .entries
-            .get(&provider.id)?;
-        Some((
-            entry.outage.clone()?,
-            entry
-                .documents
-                .as_ref()
-                .is_some_and(|it| !it.keys.is_empty()),
-        ))
+        let entry = table.get(provider)?;
+        let documents = entry.documents.as_ref();
+        let has_keys = documents.is_some_and(|documents| !documents.keys.is_empty());
+        Some((entry.outage.clone()?, has_keys))
     }
 
-    /// Ends a fetch.
+    /// Stores the outcome of a fetch, and then wakes the requests that wait for it.
     pub fn finish(&self, provider: &Provider, fetch: Fetch, outcome: Fetched, now: u64) {
-        let Fetched {
-            documents: fetched,
-            error,
-        } = outcome;
         self.lock()
             .update(&provider.namespace, &provider.id, |entry| {
-                let since = entry.outage.as_ref().map_or(now, |outage| outage.since);
-                (entry.checked, entry.outage) = (now, error.map(|error| Outage { error, since }));
-                let known = entry
-                    .documents
-                    .as_ref()
-                    .map(|known| (&known.keys, &known.metadata));
-                // Replacing them makes the workers verify their cached tokens again.
-                if let Some(changed) = fetched.filter(|it| known != Some((&it.keys, &it.metadata)))
-                {
-                    entry.documents = Some(Arc::new(changed));
-                }
+                entry.store(outcome, now)
             });
         drop(fetch);
     }
 
     pub fn save_state(&self) -> Vec<SavedProvider> {
+        // The documents are serialized after the lock is released.
         let mut known = Vec::new();
         for (namespace, tenant) in &self.lock().namespaces {
             let entries = tenant.entries.iter();
-            known.extend(entries.filter_map(|(id, it)| {
+            known.extend(entries.filter_map(|(id, entry)| {
                 Some((
                     namespace.clone(),
                     id.clone(),
-                    it.checked,
-                    it.documents.clone()?,
+                    entry.checked,
+                    entry.documents.clone()?,
                 ))
             }));
         }
+
         let saved = known
             .into_iter()
             .map(|(namespace, id, checked, documents)| {
@@ -198,26 +178,19 @@ impl Providers {
     }
 
     pub fn restore_state(&self, saved: Vec<SavedProvider>) {
-        for SavedProvider {
-            namespace,
-            id,
-            checked,
-            keys,
-            metadata,
-        } in saved
-        {
-            let Ok(keys) = KeySet::from_json(keys.as_bytes()) else {
+        for provider in saved {
+            let Ok(keys) = KeySet::from_json(provider.keys.as_bytes()) else {
                 continue;
             };
-            let documents = Some(Arc::new(Documents::new(keys, metadata)));
-            self.lock().update(&namespace, &id, |it| {
-                *it = Entry {
-                    documents,
-                    checked,
-                    used: checked,
-                    ..Entry::default()
-                }
-            });
+
+            let restored = Entry {
+                documents: Some(Arc::new(Documents::new(keys, provider.metadata))),
+                checked: provider.checked,
+                used: provider.checked,
+                ..Entry::default()
+            };
+            self.lock()
+                .update(&provider.namespace, &provider.id, |entry| *entry = restored);
         }
     }
 
@@ -226,7 +199,7 @@ impl Providers {
     }
 }
 
-/// For the next generation.
+/// The documents of one provider, as the next generation receives them.
 #[derive(Serialize, Deserialize)]
 pub struct SavedProvider {
     namespace: Arc<str>,
@@ -256,29 +229,54 @@ impl Entry {
         now: u64,
     ) -> (Lookup, Option<Fetch>) {
         self.used = now;
-        self.fetching.take_if(|it| it.has_changed().is_err());
+        // The channel closes when a fetch ends, however it ends.
+        self.fetching
+            .take_if(|fetching| fetching.has_changed().is_err());
+
         // A clock that was set back must not delay a fetch.
         let age = now.abs_diff(self.checked);
-        let lacks_key = insufficient
-            .zip(self.documents.as_ref())
-            .is_some_and(|(old, it)| old.as_ptr() == Arc::as_ptr(it));
+        let interval = if self.outage.is_some() {
+            RETRY
+        } else {
+            REFRESH
+        };
+        let lacks_key = match (insufficient, &self.documents) {
+            (Some(tried), Some(current)) => tried.as_ptr() == Arc::as_ptr(current),
+            _ => false,
+        };
         let may_search = lacks_key && now.abs_diff(self.searched) >= UNKNOWN_KEY_INTERVAL;
-        let is_due = age
-            >= if self.outage.is_some() {
-                RETRY
-            } else {
-                REFRESH
-            };
-        let fetch = (self.fetching.is_none() && (is_due || may_search)).then(|| {
+
+        let mut fetch = None;
+        if self.fetching.is_none() && (age >= interval || may_search) {
             let (sender, receiver) = watch::channel(());
             self.fetching = Some(receiver);
-            self.searched = if lacks_key { now } else { self.searched };
-            Fetch(sender)
-        });
+            fetch = Some(Fetch(sender));
+            if lacks_key {
+                self.searched = now;
+            }
+        }
+
         let must_wait = self.documents.is_none() || lacks_key || age >= OUTDATED;
-        match self.fetching.as_ref().filter(|_| must_wait) {
-            Some(fetching) => (Lookup::Pending(fetching.clone()), fetch),
-            None => (Lookup::Ready(self.documents.clone()), fetch),
+        match &self.fetching {
+            Some(fetching) if must_wait => (Lookup::Pending(fetching.clone()), fetch),
+            _ => (Lookup::Ready(self.documents.clone()), fetch),
+        }
+    }
+
+    fn store(&mut self, Fetched { documents, error }: Fetched, now: u64) {
+        let since = self.outage.as_ref().map_or(now, |outage| outage.since);
+        self.outage = error.map(|error| Outage { error, since });
+        self.checked = now;
+
+        // Equal documents stay, because replacing them makes the workers verify their cached tokens
+        // again.
+        let Some(fetched) = documents else { return };
+        let is_unchanged = self
+            .documents
+            .as_ref()
+            .is_some_and(|known| known.keys == fetched.keys && known.metadata == fetched.metadata);
+        if !is_unchanged {
+            self.documents = Some(Arc::new(fetched));
         }
     }
 
@@ -305,6 +303,11 @@ struct Tenant {
 }
 
 impl Table {
+    fn get(&self, provider: &Provider) -> Option<&Entry> {
+        let tenant = self.namespaces.get(&provider.namespace)?;
+        tenant.entries.get(&provider.id)
+    }
+
     /// Creates the entry if there is none, and keeps the table within its size.
     fn update<T>(
         &mut self,
@@ -316,8 +319,10 @@ impl Table {
         let before = tenant.entries.get(id).map_or(0, |entry| entry.size(id));
         let entry = tenant.entries.entry(id.clone()).or_default();
         let result = change(entry);
+
         let after = entry.size(id);
-        (tenant.bytes, self.bytes) = (tenant.bytes + after - before, self.bytes + after - before);
+        tenant.bytes = tenant.bytes + after - before;
+        self.bytes = self.bytes + after - before;
         while self.bytes > MAX_BYTES && self.evict().is_some() {}
         result
     }
@@ -328,14 +333,12 @@ impl Table {
             .namespaces
             .iter_mut()
             .max_by_key(|(_, tenant)| tenant.bytes)?;
-        let id = tenant
-            .entries
-            .iter()
-            .min_by_key(|(_, entry)| entry.used)?
-            .0
-            .clone();
+        let (id, _) = tenant.entries.iter().min_by_key(|(_, entry)| entry.used)?;
+        let id = id.clone();
+
         let size = tenant.entries.remove(&id)?.size(&id);
-        (tenant.bytes, self.bytes) = (tenant.bytes - size, self.bytes - size);
+        tenant.bytes -= size;
+        self.bytes -= size;
         if tenant.entries.is_empty() {
             let namespace = namespace.clone();
             self.namespaces.remove(&namespace);

@@ -35,6 +35,7 @@ pub struct Record {
     method: Method,
     pub status: StatusCode,
     pub route: Option<Arc<Route>>,
+    /// The time until the backend responded or failed. `None` if the request was not forwarded.
     pub upstream: Option<Duration>,
     /// Bytes of the request body, from Content-Length if available.
     pub received: u64,
@@ -60,6 +61,7 @@ impl Record {
         let log = journal.open(request, client, tls);
         journal.stats.requests.add_one();
         journal.stats.requests_in_flight.enter();
+
         Self {
             journal: journal.clone(),
             started: Instant::now(),
@@ -85,23 +87,29 @@ impl Record {
         }
     }
 
-    /// For an invalid request head.
+    /// Starts the record of a request whose head is invalid.
     pub fn unread(journal: &Rc<Journal>, version: Version, client: IpAddr, tls: bool) -> Self {
-        let mut nothing = Request::new(());
-        *nothing.version_mut() = version;
+        let mut placeholder = Request::new(());
+        *placeholder.version_mut() = version;
         // Not a valid method, so that it cannot be mistaken for one that a client sent.
-        *nothing.method_mut() = Method::from_bytes(b"-").unwrap_or_default();
-        *nothing.uri_mut() = Uri::from_static("*");
-        Self::new(journal, &nothing, client, tls)
+        *placeholder.method_mut() = Method::from_bytes(b"-").unwrap_or_default();
+        *placeholder.uri_mut() = Uri::from_static("*");
+        Self::new(journal, &placeholder, client, tls)
     }
 
-    /// For a connection that is relayed without HTTP.
+    /// Starts the record of a connection that is relayed without HTTP.
     pub fn relayed(journal: &Rc<Journal>, protocol: LoggedProtocol, client: IpAddr) -> Self {
-        let mut nothing = Request::new(());
-        *nothing.method_mut() = Method::CONNECT;
+        let mut placeholder = Request::new(());
+        *placeholder.method_mut() = Method::CONNECT;
         // Has no path, so that none is logged.
-        *nothing.uri_mut() = Uri::from_static("relayed");
-        let mut record = Self::new(journal, &nothing, client, protocol == LoggedProtocol::Tls);
+        *placeholder.uri_mut() = Uri::from_static("relayed");
+
+        let mut record = Self::new(
+            journal,
+            &placeholder,
+            client,
+            protocol == LoggedProtocol::Tls,
+        );
         record.tunnel = true;
         if let Some(log) = &mut record.log {
             log.protocol = protocol;
@@ -116,7 +124,8 @@ impl Record {
     /// Records the TLS version and the requested server name, if the log has them.
     pub fn set_tls(&mut self, identity: &ServedIdentity) {
         if let Some(fields) = self.log.as_mut().and_then(|log| log.custom_mut()) {
-            (fields.tls_version, fields.tls_cipher) = (identity.version, identity.cipher);
+            fields.tls_version = identity.version;
+            fields.tls_cipher = identity.cipher;
             fields.sni = identity.sni.clone();
         }
     }
@@ -197,7 +206,7 @@ impl Record {
         }
     }
 
-    /// To be held while endpoints are tried.
+    /// Returns a guard that must be held while endpoints are tried.
     pub fn attempts<'a>(&'a mut self, guard: &'a ExchangeGuard) -> Attempts<'a> {
         Attempts {
             record: self,
@@ -223,7 +232,7 @@ impl Record {
         }
     }
 
-    /// For a request that goes to the canary of `main`.
+    /// Records that the request goes to the canary of `main`.
     pub fn set_main_route(&mut self, main: &Arc<Route>) {
         if let Some(nginx) = &mut self.nginx {
             nginx.main = Some(main.clone());
@@ -255,15 +264,20 @@ impl Record {
         let Some(logged) = self.logged_upstreams() else {
             return;
         };
-        let is_open = !std::mem::replace(&mut logged.is_discarded, true) && duration.is_some();
-        let own = status.filter(|_| is_open).map(|status| Upstream {
-            status,
-            address,
-            duration,
-        });
-        logged
-            .earlier
-            .extend(own.into_iter().chain(logged.page.take()));
+
+        // The backend of the route is listed once. A later call discards the error page instead.
+        let was_discarded = std::mem::replace(&mut logged.is_discarded, true);
+        if !was_discarded
+            && duration.is_some()
+            && let Some(status) = status
+        {
+            logged.earlier.push(Upstream {
+                status,
+                address,
+                duration,
+            });
+        }
+        logged.earlier.extend(logged.page.take());
     }
 
     pub fn is_without_body(&self) -> bool {
@@ -283,6 +297,7 @@ impl Record {
         if std::mem::replace(&mut self.is_broken, true) {
             return;
         }
+
         self.journal.stats.responses_broken.add_one();
         if let Some(trace) = &mut self.trace {
             trace.is_broken = true;
@@ -292,7 +307,9 @@ impl Record {
 
     /// Ends the request, except for its log line, which waits until the response is delivered.
     pub fn finish(&mut self) {
-        (self.guard, self.slot, self.open) = (None, None, None);
+        self.guard = None;
+        self.slot = None;
+        self.open = None;
         if self.duration.is_none() {
             self.duration = Some(self.count());
         }
@@ -306,31 +323,31 @@ impl Record {
         if let Some(trace) = &mut self.trace {
             trace.finish(self.status, duration);
         }
+
+        if self.tunnel {
+            return duration;
+        }
+
         let stats = self
             .route
             .as_ref()
             .map_or(&self.journal.stats.unrouted, |route| &route.stats);
-        if !self.tunnel {
-            let observation = Observation {
-                method: &self.method,
-                status: self.status,
-                duration,
-                upstream: self.upstream,
-                received: self
-                    .counted
-                    .as_ref()
-                    .map_or(self.received, |counted| counted.get()),
-                sent: self.sent,
-            };
-            stats.observe(&observation);
-            if let Some((nginx, buckets)) = self.nginx.as_ref().zip(self.journal.buckets.as_ref()) {
-                stats.observe_as_nginx(
-                    &self.method,
-                    self.status,
-                    buckets,
-                    &nginx.measured(&observation),
-                );
-            }
+        let observation = Observation {
+            method: &self.method,
+            status: self.status,
+            duration,
+            upstream: self.upstream,
+            received: self
+                .counted
+                .as_ref()
+                .map_or(self.received, |counted| counted.get()),
+            sent: self.sent,
+        };
+        stats.observe(&observation);
+
+        if let (Some(nginx), Some(buckets)) = (&self.nginx, &self.journal.buckets) {
+            let measured = nginx.measured(&observation);
+            stats.observe_as_nginx(&self.method, self.status, buckets, &measured);
         }
         duration
     }
@@ -370,20 +387,18 @@ impl Drop for Record {
     fn drop(&mut self) {
         let duration = self.duration.unwrap_or_else(|| self.count());
         if let Some(log) = self.log.take() {
-            self.journal.close(
-                log,
-                &EndedRequest {
-                    method: &self.method,
-                    status: self.status,
-                    route: &self.route,
-                    duration,
-                    upstream: &self.upstream,
-                    received: self.received,
-                    counted: &self.counted,
-                    sent: self.sent,
-                    nginx: &self.nginx,
-                },
-            );
+            let request = EndedRequest {
+                method: &self.method,
+                status: self.status,
+                route: &self.route,
+                duration,
+                upstream: &self.upstream,
+                received: self.received,
+                counted: &self.counted,
+                sent: self.sent,
+                nginx: &self.nginx,
+            };
+            self.journal.close(log, &request);
         }
     }
 }

@@ -22,23 +22,27 @@ const ENTRY_BYTES: usize = 512;
 
 /// A digest of the session that is renewed.
 pub type Key = [u8; 32];
+/// Receives the result of a renewal, which is `None` while the provider is being asked.
 pub type Pending = watch::Receiver<Option<Renewal>>;
 
+/// The result of asking a provider to renew a session.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Renewal {
-    /// With the next session, sealed.
+    /// The provider has agreed, and this is the next session, sealed.
     Granted(Arc<str>),
     Refused,
-    /// With the time of the attempt.
+    /// The provider gave no decision at this time.
     Unreachable(u64),
 }
 
+/// The cookies of a renewed session, on their way into a response.
 pub struct RenewedCookies {
     pub cookies: SetCookies,
     /// After this time, the browser may have a newer session, which a slow response must not replace.
     pub until: u64,
 }
 
+/// The running renewals and the recent results, by session.
 pub struct Renewals {
     /// Distinguishes this process from the other replicas.
     pub replica: u32,
@@ -56,9 +60,16 @@ impl Default for Renewals {
 #[derive(Default)]
 struct Table {
     entries: HashMap<Key, Pending>,
-    /// One for each entry, the oldest first, with its time and its size.
-    order: VecDeque<(Key, u64, usize)>,
+    /// One item for each entry, the oldest first.
+    order: VecDeque<Added>,
     bytes: usize,
+}
+
+/// When an entry was added, and the bytes that it counts for.
+struct Added {
+    key: Key,
+    since: u64,
+    size: usize,
 }
 
 impl Renewals {
@@ -79,28 +90,35 @@ impl Renewals {
     ) -> (Pending, Option<watch::Sender<Option<Renewal>>>) {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         table.prune(now, self.memory);
-        let holds = |known: &&Pending| match *known.borrow() {
+
+        let is_usable = |known: &&Pending| match *known.borrow() {
             Some(Renewal::Granted(_) | Renewal::Refused) => true,
             Some(Renewal::Unreachable(at)) => now.abs_diff(at) < RETRY,
+            // The channel is closed if the attempt was abandoned.
             None => known.has_changed().is_ok(),
         };
-        if let Some(known) = table.entries.get(&key).filter(holds) {
+        if let Some(known) = table.entries.get(&key).filter(is_usable) {
             return (known.clone(), None);
         }
+
         let (sender, pending) = watch::channel(None);
         if table.entries.insert(key, pending.clone()).is_none() {
-            table.order.push_back((key, now, ENTRY_BYTES + size));
-            table.bytes += ENTRY_BYTES + size;
+            let size = ENTRY_BYTES + size;
+            table.order.push_back(Added {
+                key,
+                since: now,
+                size,
+            });
+            table.bytes += size;
         }
         (pending, Some(sender))
     }
 
     /// Records a logout.
     pub fn end(&self, login: Key, now: u64) {
-        self.join(login, 0, now)
-            .1
-            .into_iter()
-            .for_each(|it| _ = it.send_replace(Some(Renewal::Refused)));
+        if let (_, Some(sender)) = self.join(login, 0, now) {
+            sender.send_replace(Some(Renewal::Refused));
+        }
     }
 
     pub fn has_ended(&self, login: Key) -> bool {
@@ -114,7 +132,7 @@ impl Renewals {
 
 impl Table {
     fn prune(&mut self, now: u64, memory: u64) {
-        while let Some(&(key, since, size)) = self.order.front()
+        while let Some(&Added { key, since, size }) = self.order.front()
             && (self.bytes > MAX_BYTES || now.abs_diff(since) >= memory)
         {
             self.order.pop_front();

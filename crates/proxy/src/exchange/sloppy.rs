@@ -29,25 +29,23 @@ pub fn repaired(head: &[u8]) -> Option<Vec<u8>> {
     let mut lines = head.split_inclusive(|byte| *byte == b'\n');
     let first = lines.next()?;
     let mut repaired = status_line(first).unwrap_or_else(|| first.to_vec());
+
     // Some CGI scripts print the status line that their server has written already.
-    repair_fields(
-        lines.filter(|line| *line != first || !first.starts_with(b"HTTP/")),
-        &mut repaired,
-    )?;
+    let fields = lines.filter(|line| *line != first || !first.starts_with(b"HTTP/"));
+    repair_fields(fields, &mut repaired)?;
     (repaired != head).then_some(repaired)
 }
 
-/// The same for a trailer section.
+/// Like [`repaired`], for a trailer section.
 #[cold]
 pub fn repaired_trailers(section: &[u8]) -> Option<Vec<u8>> {
     let mut repaired = Vec::new();
-    repair_fields(
-        section.split_inclusive(|byte| *byte == b'\n'),
-        &mut repaired,
-    )
-    .map(|()| repaired)
+    let lines = section.split_inclusive(|byte| *byte == b'\n');
+    repair_fields(lines, &mut repaired)?;
+    Some(repaired)
 }
 
+/// Appends the valid and the repairable `lines`, and drops others. `None` if a line is ambiguous.
 fn repair_fields<'a>(lines: impl Iterator<Item = &'a [u8]>, repaired: &mut Vec<u8>) -> Option<()> {
     for line in lines {
         let text = line
@@ -57,10 +55,12 @@ fn repair_fields<'a>(lines: impl Iterator<Item = &'a [u8]>, repaired: &mut Vec<u
         let (name, value) = text.split_at(colon.unwrap_or(text.len()));
         let is_field =
             colon.is_some() && HeaderName::from_bytes(name).is_ok() && !name.contains(&b'"');
-        if text.is_empty() || is_field && !value.iter().any(is_control) {
+        if text.is_empty() || (is_field && !value.iter().any(is_control)) {
             repaired.extend_from_slice(line);
             continue;
         }
+
+        // Another parser could read such a line as a different field, or as the framing.
         let has_space = name
             .iter()
             .any(|byte| *byte == b' ' || byte.is_ascii_control());
@@ -68,39 +68,35 @@ fn repair_fields<'a>(lines: impl Iterator<Item = &'a [u8]>, repaired: &mut Vec<u
             return None;
         }
         if is_field {
-            repaired.extend(
-                text.iter()
-                    .map(|byte| if is_control(byte) { b' ' } else { *byte }),
-            );
+            repaired.extend(blank_controls(text));
             repaired.extend_from_slice(b"\r\n");
         }
     }
     Some(())
 }
 
-/// Rewrites one with further spaces, a subcode of IIS, or control characters in its phrase.
+/// Rewrites a status line with further spaces, a subcode of IIS, or control characters in its phrase.
 fn status_line(line: &[u8]) -> Option<Vec<u8>> {
-    let (version, rest) = line
-        .split_at_checked("HTTP/1.1 ".len())
-        .filter(|_| line.starts_with(b"HTTP/1."))?;
-    let (code, rest) = rest.trim_ascii().split_at_checked(3)?;
-    let (subcode, phrase) = rest.split_at(
-        rest.iter()
-            .position(|byte| *byte == b' ')
-            .unwrap_or(rest.len()),
-    );
-    let phrase = phrase
-        .iter()
-        .map(|byte| if is_control(byte) { b' ' } else { *byte });
-    let is_clear = matches!(subcode, [] | [b'.', ..]) && !rest.contains(&b'\r');
-    is_clear.then(|| {
-        [version, code]
-            .concat()
-            .into_iter()
-            .chain(phrase)
-            .chain(*b"\r\n")
-            .collect()
-    })
+    if !line.starts_with(b"HTTP/1.") {
+        return None;
+    }
+
+    let (version, rest) = line.split_at_checked("HTTP/1.1 ".len())?;
+    let (code, rest) = rest.trim_ascii().split_at_checked("200".len())?;
+    let space = rest.iter().position(|byte| *byte == b' ');
+    let (subcode, phrase) = rest.split_at(space.unwrap_or(rest.len()));
+    if !matches!(subcode, [] | [b'.', ..]) || rest.contains(&b'\r') {
+        return None;
+    }
+
+    let mut repaired = [version, code].concat();
+    repaired.extend(blank_controls(phrase).chain(*b"\r\n"));
+    Some(repaired)
+}
+
+fn blank_controls(text: &[u8]) -> impl Iterator<Item = u8> {
+    text.iter()
+        .map(|byte| if is_control(byte) { b' ' } else { *byte })
 }
 
 fn is_control(byte: &u8) -> bool {

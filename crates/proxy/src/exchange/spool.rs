@@ -21,8 +21,9 @@ const MAX_OPERATIONS: usize = 16;
 /// The part of a file that was read is freed in steps of this many bytes.
 const FREED: usize = 1 << 20;
 
+/// The disk budget of the process, and its limit on concurrent file operations.
 pub struct Spool {
-    /// In bytes.
+    /// The bytes that each namespace has on disk.
     held: Mutex<Held>,
     operations: Arc<Semaphore>,
 }
@@ -36,6 +37,7 @@ impl Default for Spool {
     }
 }
 
+/// Why data cannot be written to a temporary file.
 #[derive(Debug, thiserror::Error)]
 pub enum SpoolError {
     #[error("the body is too large to be buffered")]
@@ -46,7 +48,8 @@ pub enum SpoolError {
     Io(#[from] io::Error),
 }
 
-/// Is written at its end, and read from its start. Returns its space to the budget when dropped.
+/// A temporary file that is written at its end, and read from its start. It returns its space to
+/// the budget when dropped.
 pub struct SpoolFile {
     spool: Arc<Spool>,
     room: Room,
@@ -60,12 +63,12 @@ pub struct SpoolFile {
 
 /// Where a file is, and what it may take. Sizes are in bytes.
 pub struct Room {
-    /// `None` is that of the system.
+    /// `None` is the temporary folder of the system.
     pub folder: Option<PathBuf>,
     pub namespace: Arc<str>,
-    /// For all files together.
+    /// The limit for all files together.
     pub capacity: usize,
-    /// For this one.
+    /// The limit for this file.
     pub limit: usize,
 }
 
@@ -122,11 +125,12 @@ impl SpoolFile {
         {
             return Err(SpoolError::Full);
         }
+
         self.held.end += length;
         Ok(self.held.end - length)
     }
 
-    /// Must be complete before the next write.
+    /// Writes `data` at a reserved position. The future must complete before the next write.
     pub fn write(
         &self,
         position: usize,
@@ -138,6 +142,7 @@ impl SpoolFile {
             .get()
             .is_none()
             .then(|| self.room.folder.clone().unwrap_or_else(std::env::temp_dir));
+
         let write = move || {
             if let Some(folder) = folder {
                 // No other write is running.
@@ -147,14 +152,17 @@ impl SpoolFile {
                 .ok_or(io::ErrorKind::NotFound)?
                 .write_all_at(&data, position as u64)
         };
+
         async move {
-            spool.run(write).await.inspect_err(|error| {
+            let written = spool.run(write).await;
+            if let Err(error) = &written {
                 tracing::warn!(
                     %error,
                     "cannot write a body to a temporary file: set request-buffer-dir to a writable folder with free \
                      space, or proxy-request-buffering and proxy-buffering to off"
                 );
-            })
+            }
+            written
         }
     }
 
@@ -164,7 +172,8 @@ impl SpoolFile {
         async move { Ok(read.await?.data) }
     }
 
-    /// Reads `range`. What lies before it must not be read again, and its result must be passed to [`Self::settle`].
+    /// Reads `range`, and frees what lies before it, which must not be read again. The result must be
+    /// passed to [`Self::finish_read`].
     pub fn read(&self, range: Range<usize>) -> impl Future<Output = io::Result<Read>> + use<> {
         let done = Some(self.held.start..range.start / FREED * FREED)
             .filter(|done| self.can_free && !done.is_empty());
@@ -182,20 +191,24 @@ impl SpoolFile {
             let file = file.get().ok_or(io::ErrorKind::NotFound)?;
             let mut data = vec![0; range.len()];
             file.read_exact_at(&mut data, range.start as u64)?;
+
             let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-            let free = |done: Range<usize>| {
-                fallocate(file, hole, done.start as u64, done.len() as u64).map(|()| done.len())
+            let freed = match done {
+                Some(done) => fallocate(file, hole, done.start as u64, done.len() as u64)
+                    .ok()
+                    .map(|()| done.len()),
+                None => Some(0),
             };
             Ok(Read {
                 data: data.into(),
-                freed: done.map_or(Ok(0), free).ok(),
+                freed,
             })
         };
         async move { spool.run(read).await }
     }
 
     /// Returns the space that a read has freed to the budget.
-    pub fn settle(&mut self, Read { data, freed }: Read) -> Bytes {
+    pub fn finish_read(&mut self, Read { data, freed }: Read) -> Bytes {
         self.can_free &= freed.is_some();
         if let Some(freed @ 1..) = freed {
             self.held.start += freed;
@@ -205,9 +218,10 @@ impl SpoolFile {
     }
 }
 
+/// The data of one read from a [`SpoolFile`], and the space that it has freed.
 pub struct Read {
     data: Bytes,
-    /// In bytes. `None` if the file system cannot free a part of a file.
+    /// The freed bytes. `None` if the file system cannot free a part of a file.
     freed: Option<usize>,
 }
 
@@ -283,7 +297,7 @@ mod tests {
         let (spool, folder) = (Arc::default(), tempfile::tempdir().unwrap());
         let (mut file, _) = fill(&spool, &folder, "a", FREED / 16).await;
         let read = file.read(FREED + 1..FREED + 3).await.unwrap();
-        assert_eq!(file.settle(read), [16, 16][..]);
+        assert_eq!(file.finish_read(read), [16, 16][..]);
         assert_eq!(file.held, FREED..5 * FREED);
         assert!(file.reserve(FREED).is_ok() && file.reserve(1).is_err());
     }

@@ -16,6 +16,7 @@ use super::spool::SpoolFile;
 /// Bytes of one read from the file.
 const MAX_READ: usize = 64 << 10;
 
+/// One reader of a stored body, with its own position.
 pub struct Stored {
     /// `None` after the end, so that the last reader frees it.
     content: Option<Rc<Content>>,
@@ -51,7 +52,7 @@ impl Stored {
         }
     }
 
-    /// `None` after the end.
+    /// Another reader from the start. `None` once this one has reached the end.
     pub fn duplicate(&self) -> Option<Self> {
         Some(Self {
             content: Some(self.content.clone()?),
@@ -60,7 +61,7 @@ impl Stored {
         })
     }
 
-    /// In bytes.
+    /// The bytes that this reader has not returned yet.
     pub fn left(&self) -> usize {
         self.content.as_ref().map_or(0, |content| {
             content.in_file + content.rest.len() - self.position
@@ -68,25 +69,25 @@ impl Stored {
     }
 
     pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
-        let Some(content) = self.content.as_ref().filter(|_| self.left() > 0) else {
-            return Poll::Ready(None);
+        let content = match &self.content {
+            Some(content) if self.left() > 0 => content,
+            _ => return Poll::Ready(None),
         };
+
         let data = match &content.file {
             Some((file, _)) if self.position < content.in_file => {
-                let range = self.position
-                    ..content
-                        .in_file
-                        .min(self.position + buffers::read_size(MAX_READ));
-                let read = ready!(
-                    self.reading
-                        .get_or_insert_with(|| file.peek(range).boxed_local())
-                        .poll_unpin(cx)
-                );
+                let end = self.position + buffers::read_size(MAX_READ);
+                let range = self.position..end.min(content.in_file);
+                let reading = self
+                    .reading
+                    .get_or_insert_with(|| file.peek(range).boxed_local());
+                let read = ready!(reading.poll_unpin(cx));
                 self.reading = None;
                 read?
             }
             _ => content.rest.clone(),
         };
+
         self.position += data.len();
         if self.left() == 0 {
             self.content = None;

@@ -14,16 +14,18 @@ use portcullis_telemetry::traces::otlp::{KeyValue, STATUS_CODE_ERROR, Span, Stat
 pub const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 pub const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 
+/// The trace context of a request, and its span if it is sampled.
 pub struct Trace {
     pub context: TraceContext,
     pub has_parent: bool,
     /// `None` if the request is not sampled.
     pub recording: Option<Recording>,
-    /// As in the access log.
+    /// The same reason as in the access log.
     pub reason: &'static str,
     pub is_broken: bool,
 }
 
+/// An unfinished span, and the queue of the exporter that will get it.
 pub struct Recording {
     pub span: Span,
     pub queue: Arc<SpanQueue>,
@@ -42,6 +44,7 @@ impl Trace {
         }
     }
 
+    /// Completes the span with the outcome of the request, and queues it for export.
     #[cold]
     pub fn finish(&mut self, status: StatusCode, duration: Duration) {
         let Some(Recording {
@@ -52,9 +55,11 @@ impl Trace {
         else {
             return;
         };
+
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         span.end_time_unix_nano = nanos(clock::since_epoch());
         span.start_time_unix_nano = span.end_time_unix_nano.saturating_sub(nanos(duration));
+
         span.attributes.push(KeyValue::integer(
             "http.response.status_code",
             status.as_u16().into(),
@@ -63,6 +68,7 @@ impl Trace {
             span.attributes
                 .push(KeyValue::text("portcullis.reason", self.reason));
         }
+
         if status.is_server_error() || self.is_broken {
             let kind = if self.is_broken {
                 self.reason
@@ -74,6 +80,7 @@ impl Trace {
                 code: STATUS_CODE_ERROR,
             });
         }
+
         queue.push(span, &settings);
     }
 }

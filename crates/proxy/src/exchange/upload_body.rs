@@ -5,7 +5,7 @@ use http_body::Body;
 
 use crate::exchange::body_error::RequestBodyError;
 
-/// The default is an empty body.
+/// A request body that can be sent to a backend. The default is an empty body.
 pub trait UploadBody:
     Body<Data = Bytes, Error = RequestBodyError> + Default + Unpin + 'static
 {

@@ -13,6 +13,7 @@ use super::budgets::{Budgets, ProcessPools};
 use super::guards::ExchangeRegistry;
 use super::journal::Journal;
 
+/// A worker's view of the configuration, with its budgets, timers, open exchanges and log.
 pub struct WorkerState {
     snapshots: RefCell<Reader>,
     pub budgets: Budgets,
@@ -37,7 +38,7 @@ impl WorkerState {
         })
     }
 
-    /// Releases the snapshot after `read`.
+    /// Calls `read` with the current snapshot. Calls must not be nested.
     pub fn with_snapshot<T>(&self, read: impl FnOnce(&Snapshot) -> T) -> T {
         read(self.snapshots.borrow_mut().current())
     }

@@ -20,6 +20,7 @@ const FEW_IF_FINISHING: usize = 8;
 /// A `max-connections` of up to this number is not worth dividing.
 const UNDIVIDED: usize = 32;
 
+/// The backends that a worker has recently sent requests to.
 #[derive(Default)]
 pub struct Backends {
     backends: RefCell<AHashMap<Arc<ClusterKey>, Rc<Backend>>>,
@@ -27,6 +28,7 @@ pub struct Backends {
     total: Rc<Cell<usize>>,
 }
 
+/// The counters of one backend, with those of its namespace and its worker.
 #[derive(Default)]
 pub struct Backend {
     requests: Cell<usize>,
@@ -36,7 +38,7 @@ pub struct Backend {
     /// Requests that ended since the last sweep, and between the last two.
     finished: Cell<usize>,
     finished_before: Cell<usize>,
-    /// Since the last sweep.
+    /// A request was refused since the last sweep.
     is_refused: Cell<bool>,
 }
 
@@ -79,12 +81,12 @@ impl Backends {
 
     /// Replaces the estimates of memory with the sums of `requests`.
     pub fn set_held<'a>(&self, requests: impl Iterator<Item = (&'a InFlight, usize)>) {
-        self.backends
-            .borrow()
-            .values()
-            .for_each(|backend| backend.held.set(0));
-        requests
-            .for_each(|(InFlight(backend), bytes)| backend.held.set(backend.held.get() + bytes));
+        for backend in self.backends.borrow().values() {
+            backend.held.set(0);
+        }
+        for (InFlight(backend), bytes) in requests {
+            backend.held.set(backend.held.get() + bytes);
+        }
     }
 
     /// Forgets unused backends. Calls `report` for those that were refused a request, with their requests in flight.
@@ -112,11 +114,20 @@ impl Backend {
     pub fn has_room(&self, free: usize, slots: usize, max_connections: usize) -> bool {
         let own = self.requests.get();
         let of_namespace = self.of_namespace.get();
-        own + of_namespace < free.saturating_sub(slots / RESERVE) * HELD_PER_FREE
-            || own * FEW + of_namespace / HELD_PER_FREE_IF_FEW < free
-            || own < self.recently_finished().min(FEW_IF_FINISHING)
-                && of_namespace < free * HELD_PER_FREE
-            || max_connections <= UNDIVIDED && of_namespace < 4 * UNDIVIDED
+
+        // The usual case: backend and namespace are within their share of the unreserved slots.
+        if own + of_namespace < free.saturating_sub(slots / RESERVE) * HELD_PER_FREE {
+            return true;
+        }
+
+        // The reserve is for backends with few requests, and for those that do not hang.
+        let has_few = own * FEW + of_namespace / HELD_PER_FREE_IF_FEW < free;
+        let is_finishing = own < self.recently_finished().min(FEW_IF_FINISHING);
+        if has_few || (is_finishing && of_namespace < free * HELD_PER_FREE) {
+            return true;
+        }
+
+        max_connections <= UNDIVIDED && of_namespace < 4 * UNDIVIDED
     }
 
     fn recently_finished(&self) -> usize {
@@ -134,9 +145,9 @@ impl Backend {
 
     #[inline]
     pub fn enter(self: Rc<Self>) -> InFlight {
-        self.counts()
-            .into_iter()
-            .for_each(|count| count.set(count.get() + 1));
+        for count in self.counts() {
+            count.set(count.get() + 1);
+        }
         InFlight(self)
     }
 
@@ -148,9 +159,8 @@ impl Backend {
 impl Drop for InFlight {
     fn drop(&mut self) {
         self.0.finished.set(self.0.finished.get() + 1);
-        self.0
-            .counts()
-            .into_iter()
-            .for_each(|count| count.set(count.get() - 1));
+        for count in self.0.counts() {
+            count.set(count.get() - 1);
+        }
     }
 }

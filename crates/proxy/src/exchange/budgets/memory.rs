@@ -9,7 +9,7 @@ const CRITICAL: u64 = 85;
 /// Connections may always hold this fraction of the limit.
 const KEPT_FRACTION: usize = 16;
 
-/// Each step includes those before it.
+/// The steps of load shedding. Each includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pressure {
     None,
@@ -22,7 +22,8 @@ pub enum Pressure {
 }
 
 impl Pressure {
-    /// With the percentage of the limit at which each starts. The rest is for what arrives between two measurements.
+    /// Each step with the percentage of the limit at which it starts. The rest of the memory is for
+    /// what arrives between two measurements.
     const STEPS: [(Self, u64); 6] = [
         (Self::NoCompression, 50),
         (Self::NoMirrors, 55),
@@ -39,7 +40,7 @@ impl Pressure {
         reached.map_or(Self::None, |(step, _)| step)
     }
 
-    /// In bytes.
+    /// The memory use at which this step starts, in bytes.
     pub fn starts_at(self, limit: u64) -> u64 {
         Self::STEPS
             .into_iter()
@@ -47,7 +48,7 @@ impl Pressure {
             .map_or(0, |(_, percent)| limit / 100 * percent)
     }
 
-    /// For the log.
+    /// Describes the step for the log.
     pub fn effect(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -63,7 +64,7 @@ impl Pressure {
     }
 }
 
-/// Sizes are in bytes.
+/// One measurement of the memory of the process. Sizes are in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Reading {
     pub limit: u64,
@@ -79,7 +80,7 @@ pub struct Reading {
 }
 
 impl Reading {
-    /// Before the first measurement, and for a worker without one.
+    /// The value before the first measurement, and for a worker without one.
     pub fn unlimited() -> Self {
         Self {
             limit: u64::MAX >> 16,
@@ -120,13 +121,12 @@ impl Reading {
     /// Whether the connection with the highest rank may be closed, if those of its worker hold `held` together. Small
     /// ones are spared longer: in a burst, the memory is more likely that of connections that no survey has seen yet.
     pub fn allows_closing(&self, highest: &Footprint, held: usize) -> bool {
-        (highest.is_stalled || self.is_critical())
-            && held
-                > if highest.is_small() {
-                    self.share() / 4
-                } else {
-                    self.kept()
-                }
+        let spared = if highest.is_small() {
+            self.share() / 4
+        } else {
+            self.kept()
+        };
+        (highest.is_stalled || self.is_critical()) && held > spared
     }
 
     pub fn is_critical(&self) -> bool {
@@ -135,11 +135,8 @@ impl Reading {
 
     /// One worker's part of what is left until connections are closed.
     pub fn room(&self) -> usize {
-        self.per_worker(
-            Pressure::ClosingConnections
-                .starts_at(self.limit)
-                .saturating_sub(self.used),
-        )
+        let closing = Pressure::ClosingConnections.starts_at(self.limit);
+        self.per_worker(closing.saturating_sub(self.used))
     }
 
     fn per_worker(&self, bytes: u64) -> usize {

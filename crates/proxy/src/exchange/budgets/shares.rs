@@ -42,7 +42,7 @@ impl From<usize> for Capacity {
 #[derive(Default)]
 pub struct Held {
     total: usize,
-    /// Without those that hold nothing.
+    /// Namespaces that hold nothing have no entry.
     by_namespace: AHashMap<Arc<str>, usize>,
 }
 
@@ -84,12 +84,8 @@ impl Shares {
 
 impl Accounts {
     fn lock_process(&self) -> Option<MutexGuard<'_, Held>> {
-        Some(
-            self.process
-                .as_ref()?
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        )
+        let process = self.process.as_ref()?;
+        Some(process.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 

@@ -10,21 +10,23 @@ use zeroize::Zeroizing;
 
 use super::{ExchangeGuard, ExchangeRegistry};
 
+/// The user name and password of a request.
 pub struct Credentials {
     pub name: Vec<u8>,
     /// Empty for digest authentication.
     pub password: Zeroizing<Vec<u8>>,
 }
 
+/// The credentials that admitted a request, and what is needed to find its route again later.
 pub struct Grant {
     pub site: SiteKey,
     pub host: Option<Box<str>>,
-    /// Canonical. It has selected the route.
+    /// The canonical path that has selected the route.
     pub path: String,
     pub route: Arc<Route>,
     pub api_key: Option<KeyId>,
     pub user: Option<Credentials>,
-    /// That of the Gateway, if the route has given another one.
+    /// The grant of the Gateway, if the route has given another one.
     pub outer: Option<Rc<Self>>,
 }
 
@@ -53,6 +55,7 @@ impl ExchangeRegistry {
     pub fn take_unchecked_grants(&self, revision: u64) -> Vec<OpenGrant> {
         let mut unchecked = Vec::new();
         let mut checked = Checked::NoGrants;
+
         for (key, exchange) in self.0.exchanges.borrow_mut().iter_mut() {
             let Some((grant, last)) = &mut exchange.grant else {
                 continue;
@@ -65,6 +68,7 @@ impl ExchangeRegistry {
                 });
             }
         }
+
         self.0.checked.set(checked);
         unchecked
     }
@@ -75,20 +79,18 @@ impl ExchangeRegistry {
         let Some(exchange) = exchanges.get_mut(*key) else {
             return;
         };
-        if exchange
-            .grant
-            .take_if(|(own, _)| Rc::ptr_eq(own, grant))
-            .is_some()
-        {
-            let source = exchange.peer.source;
-            let object = &grant.route.owner;
-            tracing::info!(%source, %object, "request closed: its API key or password was removed");
-            exchange.denied = true;
-            exchange
-                .waker
-                .take()
-                .into_iter()
-                .for_each(|waker| waker.wake());
+        // The key may belong to another exchange by now.
+        let revoked = exchange.grant.take_if(|(own, _)| Rc::ptr_eq(own, grant));
+        if revoked.is_none() {
+            return;
+        }
+
+        let source = exchange.peer.source;
+        let object = &grant.route.owner;
+        tracing::info!(%source, %object, "request closed: its API key or password was removed");
+        exchange.denied = true;
+        if let Some(waker) = exchange.waker.take() {
+            waker.wake();
         }
     }
 }

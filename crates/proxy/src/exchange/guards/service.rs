@@ -17,7 +17,7 @@ pub struct ServiceTunnel {
     /// ClusterIP and port of the Service.
     pub address: SocketAddr,
     pub peer: SocketAddr,
-    /// From the client certificate of the tunnel, the only source of an identity.
+    /// The client certificate of the tunnel, which is the only source of an identity.
     pub client: Option<Rc<MeshClient>>,
     /// Address of the gateway.
     pub local: IpAddr,
@@ -35,12 +35,8 @@ impl ServiceExchange {
         &self,
         snapshot: &'s Snapshot,
     ) -> Result<Option<&'s WorkloadPolicies>, Reason> {
-        match snapshot
-            .workloads
-            .waypoints
-            .get(&self.tunnel.service)
-            .map(|waypoint| &**waypoint)
-        {
+        let waypoint = snapshot.workloads.waypoints.get(&self.tunnel.service);
+        match waypoint.map(|waypoint| &**waypoint) {
             None => Ok(None),
             Some(Waypoint::Other) => Err(Reason::OtherWaypoint),
             Some(Waypoint::Own { http, tcp, .. }) => {
@@ -49,6 +45,7 @@ impl ServiceExchange {
         }
     }
 
+    /// The connection that the policies of the waypoint see.
     pub fn to_service(&self) -> ConnectionAttributes<'_> {
         let ServiceTunnel {
             address,
@@ -78,13 +75,14 @@ impl ServiceExchange {
             .workloads
             .at(from_client.destination, namespace)
             .iter()
-            .filter_map(|it| it.pod.as_ref());
+            .filter_map(|workload| workload.pod.as_ref());
         let vouches = from_client.principal.is_some()
             && matches!(self.policies(snapshot), Ok(Some(_)))
             && pods.all(|pod| pod.namespace == *namespace);
         if !vouches {
             return from_client;
         }
+
         let principal = snapshot
             .hbone
             .as_ref()

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::exchange::field_line::write_field;
 
+/// An immutable set of these fields. Each change returns a copy.
 #[derive(Default)]
 pub struct ClientFields {
     fields: Vec<(HeaderName, HeaderValue)>,
@@ -39,7 +40,7 @@ impl ClientFields {
     fn of(fields: Vec<(HeaderName, HeaderValue)>) -> Self {
         let length = fields
             .iter()
-            .map(|(name, value)| name.as_str().len() + value.len() + 4)
+            .map(|(name, value)| name.as_str().len() + value.len() + ": \r\n".len())
             .sum();
         let mut lines = Vec::with_capacity(length);
         for (name, value) in &fields {
@@ -116,8 +117,9 @@ impl ClientFields {
 
     /// Replaces fields with the same names.
     pub fn insert_into(&self, headers: &mut Fields) {
-        self.iter()
-            .for_each(|(name, value)| headers.insert(name, value));
+        for (name, value) in &self.fields {
+            headers.insert(name, value);
+        }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &(HeaderName, HeaderValue)> {

@@ -1,6 +1,6 @@
 //! Determines the client address from the connection or from the headers of a trusted proxy.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use http::{HeaderName, HeaderValue};
 use ipnet::IpNet;
@@ -33,6 +33,7 @@ pub fn forwarded_info(headers: &Fields, client: &HeaderName, trusted: &[IpNet]) 
             .collect()
     };
     let port = first(headers, X_FORWARDED_PORT);
+
     ForwardedInfo {
         client: client_of(&lines(client), trusted),
         https: forwarded_https(headers),
@@ -40,7 +41,7 @@ pub fn forwarded_info(headers: &Fields, client: &HeaderName, trusted: &[IpNet]) 
         port: port.filter(|port| port.as_bytes().iter().all(u8::is_ascii_digit)),
         chain: HeaderValue::from_str(&lines(&X_FORWARDED_FOR).join(", "))
             .ok()
-            .filter(|it| !it.is_empty()),
+            .filter(|chain| !chain.is_empty()),
     }
 }
 
@@ -90,13 +91,18 @@ impl ForwardedInfo {
             .client
             .and_then(|client| HeaderValue::from_str(&client.to_string()).ok());
         let client = client.as_ref().unwrap_or(&connection.peer);
-        let chain = self.chain.as_ref().filter(|_| full).and_then(|chain| {
-            HeaderValue::from_bytes(&[chain.as_bytes(), b", ", connection.peer.as_bytes()].concat())
-                .ok()
-        });
+        let chain = match &self.chain {
+            Some(chain) if full => {
+                let extended = [chain.as_bytes(), b", ", connection.peer.as_bytes()].concat();
+                HeaderValue::from_bytes(&extended).ok()
+            }
+            _ => None,
+        };
+
         let https = self.https.unwrap_or(connection.https);
         let port = || HeaderValue::from(connection.port(https, port));
         let port = self.port.clone().unwrap_or_else(port);
+
         let mut fields = ClientFields::new(client, chain.as_ref().unwrap_or(client), port, https);
         fields.is_proxied = true;
         fields
@@ -107,11 +113,11 @@ impl ForwardedInfo {
 /// that sent `X-Forwarded-For`. The description only tells clients apart, and does not identify them.
 pub fn proxied_client(headers: &Fields, fields: &ClientFields) -> Option<Box<[u8]>> {
     let claimed = headers.get(X_ORIGINAL_FORWARDED_FOR).map(Value::as_bytes);
-    (fields.is_proxied || claimed.is_some()).then(|| {
-        [fields.lines(), claimed.unwrap_or_default()]
-            .concat()
-            .into()
-    })
+    if !fields.is_proxied && claimed.is_none() {
+        return None;
+    }
+    let description = [fields.lines(), claimed.unwrap_or_default()].concat();
+    Some(description.into())
 }
 
 /// Client information from the connection.
@@ -132,21 +138,24 @@ impl ConnectionInfo {
     /// Returns the port in the URL of the client. `named` is the port in the Host header. The port at the load
     /// balancer applies only if `https` is the scheme of that connection, not one that a proxy reported.
     pub fn port(&self, https: bool, named: Option<u16>) -> u16 {
-        let connected = self.port.filter(|_| https == self.https);
-        connected.or(named).unwrap_or(if https { 443 } else { 80 })
+        match self.port {
+            Some(connected) if https == self.https => connected,
+            _ => named.unwrap_or(if https { 443 } else { 80 }),
+        }
     }
 }
 
 /// Returns the rightmost address that is not trusted; any client can forge those to the left of it. If an entry is
 /// not an address, the last valid one is returned.
 pub(super) fn client_of(chain: &[impl AsRef<str>], trusted: &[IpNet]) -> Option<IpAddr> {
-    let mut client = None;
-    for entry in chain
+    let from_right = chain
         .iter()
         .rev()
         .flat_map(|line| line.as_ref().rsplit([',', ' ', '\t']))
-        .filter(|it| !it.is_empty())
-    {
+        .filter(|entry| !entry.is_empty());
+
+    let mut client = None;
+    for entry in from_right {
         let Some(address) = parse_address(entry) else {
             break;
         };
@@ -164,12 +173,10 @@ fn parse_address(text: &str) -> Option<IpAddr> {
         .strip_prefix('[')
         .and_then(|rest| rest.split_once(']'))
         .map(|(address, _)| address);
-    let address = bare.unwrap_or(text).parse().ok();
-    let address = address.or_else(|| {
-        text.parse::<std::net::SocketAddr>()
-            .ok()
-            .map(|socket| socket.ip())
-    })?;
+    let address: IpAddr = match bare.unwrap_or(text).parse() {
+        Ok(address) => address,
+        Err(_) => text.parse::<SocketAddr>().ok()?.ip(),
+    };
     Some(address.to_canonical())
 }
 

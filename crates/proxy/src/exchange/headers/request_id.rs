@@ -58,11 +58,13 @@ pub fn unpredictable() -> HeaderValue {
 
 /// Formats eight digits at once, one per byte of a word.
 fn hex(number: u32) -> [u8; 8] {
+    // Spread the eight nibbles over eight bytes.
     let number = u64::from(number);
     let number = (number << 16 | number) & 0x0000_ffff_0000_ffff;
     let number = (number << 8 | number) & 0x00ff_00ff_00ff_00ff;
     let number = (number << 4 | number) & 0x0f0f_0f0f_0f0f_0f0f;
-    // 1 for each digit above 9.
+
+    // `letters` has a 1 for each digit above 9, which needs the distance from `:` to `a` on top.
     let letters = ((number + 0x0606_0606_0606_0606) >> 4) & 0x0101_0101_0101_0101;
     (number + 0x3030_3030_3030_3030 + letters * 0x27).to_be_bytes()
 }

@@ -32,11 +32,13 @@ impl<'a> Protocol<'a> {
     }
 
     fn matches(&self, other: &Protocol<'_>) -> bool {
-        self.name.eq_ignore_ascii_case(other.name)
-            && self
-                .version
-                .zip(other.version)
-                .is_none_or(|(own, other)| own.eq_ignore_ascii_case(other))
+        if !self.name.eq_ignore_ascii_case(other.name) {
+            return false;
+        }
+        match (self.version, other.version) {
+            (Some(own), Some(other)) => own.eq_ignore_ascii_case(other),
+            _ => true,
+        }
     }
 }
 
@@ -49,13 +51,8 @@ fn is_token(text: &str) -> bool {
 fn protocols(headers: &Fields) -> Option<Vec<Protocol<'_>>> {
     let mut protocols = Vec::new();
     for line in headers.get_all(UPGRADE) {
-        for text in line
-            .to_str()
-            .ok()?
-            .split(',')
-            .map(str::trim)
-            .filter(|text| !text.is_empty())
-        {
+        let elements = line.to_str().ok()?.split(',').map(str::trim);
+        for text in elements.filter(|text| !text.is_empty()) {
             protocols.push(Protocol::opaque(text)?);
         }
     }
@@ -69,18 +66,20 @@ pub fn is_offered(request: &Fields) -> bool {
 
 /// The value of `Upgrade` for the backend, if it may be forwarded.
 pub fn offer(request: &Fields) -> Option<HeaderValue> {
-    is_offered(request).then(|| super::joined(request, &UPGRADE, b", "))?
+    if !is_offered(request) {
+        return None;
+    }
+    super::joined(request, &UPGRADE, b", ")
 }
 
 /// Whether a 101 response switches only to protocols that the request offered.
 pub fn is_agreed(request: &Fields, response: &Fields) -> bool {
-    protocols(request)
-        .zip(protocols(response))
-        .is_some_and(|(offered, chosen)| {
-            chosen
-                .iter()
-                .all(|chosen| offered.iter().any(|offered| offered.matches(chosen)))
-        })
+    let (Some(offered), Some(chosen)) = (protocols(request), protocols(response)) else {
+        return false;
+    };
+    chosen
+        .iter()
+        .all(|chosen| offered.iter().any(|offered| offered.matches(chosen)))
 }
 
 #[cfg(test)]

@@ -23,6 +23,7 @@ const RESERVED_PER_NAMESPACE: usize = 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Digest(pub [u8; 16]);
 
+/// The requests of one client since the last batch.
 #[derive(Clone, Copy)]
 pub struct Usage {
     pub requests: u64,
@@ -31,6 +32,7 @@ pub struct Usage {
     pub first: Instant,
 }
 
+/// Collects the usage from all workers until it is taken as a [`Batch`].
 #[derive(Default)]
 pub struct Pending {
     /// Set while a task takes batches.
@@ -45,6 +47,7 @@ struct Shard {
     overflow: u64,
 }
 
+/// The usage that is sent to the server in one round.
 #[derive(Default)]
 pub struct Batch {
     pub namespaces: AHashMap<Arc<str>, Vec<(Digest, Usage)>>,
@@ -61,17 +64,16 @@ impl Digest {
         client: IpAddr,
         value: &[u8],
     ) -> Self {
+        // A key with a value counts for that value, whichever address sends it.
         let address = match client {
             _ if !value.is_empty() => [0; 16],
             IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
             IpAddr::V6(address) => address.octets(),
         };
+
         let mut context = Context::new(&SHA256);
-        context.update(
-            [limit.kind as u64, limit.rate.interval, limit.rate.burst]
-                .map(u64::to_be_bytes)
-                .as_flattened(),
-        );
+        let rate = [limit.kind as u64, limit.rate.interval, limit.rate.burst];
+        context.update(rate.map(u64::to_be_bytes).as_flattened());
         context.update(&address);
         for text in [
             object.kind.as_str(),
@@ -82,14 +84,9 @@ impl Digest {
             context.update(text.as_bytes());
         }
         context.update(value);
-        Self(
-            context
-                .finish()
-                .as_ref()
-                .first_chunk()
-                .copied()
-                .unwrap_or_default(),
-        )
+
+        let digest = context.finish();
+        Self(digest.as_ref().first_chunk().copied().unwrap_or_default())
     }
 }
 
@@ -102,6 +99,7 @@ impl Pending {
         if !self.is_enabled.load(Ordering::Relaxed) {
             return;
         }
+
         let shard = &mut *self.shard(digest);
         let cost = Duration::from_nanos(rate.interval);
         let clients = match shard.namespaces.get_mut(namespace) {
@@ -113,17 +111,17 @@ impl Pending {
         } else {
             RESERVED_PER_NAMESPACE
         };
+
         if let Some(usage) = clients.get_mut(&digest) {
-            (usage.requests, usage.cost) = (usage.requests + 1, usage.cost.saturating_add(cost));
+            usage.requests += 1;
+            usage.cost = usage.cost.saturating_add(cost);
         } else if clients.len() < room {
-            clients.insert(
-                digest,
-                Usage {
-                    requests: 1,
-                    cost,
-                    first: now,
-                },
-            );
+            let usage = Usage {
+                requests: 1,
+                cost,
+                first: now,
+            };
+            clients.insert(digest, usage);
             shard.clients += 1;
         } else {
             shard.overflow += 1;

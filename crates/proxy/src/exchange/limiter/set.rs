@@ -13,6 +13,7 @@ const MAX_OWED_BURSTS: u64 = 16;
 /// A keyed hash of a namespace.
 pub type Owner = u16;
 
+/// The rate state of up to [`WAYS`] clients whose keys select the same place in the table.
 #[derive(Default)]
 pub struct Set {
     keys: [u64; WAYS],
@@ -36,6 +37,7 @@ impl Set {
             .saturating_add(rate.interval)
             .saturating_mul(MAX_OWED_BURSTS);
         *arrival = (*arrival).clamp(now, now.saturating_add(most));
+
         match *arrival - now {
             early if early > rate.burst => Err(Duration::from_nanos(early - rate.burst)),
             _ => Ok(arrival),
@@ -44,8 +46,9 @@ impl Set {
 
     /// Like [`Self::check`], and counts the request if it is allowed.
     pub fn charge(&mut self, key: u64, owner: Owner, rate: Rate, now: u64) -> Result<(), Duration> {
-        self.check(key, owner, rate, now)
-            .map(|arrival| *arrival = arrival.saturating_add(rate.interval))
+        let arrival = self.check(key, owner, rate, now)?;
+        *arrival = arrival.saturating_add(rate.interval);
+        Ok(())
     }
 
     /// Never moves the arrival time back.
@@ -56,27 +59,25 @@ impl Set {
         }
     }
 
-    /// Each with the time until it is idle.
+    /// The key and the owner of each client, with the time until it is idle.
     pub fn clients(&self, now: u64) -> impl Iterator<Item = (u64, Owner, Duration)> {
         (0..WAYS).map(move |at| {
-            (
-                self.keys[at],
-                self.owners[at],
-                Duration::from_nanos(self.arrivals[at].saturating_sub(now)),
-            )
+            let ahead = Duration::from_nanos(self.arrivals[at].saturating_sub(now));
+            (self.keys[at], self.owners[at], ahead)
         })
     }
 
+    /// The arrival time of a client. An unknown one replaces another, and starts idle.
     fn arrival(&mut self, key: u64, owner: Owner, now: u64) -> &mut u64 {
-        let at = self
-            .keys
-            .iter()
-            .position(|known| *known == key)
-            .unwrap_or_else(|| {
+        let at = match self.keys.iter().position(|known| *known == key) {
+            Some(at) => at,
+            None => {
                 let at = self.replaceable(owner, now);
-                (self.keys[at], self.arrivals[at]) = (key, 0);
+                self.keys[at] = key;
+                self.arrivals[at] = 0;
                 at
-            });
+            }
+        };
         self.owners[at] = owner;
         &mut self.arrivals[at]
     }
@@ -84,6 +85,10 @@ impl Set {
     /// An idle client, or else the one that is closest to idle in the namespace with the most. A flood of new keys thus
     /// replaces clients of its own namespace, however long its rate keeps them.
     fn replaceable(&self, newcomer: Owner, now: u64) -> usize {
+        if let Some(idle) = self.arrivals.iter().position(|arrival| *arrival <= now) {
+            return idle;
+        }
+
         let held = |owner| {
             self.owners
                 .iter()
@@ -91,11 +96,9 @@ impl Set {
                 .filter(|other| **other == owner)
                 .count()
         };
-        let idle = self.arrivals.iter().position(|arrival| *arrival <= now);
-        idle.or_else(|| {
-            (0..WAYS).min_by_key(|at| (Reverse(held(self.owners[*at])), self.arrivals[*at]))
-        })
-        .unwrap_or(0)
+        (0..WAYS)
+            .min_by_key(|at| (Reverse(held(self.owners[*at])), self.arrivals[*at]))
+            .unwrap_or(0)
     }
 }
 
