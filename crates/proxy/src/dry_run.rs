@@ -34,19 +34,22 @@ use super::upstream::pool::PoolLimits;
 #[derive(Clone, Copy)]
 pub struct Arrival<'a> {
     pub site: SiteKey,
-    /// Canonical; `None` for plain HTTP.
+    /// The canonical server name of the handshake, or `None` for plain HTTP.
     pub server_name: Option<&'a str>,
     pub client: IpAddr,
     /// It is a connection to `redirect-port`.
     pub only_redirects: bool,
 }
 
+/// What would happen to the connection and its request.
 pub enum DryRun {
     HandshakeRejected(HandshakeError),
     /// Without a certificate, the gateway does not terminate TLS.
     Routed(Option<Arc<Certificate>>, Box<Routing>),
 }
 
+/// Simulates the TLS handshake, if there is one, and then the request.
+///
 /// # Errors
 /// The server name is invalid, or a thread could not be started.
 pub fn run(
@@ -63,11 +66,13 @@ pub fn run(
     result
 }
 
+/// A pipeline that shares nothing with the workers, and whose log is discarded.
 fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
     let settings = &snapshot.settings;
     let deadlines = Deadlines::new();
     let log = AccessLogs::start(io::sink())?.for_worker();
     let journal = Journal::new(Arc::default(), log, deadlines.clone(), settings);
+
     let upstream = Upstream::new(
         PoolLimits::new(settings),
         ClientTls::unverified(),
@@ -79,6 +84,7 @@ fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
         journal,
         Default::default(),
     );
+
     Ok(Pipeline::new(
         worker,
         upstream,
@@ -110,35 +116,41 @@ fn accept(
     let Some(name) = server_name else {
         return Ok(DryRun::Routed(None, route(None).into()));
     };
+
     let answer = Hello::simulate(name, |hello| match snapshot.passthrough(site, hello)? {
         Some(passed) => Ok(HelloAction::Passthrough(passed)),
         None => snapshot
             .answer(TlsPort::Https, site, hello, None, clock::seconds())
             .map(HelloAction::Handshake),
     });
-    Ok(
-        match answer.ok_or_else(|| io::Error::other("the host is not a valid TLS server name"))? {
-            Err(error) => DryRun::HandshakeRejected(error),
-            Ok(HelloAction::Challenge(_)) => DryRun::HandshakeRejected(HandshakeError::NoRoute),
-            Ok(HelloAction::Passthrough(passed)) => {
-                DryRun::Routed(None, relay(pipeline, &passed, client).into())
-            }
-            Ok(HelloAction::Handshake(decision)) => {
-                let certificate = Some(decision.identity.certificate.clone());
-                let listener = snapshot.listener(site, server_name);
-                let listener =
-                    listener.filter(|listener| listener.mode == ListenerMode::TlsTerminate);
-                match listener.and_then(|listener| listener.backend(server_name)) {
-                    Some(passed) => {
-                        DryRun::Routed(certificate, relay(pipeline, &passed, client).into())
-                    }
-                    None => DryRun::Routed(certificate, route(Some(decision.identity)).into()),
-                }
-            }
-        },
-    )
+    let answer =
+        answer.ok_or_else(|| io::Error::other("the host is not a valid TLS server name"))?;
+    let decision = match answer {
+        Ok(HelloAction::Handshake(decision)) => decision,
+        Ok(HelloAction::Passthrough(passed)) => {
+            let routing = relay(pipeline, &passed, client);
+            return Ok(DryRun::Routed(None, routing.into()));
+        }
+        Ok(HelloAction::Challenge(_)) => {
+            return Ok(DryRun::HandshakeRejected(HandshakeError::NoRoute));
+        }
+        Err(error) => return Ok(DryRun::HandshakeRejected(error)),
+    };
+
+    // A TLS listener terminates the handshake, but relays what follows without reading HTTP.
+    let certificate = decision.identity.certificate.clone();
+    let relayed = snapshot
+        .listener(site, server_name)
+        .filter(|listener| listener.mode == ListenerMode::TlsTerminate)
+        .and_then(|listener| listener.backend(server_name));
+    let routing = match relayed {
+        Some(passed) => relay(pipeline, &passed, client),
+        None => route(Some(decision.identity)),
+    };
+    Ok(DryRun::Routed(Some(certificate), routing.into()))
 }
 
+/// The result for a connection that is relayed as bytes.
 fn relay(pipeline: &Pipeline, passed: &PassedHost, client: IpAddr) -> Routing {
     let mut record = Record::relayed(&pipeline.worker.journal, LoggedProtocol::Tls, client);
     let outcome = passthrough::admit(pipeline, &passed.passthrough, None, client, &mut record)
@@ -151,6 +163,7 @@ fn relay(pipeline: &Pipeline, passed: &PassedHost, client: IpAddr) -> Routing {
             reason,
             location: None,
         });
+
     let route = Some(passed.passthrough.route.clone());
     let admission = outcome.is_ok().then(Admission::default);
     Routing {

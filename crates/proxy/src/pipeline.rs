@@ -9,6 +9,9 @@
 //! is meant for the backend reaches a decision, and [`prepare`] requires the proof that the rules allowed the request.
 //! A [`subrequest`] to a route of the gateway passes the same stages, and so does the target of an [`accel`] redirect.
 //!
+//! Not every guard is in [`access`]. The stage [`route`] can respond by itself, so the guards that
+//! also cover those responses run there; its first comment lists them.
+//!
 //! Matching, snippets and variables are charged to one [`work`] allowance. A request that exhausts it is refused.
 
 mod accel;
@@ -56,7 +59,7 @@ use super::exchange::interim::Interim;
 
 // The steps that few requests take are boxed, to keep the future of the others small.
 impl ClientConnection {
-    /// `accel` is set for the target of an `X-Accel-Redirect`.
+    /// Takes a request through all stages. `accel` is set for the target of an `X-Accel-Redirect`.
     async fn serve(
         &self,
         mut head: Request<RequestBody>,
@@ -66,12 +69,13 @@ impl ClientConnection {
         let settings = self.settings();
         let mut authority = None;
         let mut context = RequestContext::new(self, &settings, &head, accel);
+
         let mut response = 'response: {
             let refusal = {
                 let mut allowance = Allowance::default();
                 let admitted = {
                     let mut admitting = pin!(admit(&mut head, &mut authority, &mut context));
-                    // A subrequest that its visitor waits for shares the allowance.
+                    // A subrequest that the client's request waits for shares the allowance of that request.
                     poll_fn(|cx| match self.subrequest {
                         Some(_) if work::is_metered() => admitting.as_mut().poll(cx),
                         _ => allowance.meter(|| admitting.as_mut().poll(cx)),
@@ -79,6 +83,7 @@ impl ClientConnection {
                     .await
                 };
                 context.plan.allowance = allowance;
+
                 match admitted {
                     Ok(mut request) => {
                         break 'response forward::forward(&mut request, &mut context, interim)
@@ -87,14 +92,18 @@ impl ClientConnection {
                     Err(refusal) => refusal,
                 }
             };
+
             if refusal.accepts_upload() {
                 Box::pin(buffering::discard(&mut head)).await;
             }
             respond::refuse(*refusal, head.headers(), &mut context)
         };
+
         if context.plan.may_replace_errors() {
             response = Box::pin(respond::replace_error(response, &mut context)).await;
         }
+
+        // An `X-Accel-Redirect` starts over with a new request.
         if context.accel.is_some() {
             let next =
                 respond::redirect(&mut response, &mut head, authority.as_ref(), &mut context)
@@ -104,18 +113,25 @@ impl ClientConnection {
                 return next.await;
             }
         }
+
         respond::finish(response, context)
     }
 }
 
-/// The stages up to `prepare`.
+/// Runs the stages from `receive` to `prepare`.
 async fn admit<'a, 'c: 'a>(
     head: &'a mut Request<RequestBody>,
     authority: &'a mut Option<HeaderValue>,
     context: &mut RequestContext<'c>,
 ) -> Result<BackendRequest<'a>, Box<Refusal>> {
-    let mut request = receive::receive(head, authority, context)
-        .inspect_err(|_| route::withhold_unrouted(context))?;
+    let mut request = match receive::receive(head, authority, context) {
+        Ok(request) => request,
+        Err(refusal) => {
+            route::withhold_unrouted(context);
+            return Err(refusal);
+        }
+    };
+
     let outcome = match decide(&mut request, context).await {
         Ok((matched, admitted)) => prepare::prepare(request, matched, admitted, context),
         Err(refusal) => {
@@ -123,6 +139,8 @@ async fn admit<'a, 'c: 'a>(
             Err(refusal)
         }
     };
+
+    // Any match or variable may be wrong once the allowance is exhausted, also in a refusal.
     if work::is_exhausted() {
         context.plan.drop_rules();
         return Err(Refusal::matching_limit());
@@ -130,20 +148,22 @@ async fn admit<'a, 'c: 'a>(
     outcome
 }
 
-/// The stages `route` and `access`.
+/// Runs the stages `route` and `access`, and buffers the body of an admitted request if required.
 async fn decide(
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
 ) -> Result<(Matched, Admitted), Box<Refusal>> {
     let matched = match route::select(request, context) {
         Ok(Selection::Matched(matched)) if matched.route.action.closure().is_none() => matched,
-        other => Box::pin(route::settle(other, request, context)).await?,
+        other => Box::pin(route::finish_selection(other, request, context)).await?,
     };
+
     if access::zones::apply_to(request, &matched.route, context.scripted.as_deref()) {
         Box::pin(access::zones::admit(request, &matched.route, context)).await?;
     }
     let admitted = access::decide(request, &matched, context).await?;
-    request.check_data()?;
+    request.check_geo_data()?;
+
     if buffering::applies(request, &matched.route.policy) {
         Box::pin(buffering::buffer(
             request,

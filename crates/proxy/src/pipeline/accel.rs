@@ -28,7 +28,7 @@ use crate::exchange::limiter::Slot;
 use crate::exchange::original_target::OriginalTarget;
 use crate::exchange::record::Record;
 
-/// For one request of a client, as in nginx.
+/// The limit for one request of a client, as in nginx.
 const MAX_REDIRECTS: usize = 10;
 /// The fields of the first response that the client gets.
 const CARRIED: [HeaderName; 6] = [
@@ -60,12 +60,12 @@ pub struct Accel {
     pub own_cookies: Option<HeaderValue>,
     /// The redirect to follow, and its origin.
     pub target: Option<(HeaderValue, Redirected)>,
-    /// From the responses that redirected.
+    /// The [`CARRIED`] fields of the responses that redirected.
     carried: Fields,
     count: usize,
-    /// For the variables of the target.
+    /// The responses that the variables of the target can read.
     upstreams: Upstreams,
-    /// For the access log, which has those of all namespaces.
+    /// The responses for the access log, which has those of all namespaces.
     pub logged: Vec<Upstream>,
     /// What the current request has got from the one before.
     inherited: Option<Arc<Inherited>>,
@@ -76,7 +76,7 @@ pub struct Accel {
 /// Extension of the request for the target of a redirect.
 #[derive(Clone)]
 pub struct Redirected {
-    /// That of the route whose backend redirected. Only its `internal` locations accept the request.
+    /// The namespace whose backend redirected. Only its `internal` locations accept the request.
     pub namespace: Arc<str>,
 }
 
@@ -112,10 +112,9 @@ fn remove_fields<'a>(
     headers.remove_if(|name| {
         is_accel(name) && !rules.clone().any(|rules| rules.passed_accel.contains(name))
     });
-    target
-        .filter(|target| !target.is_empty())
-        .zip(received)
-        .map(Box::new)
+
+    let target = target.filter(|target| !target.is_empty())?;
+    Some(Box::new((target, received?)))
 }
 
 fn is_accel(name: &HeaderName) -> bool {
@@ -131,13 +130,16 @@ impl Accel {
         namespace: &Arc<str>,
         upstream: Upstream,
     ) {
-        self.inherited.take_if(|it| it.namespace != *namespace);
+        // A namespace passes on nothing that another one has left.
+        self.inherited
+            .take_if(|inherited| inherited.namespace != *namespace);
         self.upstreams = self
             .inherited
             .as_ref()
-            .map(|it| it.upstreams.clone())
+            .map(|inherited| inherited.upstreams.clone())
             .unwrap_or_default();
         self.upstreams.push(upstream, fields);
+
         self.target = Some((
             target,
             Redirected {
@@ -155,10 +157,14 @@ impl Accel {
         let Some(Redirected { namespace }) = request.extensions().get() else {
             return;
         };
+
         let all = assigned
             .into_iter()
-            .chain(self.inherited.as_ref().map(|it| &it.assigned));
-        let variables = all.flat_map(|it| it.variables.iter().cloned()).collect();
+            .chain(self.inherited.as_ref().map(|inherited| &inherited.assigned));
+        let variables = all
+            .flat_map(|assigned| assigned.variables.iter().cloned())
+            .collect();
+
         let inherited = Arc::new(Inherited {
             namespace: namespace.clone(),
             assigned: Assigned {
@@ -168,9 +174,8 @@ impl Accel {
             upstreams: take(&mut self.upstreams),
             sent: self.carried.clone(),
         });
-        request
-            .extensions_mut()
-            .insert(self.inherited.insert(inherited).clone());
+        self.inherited = Some(inherited.clone());
+        request.extensions_mut().insert(inherited);
     }
 
     /// Turns `sent`, the request to the backend, into the one for `target`.
@@ -195,6 +200,7 @@ impl Accel {
             )
         };
         let target = uri(&target).ok_or_else(invalid)?;
+
         let mut request = take(sent);
         *request.uri_mut() = target;
         request.extensions_mut().remove::<OriginalTarget>();
@@ -202,13 +208,15 @@ impl Accel {
         if request.method() != Method::HEAD {
             *request.method_mut() = Method::GET;
         }
+
+        // The header becomes that of the client again, without the fields about its body.
         let headers = request.headers_mut();
         match self.client_fields.take() {
-            Some(mut of_client) => {
+            Some(mut client_fields) => {
                 if let Some(id) = headers.take(X_REQUEST_ID) {
-                    of_client.insert(X_REQUEST_ID, id);
+                    client_fields.insert(X_REQUEST_ID, id);
                 }
-                *headers = of_client;
+                *headers = client_fields;
             }
             None => headers.remove(X_FORWARDED_HOST),
         }
@@ -237,13 +245,13 @@ impl Accel {
         {
             self.carried.append(name, value);
         }
+
         record.status = response.status();
         record.set_reason(Reason::AccelRedirect.name());
-        let limited = record
-            .route
-            .as_ref()
-            .filter(|route| route.policy.limits.is_some());
-        if let Some(route) = limited {
+
+        if let Some(route) = &record.route
+            && route.policy.limits.is_some()
+        {
             self.admission = Some((route.owner.clone(), record.slot.take()));
         }
     }

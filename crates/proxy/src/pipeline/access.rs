@@ -56,7 +56,7 @@ use crate::exchange::limiter::Slot;
 pub struct Admitted {
     identity: Identity,
     session: Option<Rc<OpenSession>>,
-    /// At a waypoint: of the verified token, for the policies.
+    /// At a waypoint, the claims of the verified token, which mesh policies read.
     pub claims: Option<Arc<Claims>>,
 }
 
@@ -78,23 +78,27 @@ impl Admitted {
         self.session.as_deref()
     }
 
-    /// Those of the identity and of the session.
+    /// The header fields that identify the client to the backend.
     fn fields(&self) -> Vec<(HeaderName, HeaderValue)> {
         known_fields(Some(&self.identity), self.session())
     }
 }
 
+/// Combines the fields of the rules with those of a login, which alone names the user if it exists.
 fn known_fields(
     identity: Option<&Identity>,
     session: Option<&OpenSession>,
 ) -> Vec<(HeaderName, HeaderValue)> {
-    let of_rules = identity.into_iter().flat_map(|it| it.0.iter().cloned());
+    let of_rules = identity
+        .into_iter()
+        .flat_map(|identity| identity.0.iter().cloned());
     let of_rules = of_rules.filter(|(name, _)| session.is_none() || !is_user_field(name));
     of_rules
         .chain(session.into_iter().flat_map(OpenSession::fields))
         .collect()
 }
 
+/// Applies the access rules of a route, or the guards of a Gateway.
 #[inline]
 pub async fn decide(
     request: &mut ClientRequest<'_>,
@@ -105,11 +109,12 @@ pub async fn decide(
         // Boxed, to keep the future of the common case small.
         Box::pin(identify(request, matched, context)).await
     } else {
-        screen(request, matched, context).map(|_| Admitted::of(Identity::default()))
+        check_without_credentials(request, matched, context)?;
+        Ok(Admitted::of(Identity::default()))
     }
 }
 
-/// Applies the rules of the annotations, then the filters.
+/// Decides for a route that can identify clients: by the rules of its annotations, then by filters.
 async fn identify(
     request: &mut ClientRequest<'_>,
     matched: &Matched,
@@ -117,42 +122,22 @@ async fn identify(
 ) -> Result<Admitted, Box<Refusal>> {
     let policy = &matched.route.policy;
     let mut accepted = Accepted::default();
-    let mut for_key = Challenge::default();
-    // Credentials must not reach the log or an error page, even if no rule gets to check them.
-    for rule in policy.authentication.rules() {
-        match rule {
-            AuthRule::MeshToken(tokens) => {
-                if token::is_in_query(request, &tokens.parameters) {
-                    context.record.withhold_query();
-                }
-                context
-                    .record
-                    .withhold_fields(|name| tokens.reads_or_writes(name))
-            }
-            AuthRule::Token(_) if token::is_in_query(request, &[]) => {
-                context.record.withhold_query()
-            }
-            AuthRule::ApiKey(auth) => match api_key::exchange(request, auth, context) {
-                Ok(key) => accepted.api_key = Some(key),
-                Err(challenge) => for_key = challenge,
-            },
-            AuthRule::Token(_)
-            | AuthRule::Password(_)
-            | AuthRule::Service(_)
-            | AuthRule::Oidc(_) => {}
-        }
-    }
+    let for_key = conceal_credentials(request, policy, &mut accepted, context);
+
+    // After an `X-Accel-Redirect`, the limits of an object do not count the request again.
     let is_limited = policy.limits.is_some()
         && !context
             .accel
             .as_ref()
             .is_some_and(|accel| accel.is_counted_by(&matched.route.owner));
-    let authenticates = screen(request, matched, context)?;
+    let authenticates = check_without_credentials(request, matched, context)?;
     let mut admitted = if authenticates {
         authenticate(request, matched, for_key, &mut accepted, context).await?
     } else {
         Admitted::of(optional_claims(request, policy, &mut accepted).await)
     };
+
+    // Limits can count by credential, and a route's limits also by those its Gateway has verified.
     let is_gateway = matched.route.kind == Kind::Gateway;
     if is_limited || is_gateway {
         let identities = Identities::new(request, policy, &accepted, admitted.session.clone());
@@ -163,18 +148,11 @@ async fn identify(
             context.filtering.get_or_insert_default().identities = identities;
         }
     }
+
     if authenticates {
-        let outer = context.filtering.as_mut().and_then(|it| it.grant.take());
-        if let Some(grant) = grants::new(
-            request,
-            &matched.route,
-            context.scripted.as_deref(),
-            accepted,
-            outer,
-        ) {
-            context.filtering.get_or_insert_default().grant = Some(grant);
-        }
+        record_grant(request, matched, accepted, context);
     }
+
     if let Some(services) = &policy.auth_filters {
         let Matched {
             route, certificate, ..
@@ -190,9 +168,68 @@ async fn identify(
             context,
         ))
         .await?;
+
+        // The stage `route` has left the redirect until the filters have allowed the client.
         redirects::follow(request, route, context.scripted.as_deref())?;
     }
     Ok(admitted)
+}
+
+/// Keeps credentials from the log and from error pages, even if no rule gets to check them.
+///
+/// An API key leaves the request for that, so it is checked here. Returns the challenge for the
+/// case that none was accepted.
+#[inline]
+fn conceal_credentials(
+    request: &mut ClientRequest<'_>,
+    policy: &RoutePolicy,
+    accepted: &mut Accepted,
+    context: &mut RequestContext<'_>,
+) -> Challenge {
+    let mut for_key = Challenge::default();
+
+    for rule in policy.authentication.rules() {
+        match rule {
+            AuthRule::MeshToken(tokens) => {
+                if token::is_in_query(request, &tokens.parameters) {
+                    context.record.withhold_query();
+                }
+                context
+                    .record
+                    .withhold_fields(|name| tokens.reads_or_writes(name));
+            }
+            AuthRule::Token(_) if token::is_in_query(request, &[]) => {
+                context.record.withhold_query();
+            }
+            AuthRule::ApiKey(auth) => match api_key::replace_with_name(request, auth, context) {
+                Ok(key) => accepted.api_key = Some(key),
+                Err(challenge) => for_key = challenge,
+            },
+            AuthRule::Token(_)
+            | AuthRule::Password(_)
+            | AuthRule::Service(_)
+            | AuthRule::Oidc(_) => {}
+        }
+    }
+    for_key
+}
+
+/// Records the accepted API key or password, so that revoking it ends the exchange.
+#[inline(always)]
+fn record_grant(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    accepted: Accepted,
+    context: &mut RequestContext<'_>,
+) {
+    let gateway_grant = context
+        .filtering
+        .as_mut()
+        .and_then(|filtering| filtering.grant.take());
+    let scripted = context.scripted.as_deref();
+    if let Some(grant) = grants::new(request, &matched.route, scripted, accepted, gateway_grant) {
+        context.filtering.get_or_insert_default().grant = Some(grant);
+    }
 }
 
 /// For a client that `satisfy: any` admits by its address: the claims of its token, if that is valid.
@@ -201,18 +238,23 @@ async fn optional_claims(
     policy: &RoutePolicy,
     accepted: &mut Accepted,
 ) -> Identity {
-    if let Some(auth) = policy.authentication.token().filter(|auth| !auth.fields.is_empty() || auth.keeps_claims)
-        // Boxed, to keep the future of other requests small.
-        && let RuleOutcome::Allow(identity) = Box::pin(token::check(request, auth, None, &mut accepted.claims)).await
-    {
-        return identity;
+    let Some(auth) = policy.authentication.token() else {
+        return Identity::default();
+    };
+    if auth.fields.is_empty() && !auth.keeps_claims {
+        return Identity::default();
     }
-    Identity::default()
+
+    // Boxed, to keep the future of other requests small.
+    match Box::pin(token::check(request, auth, None, &mut accepted.claims)).await {
+        RuleOutcome::Allow(identity) => identity,
+        _ => Identity::default(),
+    }
 }
 
 /// Applies the rules that never wait. Returns whether the client must also authenticate.
 #[inline]
-pub fn screen(
+pub fn check_without_credentials(
     request: &ClientRequest<'_>,
     matched: &Matched,
     context: &mut RequestContext<'_>,
@@ -225,21 +267,23 @@ pub fn screen(
         Requirement::Denied => return Err(Refusal::address_denied()),
     };
     closed::check_route(route)?;
+
     if policy.limits.is_some() {
-        let slot = match context
-            .accel
-            .as_mut()
-            .and_then(|it| it.take_admission(&route.owner))
-        {
+        // The target of an `X-Accel-Redirect` keeps the slot that the same object has granted.
+        let accel = context.accel.as_mut();
+        let slot = match accel.and_then(|accel| accel.take_admission(&route.owner)) {
             Some(slot) => slot,
             None => limits::admit(request, matched, context)?,
         };
         Slot::add(&mut context.record.slot, slot);
     }
+
     limits::check_body(request, policy, &mut context.record)?;
     Ok(authenticates)
 }
 
+/// Runs the authentication rules until `satisfy` has a result.
+///
 /// `for_key` is the challenge if no API key was accepted. Large futures are boxed, so that other rules do not pay for
 /// them.
 async fn authenticate(
@@ -254,6 +298,7 @@ async fn authenticate(
     let mut tally = Tally::new(policy.satisfy);
     let mut session = None;
     let mut claims = None;
+
     for rule in policy.authentication.in_order(policy.satisfy) {
         if !tally.is_open() {
             break;
@@ -287,11 +332,11 @@ async fn authenticate(
             AuthRule::Oidc(login) => oidc::check(request, login, context, &mut session).await,
         })?;
     }
-    tally
-        .conclude(context.recipient.grpc.as_ref())
-        .map(|identity| Admitted {
-            identity,
-            session,
-            claims,
-        })
+
+    let identity = tally.conclude(context.recipient.grpc.as_ref())?;
+    Ok(Admitted {
+        identity,
+        session,
+        claims,
+    })
 }

@@ -33,9 +33,11 @@ use crate::exchange::spool::{Room, SpoolError};
 use crate::upstream::body::ResponseBody;
 
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+const EVENT_STREAM: &[u8] = b"text/event-stream";
 /// A body with this fraction of `request-buffer-limit` has outgrown the buffer, also if others have filled the rest.
 const LARGE: usize = 16;
 
+/// Whether the body of the request is read before it is forwarded.
 #[inline]
 pub fn applies(request: &ClientRequest<'_>, policy: &RoutePolicy) -> bool {
     policy.buffers_body
@@ -56,6 +58,7 @@ pub async fn buffer(
     let pipeline = &request.visitor().connection.pipeline;
     let settings = &request.visitor().settings.settings;
     let length = request.head().body().size_hint().exact();
+
     let files = Files {
         pipeline: pipeline.clone(),
         owner: route.owner.clone(),
@@ -63,24 +66,27 @@ pub async fn buffer(
         limit: u64::MAX,
     };
     let room = files.room(settings);
+
     let (source, memory) = match length {
+        // A body that is known not to fit stays a stream.
         Some(length) if length > room.most() as u64 => return Ok(()),
         Some(_) => (request.take_body(), None),
         None => {
             let (source, counted) = request.take_body().limited(route.policy.max_body);
             record.counted = Some(counted);
-            (
-                source,
-                Some(pipeline.worker.budgets.take_buffer(&route.owner.namespace)),
-            )
+            let memory = pipeline.worker.budgets.take_buffer(&route.owner.namespace);
+            (source, Some(memory))
         }
     };
+
     let mut body = Box::new(Buffered::new(source, memory, files.into_opener()));
     let filled = poll_fn(|cx| body.poll_fill(cx)).await;
     if let Some(Err(error)) = &body.end {
         return Err(broken(error));
     }
+
     match filled {
+        // The buffer is full, and more of the body is to come.
         Err(overflow) if body.source.is_some() => {
             let is_large = matches!(overflow, Overflow::NoRoom(SpoolError::TooLarge))
                 || body.waiting() >= room.capacity / LARGE;
@@ -129,22 +135,21 @@ fn is_buffered<B>(
     context: &RequestContext<'_>,
 ) -> bool {
     let mut rules = scripted::header_rules(context.scripted.as_deref(), policy.headers.as_deref());
-    let stated = response
-        .headers()
-        .get(X_ACCEL_BUFFERING)
-        .filter(|_| !rules.any(|it| it.ignores_accel_buffering));
+    let stated = response.headers().get(X_ACCEL_BUFFERING);
     let is_wanted = match stated.map(|stated| stated.as_bytes()) {
+        Some(_) if rules.any(|rules| rules.ignores_accel_buffering) => policy.buffers_response,
         Some(stated) if stated.eq_ignore_ascii_case(b"no") => false,
         Some(stated) if stated.eq_ignore_ascii_case(b"yes") => true,
         _ => policy.buffers_response,
     };
+
     let kind = response
         .headers()
         .get(CONTENT_TYPE)
-        .and_then(|kind| kind.as_bytes().get(..17));
+        .and_then(|kind| kind.as_bytes().get(..EVENT_STREAM.len()));
     is_wanted
         && context.recipient.reads_pages()
-        && !kind.is_some_and(|kind| kind.eq_ignore_ascii_case(b"text/event-stream"))
+        && !kind.is_some_and(|kind| kind.eq_ignore_ascii_case(EVENT_STREAM))
 }
 
 /// Reads and drops a body that is on its way. A client that gets a 2xx status earlier must still finish its upload, and
@@ -161,7 +166,7 @@ struct Files {
     owner: ObjectName,
     /// They get no room beyond this fraction of `request-buffer-limit`.
     divisor: u64,
-    /// For one file, in bytes.
+    /// The limit for one file, in bytes.
     limit: u64,
 }
 
@@ -184,6 +189,7 @@ impl Files {
                 port: ServicePortRef::First,
                 by_service: false,
             };
+
             let worker = &self.pipeline.worker;
             let settings = self.pipeline.worker.settings();
             let open = worker
@@ -216,6 +222,7 @@ fn refusal(overflow: Overflow, pipeline: &Pipeline) -> Box<Refusal> {
     }
 }
 
+/// The response to a request whose body could not be read.
 pub fn broken(error: &RequestBodyError) -> Box<Refusal> {
     let (status, reason) = match error {
         RequestBodyError::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, Reason::BodyTooLarge),

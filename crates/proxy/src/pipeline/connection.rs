@@ -23,11 +23,15 @@ use super::receive::target::port;
 use super::respond::alt_svc::AltSvc;
 use super::settings::RequestSettings;
 use super::shared::Pipeline;
-use crate::exchange::guards::{Peer, ServiceTunnel};
+use crate::exchange::guards::{ExchangeGuard, Peer, ServiceTunnel};
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::forwarded::{ConnectionInfo, ForwardedInfo};
 use crate::upstream::bound::BoundConnections;
 
+/// A longer authority is no valid host, and not worth the memory of an idle connection.
+const MAX_KEPT_AUTHORITY: usize = 300;
+
+/// A client connection as the pipeline sees it. The HTTP servers call it for each request.
 pub struct ClientConnection {
     pub pipeline: Rc<Pipeline>,
     pub peer: SocketAddr,
@@ -47,7 +51,7 @@ pub struct ClientConnection {
     pub counted: Option<Rc<OpenConnection>>,
     /// Fields of the last request, with the port they contain.
     fields: RefCell<Option<(u16, Rc<ClientFields>)>>,
-    /// Of the last request.
+    /// The authority of the last request.
     authority: RefCell<Option<HeaderValue>>,
     pub(super) reservations: LastReservations,
 }
@@ -61,7 +65,7 @@ pub struct Subrequest {
     pub address: ClientAddress,
     pub forwarded: Option<Box<ForwardedInfo>>,
     pub mesh_client: Option<Rc<MeshClient>>,
-    /// Only on the host to which the visitor presented it.
+    /// The client certificate, but only on the host to which the client presented it.
     pub certificate: Option<Rc<ClientCertificate>>,
     /// The URLs of the subrequests that led to this one, and its own.
     pub chain: Vec<Uri>,
@@ -88,6 +92,7 @@ impl ClientConnection {
         } else {
             SiteKey::Http
         };
+
         Self {
             pipeline,
             peer,
@@ -111,6 +116,7 @@ impl ClientConnection {
         Self { site, ..self }
     }
 
+    /// Counts the memory of requests towards the connection `counted`.
     #[must_use]
     pub fn on(self, counted: &Rc<OpenConnection>) -> Self {
         Self {
@@ -140,8 +146,7 @@ impl ClientConnection {
         let mut last = self.authority.borrow_mut();
         match &*last {
             Some(known) if sent == known => known.clone(),
-            // Too long for a host, and not worth the memory of an idle connection.
-            _ if sent.len() > 300 => sent.owned(),
+            _ if sent.len() > MAX_KEPT_AUTHORITY => sent.owned(),
             _ => last.insert(sent.owned()).clone(),
         }
     }
@@ -178,9 +183,19 @@ impl ClientConnection {
         let is_served = self.pipeline.serves_http3.get()
             && tls.port == TlsPort::Https
             && self.site == SiteKey::Https;
-        is_served.then(|| alt_svc.port(request.get(HOST).and_then(port)))?
+        if !is_served {
+            return None;
+        }
+        alt_svc.port(request.get(HOST).and_then(port))
     }
 
+    /// Registers an exchange of this client with a backend, for mesh policies to authorize.
+    #[inline(always)]
+    pub(super) fn register_exchange(&self) -> ExchangeGuard {
+        self.pipeline.worker.exchanges.register(self.policy_peer())
+    }
+
+    /// The client as mesh policies see it.
     pub fn policy_peer(&self) -> Peer {
         Peer {
             source: self.peer.ip(),
@@ -201,6 +216,7 @@ impl ClientConnection {
             let port = forwarded.host.as_ref().or(authority).and_then(port);
             return Rc::new(forwarded.fields(&self.info, port, compute_full_forwarded_for));
         }
+
         let port = self.info.port(self.info.https, authority.and_then(port));
         let mut last = self.fields.borrow_mut();
         match &*last {

@@ -22,17 +22,18 @@ use crate::exchange::headers::websocket::ExtendedConnect;
 use crate::exchange::record::Record;
 use crate::exchange::renewals::RenewedCookies;
 
+/// The state that the stages of one request pass on to each other, up to its response.
 pub struct RequestContext<'a> {
     pub connection: &'a ClientConnection,
     /// Settings at the start of the request.
     pub settings: &'a RequestSettings,
     pub record: Record,
     pub recipient: Recipient,
-    /// From `route`, once a snippet has run or a variable is assigned.
+    /// Set by `route`, once a snippet has run or a variable is assigned.
     pub scripted: Option<Box<Scripted>>,
-    /// From `route`: the `Cookie` field as the client sent it, if it has a cookie of the gateway's own login.
+    /// The `Cookie` field as the client sent it. `route` sets it if it has a login cookie.
     pub own_cookies: Option<HeaderValue>,
-    /// From `access`.
+    /// Set by `access`, for the few requests that need it.
     pub filtering: Option<Box<Filtering>>,
     /// Set if there is something to keep for an `X-Accel-Redirect`, or from one.
     pub accel: Option<Box<Accel>>,
@@ -81,30 +82,37 @@ impl<'a> RequestContext<'a> {
         if let Some(client) = connection.mesh_client() {
             record.set_source(&client.id);
         }
+
         let sender = match (&connection.subrequest, &accel) {
             (None, None) => Sender::Client,
             (None, Some(_)) => Sender::Redirect,
             (Some(_), _) => Sender::Subrequest,
         };
         let is_extended_connect = ExtendedConnect::marks(request);
-        let compression = settings
-            .compression
-            .as_ref()
-            .filter(|_| sender.takes_substitutes());
+        let is_for_client = sender.accepts_local_response();
+        let grpc = if is_for_client && !is_extended_connect {
+            responses::grpc_type(request.headers())
+        } else {
+            None
+        };
+        let coding = match &settings.compression {
+            Some(compression) if is_for_client => compression.choose(request),
+            _ => None,
+        };
         let recipient = Recipient {
             sender,
             address,
             version: request.version(),
             is_extended_connect,
-            grpc: responses::grpc_type(request.headers())
-                .filter(|_| sender.takes_substitutes() && !is_extended_connect),
-            coding: compression.and_then(|compression| compression.choose(request)),
+            grpc,
+            coding,
             http3_port: settings
                 .alt_svc
                 .as_ref()
-                .and_then(|it| connection.http3_port(it, request.headers())),
+                .and_then(|alt_svc| connection.http3_port(alt_svc, request.headers())),
             allows_hsts: None,
         };
+
         let plan = ResponsePlan::default();
         Self {
             connection,

@@ -39,8 +39,8 @@ pub fn in_any_case<'a>(headers: &'a Fields, name: &str) -> Option<&'a [u8]> {
         .flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
     pairs.find_map(|pair| {
         let (own, rest) = pair.trim_ascii().split_at_checked(name.len())?;
-        rest.strip_prefix(b"=")
-            .filter(|_| own.eq_ignore_ascii_case(name.as_bytes()))
+        let value = rest.strip_prefix(b"=")?;
+        own.eq_ignore_ascii_case(name.as_bytes()).then_some(value)
     })
 }
 

@@ -21,6 +21,7 @@ use super::route::{Matched, Selection};
 use super::{access, receive, route};
 use crate::client::body::RequestBody;
 
+/// How far a request gets in a dry run, and what it passes on the way.
 pub struct Routing {
     /// The connection is passed on as bytes.
     pub is_relayed: bool,
@@ -41,6 +42,7 @@ struct Admissions {
     of_route: Option<Admission>,
 }
 
+/// The result of the access rules of a route or a Gateway in a dry run.
 #[derive(Default)]
 pub struct Admission {
     /// The client must pass the authentication of the route.
@@ -51,6 +53,7 @@ pub struct Admission {
     pub refusal: Option<LocalResponse>,
 }
 
+/// The backend and the target that a request would be sent to.
 pub struct Forwarding {
     pub cluster: Arc<Cluster>,
     /// After rewrites; `None` for a connection that is relayed as bytes.
@@ -77,38 +80,38 @@ impl From<Box<Refusal>> for LocalResponse {
 }
 
 impl ClientConnection {
+    /// Reports what the gateway would do with `request` on this connection.
     pub fn dry_run(&self, request: Request<()>) -> Routing {
         let mut head = request.map(|()| RequestBody::Empty);
         let settings = self.pipeline.settings();
         let mut context = RequestContext::new(self, &settings, &head, None);
         let mut authority = None;
         let mut admissions = Admissions::default();
+
         let outcome = work::bounded(|| {
             Self::rehearse(&mut head, &mut authority, &mut context, &mut admissions)
         })
         .unwrap_or_else(|| Err(Refusal::matching_limit()));
         let outcome = outcome.map_err(LocalResponse::from);
+
         // Otherwise the record would export a span, and count the request in the metrics of its route.
         context.record.trace = None;
         let listener_filters = context
             .filtering
             .take()
-            .and_then(|it| it.listener)
+            .and_then(|filtering| filtering.listener)
             .map(|pass| pass.filters);
-        let Admissions {
-            of_gateway,
-            of_route: admission,
-        } = admissions;
         Routing {
             is_relayed: false,
-            of_gateway,
+            of_gateway: admissions.of_gateway,
             listener_filters,
             route: context.record.route.take(),
-            admission,
+            admission: admissions.of_route,
             outcome,
         }
     }
 
+    /// Follows the stages up to `prepare`, and assumes that each guard that would wait allows it.
     fn rehearse<'a, 'c: 'a>(
         head: &'a mut Request<RequestBody>,
         authority: &'a mut Option<HeaderValue>,
@@ -129,10 +132,12 @@ impl ClientConnection {
                 }
             }
         };
+
         rehearse_access(&request, &matched, context, &mut admissions.of_route)?;
         if matched.route.policy.auth_filters.is_some() {
             route::redirects::follow(&request, &matched.route, context.scripted.as_deref())?;
         }
+
         let destination = destination::choose(
             &request,
             matched.route,
@@ -162,7 +167,7 @@ fn rehearse_access(
     context: &mut RequestContext<'_>,
     admission: &mut Option<Admission>,
 ) -> Result<(), Box<Refusal>> {
-    let authenticates = access::screen(request, matched, context)?;
+    let authenticates = access::check_without_credentials(request, matched, context)?;
     let admission = admission.insert(Admission {
         authenticates,
         ..Admission::default()

@@ -38,10 +38,12 @@ pub fn field_value(text: &[u8]) -> Option<HeaderValue> {
 
 /// Work units for one rule. The allowance thus ends long before a header map is full.
 pub const RULE_COST: usize = 1_000;
+/// Work units for comparing two field names.
+const COMPARISON_COST: usize = 10;
 
 /// Charges for `rules` that each compare their name with all `fields`, and can add one. Returns whether to apply them.
-pub fn afford(rules: usize, fields: usize) -> bool {
-    work::spend(rules.saturating_mul(RULE_COST + 10 * (rules + fields)))
+pub fn charge_rules(rules: usize, fields: usize) -> bool {
+    work::spend(rules.saturating_mul(RULE_COST + COMPARISON_COST * (rules + fields)))
 }
 
 /// The request fields whose values come from the gateway on a route, if it has any for them. `rules` are those of the
@@ -55,10 +57,12 @@ pub fn vouched<'a>(
     let filters = policy.auth_filters.iter().flat_map(|services| &**services);
     let identity = policy
         .identity_fields()
-        .chain(filters.flat_map(|it| it.filter.response_fields()));
-    let keeps_password = policy.authentication.password().is_some() && settings.is_nginx();
-    let mut names = Vec::from_iter(keeps_password.then_some(AUTHORIZATION));
-    // `collect` would step through all these adapters for each name.
+        .chain(filters.flat_map(|service| service.filter.response_fields()));
+
+    // ingress-nginx does not pass a checked password on to the backend.
+    let hides_password = policy.authentication.password().is_some() && settings.is_nginx();
+    let mut names = Vec::from_iter(hides_password.then_some(AUTHORIZATION));
+    // `collect` or a loop would step through all these adapters for each name.
     set.chain(identity)
         .filter(|name| *name != HOST && is_configurable(name))
         .for_each(|name| names.push(name.clone()));
@@ -85,7 +89,7 @@ pub fn is_changed_by(name: &HeaderName, rule: &InputRule) -> bool {
         InputRule::RemovePrefix(start) => name
             .as_str()
             .get(..start.len())
-            .is_some_and(|it| is_spelling_of(it, start)),
+            .is_some_and(|prefix| is_spelling_of(prefix, start)),
     }
 }
 
@@ -105,6 +109,7 @@ impl OutgoingFields {
     }
 }
 
+/// Changes an outgoing header, wherever a field is stored: with the request or with the connection.
 pub struct FieldWriter<'a> {
     pub headers: &'a mut Fields,
     pub about_client: &'a mut Rc<ClientFields>,
@@ -129,7 +134,9 @@ impl FieldWriter<'_> {
                 continue;
             };
             self.set(name, Some(first.clone()));
-            more.iter().for_each(|(_, line)| self.append(name, line));
+            for (_, line) in more {
+                self.append(name, line);
+            }
         }
     }
 
@@ -155,16 +162,16 @@ impl FieldWriter<'_> {
 
     /// Sets the fields in which ingress-nginx describes an error of `route` to a default backend.
     pub fn describe_error(&mut self, route: &Route, status: StatusCode) {
-        let backend = if let RouteAction::Forward(backend) = &route.action {
-            Some(backend)
-        } else {
-            None
+        let backend = match &route.action {
+            RouteAction::Forward(backend) => Some(backend),
+            _ => None,
         };
         let text = |text: &str| {
             HeaderValue::from_str(text)
                 .ok()
                 .filter(|text| !text.is_empty())
         };
+
         let described = [
             ("x-code", text(status.as_str())),
             ("x-format", self.headers.get(ACCEPT).map(Value::owned)),
@@ -179,9 +186,9 @@ impl FieldWriter<'_> {
                 backend.and_then(|backend| text(&backend.port.to_string())),
             ),
         ];
-        described
-            .into_iter()
-            .for_each(|(name, value)| self.set(&HeaderName::from_static(name), value));
+        for (name, value) in described {
+            self.set(&HeaderName::from_static(name), value);
+        }
     }
 
     /// Removes the values that the client sent for these fields.

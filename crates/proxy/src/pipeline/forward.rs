@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::time::Instant;
 
 use portcullis_base::message::Response;
+use portcullis_snapshot::routing::hosts::Route;
 
 use super::context::RequestContext;
 use super::prepare::BackendRequest;
@@ -14,6 +15,7 @@ use crate::client::body::RequestBody;
 use crate::exchange::interim::Interim;
 use crate::upstream::body::ResponseBody;
 
+/// Returns the response of the backend, or the gateway's error response if there is none.
 #[inline]
 pub async fn forward(
     BackendRequest {
@@ -27,18 +29,19 @@ pub async fn forward(
     let connection = context.connection;
     let backend = destination.backend();
     let sent = Instant::now();
-    let rules = backend.policy.retries.as_ref();
-    let retries = rules.map_or(context.settings.retries, |rules| {
-        context.settings.retries.with(rules)
-    });
-    let guard = connection
-        .pipeline
-        .worker
-        .exchanges
-        .register(connection.policy_peer());
-    if let Some(grant) = context.filtering.as_mut().and_then(|it| it.grant.take()) {
+    let retries = match &backend.policy.retries {
+        Some(rules) => context.settings.retries.with(rules),
+        None => context.settings.retries,
+    };
+
+    // The guard ends the exchange if a policy changes or its credentials are revoked.
+    let guard = connection.register_exchange();
+    if let Some(filtering) = &mut context.filtering
+        && let Some(grant) = filtering.grant.take()
+    {
         guard.set_grant(grant);
     }
+
     let forwarded = {
         let _attempts = context.record.attempts(&guard);
         // Without `pin!`, the large future is built on the stack and copied.
@@ -53,10 +56,12 @@ pub async fn forward(
         ))
         .await
     };
-    if forwarded
-        .as_ref()
-        .map_or(true, |response| response.status().is_server_error())
-    {
+
+    let has_failed = match &forwarded {
+        Ok(response) => response.status().is_server_error(),
+        Err(_) => true,
+    };
+    if has_failed {
         respond::counts::count_failure(connection, &context.record, &guard, &forwarded);
     }
     if let Some(rules) = &mut context.plan.rules {
@@ -71,25 +76,16 @@ pub async fn forward(
     if let Some(by_load) = &destination.by_load {
         context.record.open = by_load.answered(sent.elapsed());
     }
+
     match forwarded {
         Ok(mut response) => {
+            // Buffering reads `X-Accel-Buffering`, which the next step removes.
             buffering::buffer_response(&mut response, &destination.route, context);
-            if backend.policy.follows_accel
-                && let Some(redirect) = accel::strip(response.headers_mut(), || {
-                    scripted::header_rules(
-                        context.scripted.as_deref(),
-                        backend.policy.headers.as_deref(),
-                    )
-                })
-            {
-                let namespace = &destination.route.owner.namespace;
-                let upstream = context.record.as_upstream(response.status());
-                context
-                    .accel
-                    .get_or_insert_default()
-                    .follow(*redirect, namespace, upstream);
+            if backend.policy.follows_accel {
+                take_accel_fields(&mut response, &destination.route, context);
             }
             respond::from_backend(&mut response, destination.session_field(), context);
+
             match backend.policy.download_rate {
                 Some(rate) => {
                     response.map(|body| body.throttled(rate, &connection.pipeline.worker.deadlines))
@@ -99,4 +95,22 @@ pub async fn forward(
         }
         Err(error) => respond::fail(&error, context),
     }
+}
+
+/// Removes the `X-Accel-*` fields, and records a redirect for the stage `respond`.
+#[inline]
+fn take_accel_fields(
+    response: &mut Response<ResponseBody<RequestBody>>,
+    route: &Route,
+    context: &mut RequestContext<'_>,
+) {
+    let rules =
+        || scripted::header_rules(context.scripted.as_deref(), route.policy.headers.as_deref());
+    let Some(redirect) = accel::strip(response.headers_mut(), rules) else {
+        return;
+    };
+
+    let upstream = context.record.as_upstream(response.status());
+    let accel = context.accel.get_or_insert_default();
+    accel.follow(*redirect, &route.owner.namespace, upstream);
 }

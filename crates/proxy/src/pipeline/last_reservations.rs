@@ -6,6 +6,7 @@ use std::rc::Rc;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::access::reserved_fields::Reservation;
 
+/// A cache with one entry, which is valid for one host and one revision of the snapshot.
 #[derive(Default)]
 pub struct LastReservations(RefCell<Option<Box<Entry>>>);
 

@@ -25,7 +25,7 @@ use super::context::RequestContext;
 use super::fields::{self, FieldWriter};
 use super::receive::head::forwards_left;
 use super::receive::request::ClientRequest;
-use super::receive::visitor::Visitor;
+use super::receive::visitor::{Underscores, Visitor};
 use super::refusal::Refusal;
 use super::route::Matched;
 use super::scripted;
@@ -41,6 +41,8 @@ pub struct BackendRequest<'a> {
     pub destination: Destination,
 }
 
+/// First computes all that depends on the client's request, and only then changes that request, so
+/// that no variable reads what is meant for the backend.
 #[inline]
 pub fn prepare<'a>(
     request: ClientRequest<'a>,
@@ -53,30 +55,20 @@ pub fn prepare<'a>(
         certificate,
         service,
     } = matched;
-    let selected = destination::choose(
-        &request,
-        route,
-        service,
-        context.scripted.as_deref(),
-        &mut context.record,
-    )
-    .and_then(|destination| {
-        let rewritten = rewrite::plan(
-            &request,
-            &destination.route,
-            &destination.cluster,
-            &mut context.scripted,
-        )?;
-        Ok((destination, rewritten))
-    });
-    context.plan_response(
-        &request,
-        selected
-            .as_ref()
-            .ok()
-            .map(|(destination, _)| &destination.route),
-    );
+
+    let scripted = context.scripted.as_deref();
+    let selected = destination::choose(&request, route, service, scripted, &mut context.record)
+        .and_then(|destination| {
+            let Destination { route, cluster, .. } = &destination;
+            let rewritten = rewrite::plan(&request, route, cluster, &mut context.scripted)?;
+            Ok((destination, rewritten))
+        });
+
+    // The response needs its plan even if there is no backend.
+    let forwarding = selected.as_ref().map(|(destination, _)| &destination.route);
+    context.plan_response(&request, forwarding.ok());
     let (destination, rewritten) = selected?;
+
     let policy = &destination.route.policy;
     let is_configured = policy.headers.is_some() || policy.identifies();
     let configured = (is_configured || context.scripted.is_some())
@@ -85,17 +77,12 @@ pub fn prepare<'a>(
         let vouched = configured
             .as_ref()
             .map_or(&[][..], |configured| &configured.vouched);
-        mirror::select(
-            &request,
-            &destination.route,
-            mirrors,
-            vouched,
-            context.scripted.as_deref(),
-        )
+        let scripted = context.scripted.as_deref();
+        mirror::select(&request, &destination.route, mirrors, vouched, scripted)
     });
-
     Refusal::check_work()?;
 
+    // From here on, the head is the backend's. The gateway's own fields come first.
     let (head, visitor) = request.into_parts();
     let record = &mut context.record;
     let version = head.version();
@@ -104,22 +91,26 @@ pub fn prepare<'a>(
         record.set_request_id(id.unwrap_or(HeaderValue::from_static("").as_value()))
     };
     let is_grpc = context.recipient.grpc.is_some() && policy.protocol.is_http2();
-    let mut about_client = visitor.introduce(head.headers_mut(), version, is_grpc, log);
+    let underscores = if is_grpc {
+        Underscores::Allowed
+    } else {
+        Underscores::BySetting
+    };
+    let mut about_client =
+        visitor.write_forwarding_fields(head.headers_mut(), version, underscores, log);
     if policy.is_nginx {
-        introduce_as_nginx(&visitor, policy, head, &mut about_client);
+        write_nginx_fields(&visitor, policy, head, &mut about_client);
     }
-    if let Some(left) = forwards_left(head) {
-        head.headers_mut()
-            .insert(MAX_FORWARDS, HeaderValue::from(left.saturating_sub(1)));
-    }
-    if let Some(trace) = &record.trace {
-        trace.propagate(head.headers_mut());
-    }
+
+    advance_hop(head, record);
     if let Some(certificate) = certificate {
         certificate.insert_into(head.headers_mut());
     }
+
     limit_body(head, policy, record);
     head.body_mut().allow_pause(policy.read_timeout, is_grpc);
+
+    // Header rules can override those fields, but not the user of a login.
     if let Some(configured) = configured {
         configured.apply(&admitted, head, &mut about_client);
         if let Some(claims) = admitted.claims.clone() {
@@ -127,7 +118,7 @@ pub fn prepare<'a>(
         }
     }
     if policy.authentication.oidc().is_some() {
-        introduce_user(&admitted, head, &mut about_client);
+        write_user_fields(&admitted, head, &mut about_client);
     }
     if destination.is_fallback() && context.settings.settings.is_nginx() {
         let mut writer = FieldWriter {
@@ -136,9 +127,11 @@ pub fn prepare<'a>(
         };
         writer.describe_error(&destination.route, StatusCode::SERVICE_UNAVAILABLE);
     }
+
     if let Some(rewritten) = rewritten {
         rewritten.apply(head);
     }
+    // The mirrors of the Gateway API copy the finished request.
     if let Some(mirrors) = mirrors {
         mirrors.send(visitor.connection, head, &about_client);
     }
@@ -149,9 +142,22 @@ pub fn prepare<'a>(
     })
 }
 
-/// Behind a proxy, `Host` is the one that the client asked for, and `AUTO_HTTP` follows the connection.
+/// Updates the fields that change with each hop: `Max-Forwards` and the trace context.
+#[inline(always)]
+fn advance_hop(head: &mut Request<RequestBody>, record: &Record) {
+    if let Some(left) = forwards_left(head) {
+        head.headers_mut()
+            .insert(MAX_FORWARDS, HeaderValue::from(left.saturating_sub(1)));
+    }
+    if let Some(trace) = &record.trace {
+        trace.propagate(head.headers_mut());
+    }
+}
+
+/// Follows ingress-nginx: behind a proxy, `Host` is the one that the client requested, and
+/// `AUTO_HTTP` uses the scheme of the connection.
 #[inline(never)]
-fn introduce_as_nginx(
+fn write_nginx_fields(
     visitor: &Visitor<'_>,
     policy: &RoutePolicy,
     head: &mut Request<RequestBody>,
@@ -163,6 +169,7 @@ fn introduce_as_nginx(
     if let Some(host) = visitor.forwarded_host() {
         head.headers_mut().insert(HOST, host);
     }
+
     let field = &*visitor.settings.settings.forwarded_for_header;
     if !field.eq_ignore_ascii_case("x-forwarded-for") {
         let claimed = HeaderName::try_from(field)
@@ -172,6 +179,7 @@ fn introduce_as_nginx(
         head.headers_mut()
             .extend(claimed.map(|value| (X_ORIGINAL_FORWARDED_FOR, value)));
     }
+
     if policy.protocol == BackendProtocol::ClientScheme {
         *about_client = Rc::new(about_client.on_connection(visitor.connection.tls.is_some()));
     }
@@ -179,7 +187,7 @@ fn introduce_as_nginx(
 
 /// Only the session describes the user of a login, and no header rule does.
 #[inline(never)]
-fn introduce_user(
+fn write_user_fields(
     admitted: &Admitted,
     head: &mut Request<RequestBody>,
     about_client: &mut Rc<ClientFields>,
@@ -195,7 +203,8 @@ fn introduce_user(
 fn limit_body(head: &mut Request<RequestBody>, policy: &RoutePolicy, record: &mut Record) {
     if head.body().size_hint().exact().is_none() {
         let (body, counted) = take(head.body_mut()).limited(policy.max_body);
-        (*head.body_mut(), record.counted) = (body, Some(counted));
+        *head.body_mut() = body;
+        record.counted = Some(counted);
     }
 }
 
@@ -224,9 +233,11 @@ impl Configured {
             .clone()
             .map(|rules| rules.request.len() + rules.added.len())
             .sum::<usize>();
-        if !fields::afford(count + identity, request.headers().len()) {
+        if !fields::charge_rules(count + identity, request.headers().len()) {
+            // `prepare` refuses the request.
             return Box::default();
         }
+
         let mut all = Box::new(Self {
             vouched: fields::vouched(policy, rules.clone(), &context.settings.settings),
             late_edits: policy.late_edits.clone(),
@@ -235,22 +246,20 @@ impl Configured {
         for rules in rules {
             let values = scripted::values(scripted, request, Some(route));
             let values = scripted::values_in(scripted, rules, values);
-            all.set.extend(
-                rules
-                    .request
-                    .iter()
-                    .map(|(name, text)| (name.clone(), fields::filled(text, &values))),
-            );
+            let set = rules
+                .request
+                .iter()
+                .map(|(name, text)| (name.clone(), fields::filled(text, &values)));
+            all.set.extend(set);
             all.added.extend_from_slice(&rules.added);
             if !request.head().body().is_end_stream() {
                 all.input.extend_from_slice(&rules.input);
             }
         }
-        all.input.extend(
-            scripted
-                .into_iter()
-                .flat_map(|scripted| scripted.course.input.iter().cloned()),
-        );
+
+        if let Some(scripted) = scripted {
+            all.input.extend_from_slice(&scripted.effects.input);
+        }
         all
     }
 
@@ -268,24 +277,29 @@ impl Configured {
             added,
             late_edits,
         } = self;
+
         let mut writer = FieldWriter {
             headers: head.headers_mut(),
             about_client,
         };
         writer.remove_vouched(&vouched);
-        set.into_iter()
-            .for_each(|(name, value)| writer.set(&name, value));
-        added
-            .iter()
-            .for_each(|(name, value)| writer.append(name, value));
+        for (name, value) in set {
+            writer.set(&name, value);
+        }
+        for (name, value) in &added {
+            writer.append(name, value);
+        }
+
+        // The identity overrides the rules, except for the edits that follow its filter.
         let identity = &admitted.identity().0;
         writer.set_all(identity);
-        let is_overwritten =
-            |edit: &&FieldEdit| identity.iter().any(|(name, _)| name == edit.name());
-        late_edits
-            .iter()
-            .filter(is_overwritten)
-            .for_each(|edit| writer.edit(edit));
+        for edit in &late_edits {
+            if identity.iter().any(|(name, _)| name == edit.name()) {
+                writer.edit(edit);
+            }
+        }
+
+        // The client must not send the same fields as trailers either.
         let has_reserved_names = !vouched.is_empty() || !input.is_empty();
         if has_reserved_names && !head.body().is_end_stream() {
             let is_vouched = move |name: &HeaderName| {

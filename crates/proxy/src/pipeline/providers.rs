@@ -28,6 +28,7 @@ use crate::exchange::providers::{Documents, Fetch, Fetched, Lookup};
 /// How long a request waits for a fetch. After that, it uses the known keys.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
+/// Why a token was not verified: by its own fault, or by an outage of its issuer.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
     #[error("invalid token: {0}")]
@@ -52,9 +53,10 @@ pub async fn verify_for(
         ),
         _ => None,
     };
+
     let issuer = published
         .as_ref()
-        .map_or(&*provider.issuer, |it| &it.issuer);
+        .map_or(&*provider.issuer, |metadata| &metadata.issuer);
     let iss = parsed
         .spelling_of(issuer)
         .ok_or(TokenError::Issuer)?
@@ -75,6 +77,7 @@ pub async fn verify(
         token.check_purpose(expected)?;
         token.has_key_id()
     };
+
     let check = |keys: &KeySet| {
         Token::parse(token)?
             .verify(keys, expected, clock::now())
@@ -86,16 +89,20 @@ pub async fn verify(
             documents: None,
         });
     }
+
     let check_with = |documents: Option<Arc<Documents>>| {
-        documents
-            .map(|it| (check(&it.keys), Arc::downgrade(&it)))
-            .ok_or(VerifyError::Unavailable)
+        let documents = documents.ok_or(VerifyError::Unavailable)?;
+        Ok::<_, VerifyError>((check(&documents.keys), Arc::downgrade(&documents)))
     };
     let (mut claims, mut used) = check_with(documents(pipeline, provider, None).await)?;
-    if matches!(
-        (&claims, has_key_id),
-        (Err(TokenError::UnknownKey), _) | (Err(TokenError::Signature), false)
-    ) {
+
+    // The issuer may have rotated its keys. Without a key ID, that looks like a wrong signature.
+    let may_need_new_key = match &claims {
+        Err(TokenError::UnknownKey) => true,
+        Err(TokenError::Signature) => !has_key_id,
+        _ => false,
+    };
+    if may_need_new_key {
         let newer = documents(pipeline, provider, Some(&used)).await;
         if newer
             .as_ref()
@@ -104,6 +111,7 @@ pub async fn verify(
             (claims, used) = check_with(newer)?;
         }
     }
+
     Ok(Verified {
         claims: claims?,
         documents: Some(used),
@@ -115,6 +123,8 @@ pub async fn metadata(pipeline: &Rc<Pipeline>, provider: &Arc<Provider>) -> Opti
     documents(pipeline, provider, None).await?.metadata.clone()
 }
 
+/// The keys of `provider`, which are fetched if they are due or have proved `insufficient`.
+///
 /// `None` if no fetch has succeeded yet, or the issuer has withdrawn all keys.
 async fn documents(
     pipeline: &Rc<Pipeline>,
@@ -128,6 +138,7 @@ async fn documents(
         // Other requests wait for it too, so it must outlive this one.
         spawn_local(refresh(pipeline.clone(), provider.clone(), fetch));
     }
+
     let documents = match lookup {
         Lookup::Ready(documents) => documents,
         Lookup::Pending(mut fetching) => {
@@ -138,26 +149,29 @@ async fn documents(
     documents.filter(|documents| !documents.keys.is_empty())
 }
 
+/// Runs one fetch, and passes its result to the requests that wait for it.
 async fn refresh(pipeline: Rc<Pipeline>, provider: Arc<Provider>, fetch: Fetch) {
     let known = pipeline.providers.current(&provider);
     let mut failure = None;
     let documents = download(&pipeline, &provider, known.as_deref(), &mut failure).await;
+
     if let Some((document, error)) = &failure {
         let namespace = &*provider.namespace;
         let issuer = &*provider.issuer;
-        match documents
-            .as_ref()
-            .or(known.as_deref())
-            .filter(|it| !it.keys.is_empty())
-        {
-            Some(_) => {
-                tracing::warn!(namespace, issuer, document, %error, "cannot update the keys of an issuer; the last ones stay in use")
-            }
-            None => {
-                tracing::warn!(namespace, issuer, document, %error, "cannot fetch the keys of an issuer; requests that need them get 503")
-            }
+        let current = documents.as_ref().or(known.as_deref());
+        if current.is_some_and(|current| !current.keys.is_empty()) {
+            tracing::warn!(
+                namespace, issuer, document, %error,
+                "cannot update the keys of an issuer; the last ones stay in use"
+            );
+        } else {
+            tracing::warn!(
+                namespace, issuer, document, %error,
+                "cannot fetch the keys of an issuer; requests that need them get 503"
+            );
         }
     }
+
     let error = failure.map(|(document, error)| format!("{error} (document: {document})"));
     pipeline.providers.finish(
         &provider,
@@ -167,62 +181,57 @@ async fn refresh(pipeline: Rc<Pipeline>, provider: Arc<Provider>, fetch: Fetch) 
     );
 }
 
-/// `failure` gets the last error, with the name of its document.
+/// Downloads the discovery document and the keys. `failure` gets the last error with the name of
+/// its document, and can be set although there is a result.
 async fn download(
     pipeline: &Pipeline,
     provider: &Provider,
     known: Option<&Documents>,
     failure: &mut Option<(&'static str, ProviderError)>,
 ) -> Option<Documents> {
-    let slot = pipeline
-        .providers
-        .fetches
-        .acquire(provider.namespace.clone())
-        .await;
-    let _slot = slot
-        .ok_or_else(|| *failure = Some(("any", ProviderError::Busy)))
-        .ok()?;
+    let fetches = &pipeline.providers.fetches;
+    let Some(_slot) = fetches.acquire(provider.namespace.clone()).await else {
+        *failure = Some(("any", ProviderError::Busy));
+        return None;
+    };
+
     let (url, metadata) = match &provider.keys {
         KeySource::Url(url) => (url.to_string(), None),
         _ => {
             let body = get(pipeline, provider, &discovery::url_of(&provider.issuer)).await;
             let metadata = body.and_then(|body| Ok(Metadata::from_json(&body, &provider.issuer)?));
-            let metadata = metadata
-                .map_err(|error| *failure = Some(("openid-configuration", error)))
-                .ok();
-            // The keys can be on another server, and change during the outage.
-            let metadata = metadata.or_else(|| known?.metadata.as_deref().cloned())?;
+            let metadata = match metadata {
+                Ok(metadata) => metadata,
+                Err(error) => {
+                    *failure = Some(("openid-configuration", error));
+                    // The keys can be on another server, and change during the outage.
+                    known?.metadata.as_deref()?.clone()
+                }
+            };
             (metadata.jwks_uri.clone(), Some(metadata))
         }
     };
-    let keys = get(pipeline, provider, &url)
-        .await
-        .and_then(|body| Ok(KeySet::from_json(&body)?));
-    let keys = keys.or_else(|error| {
-        let is_withdrawal = matches!(error, ProviderError::Keys(KeySetError::NoUsableKey));
-        *failure = Some(("jwks", error));
-        if is_withdrawal {
-            Ok(KeySet::default())
-        } else {
-            Err(())
+
+    let body = get(pipeline, provider, &url).await;
+    match body.and_then(|body| Ok(KeySet::from_json(&body)?)) {
+        Ok(keys) => Some(Documents::new(keys, metadata)),
+        Err(error) => {
+            // A set without a usable key is no outage: it replaces the known keys.
+            let is_withdrawal = matches!(error, ProviderError::Keys(KeySetError::NoUsableKey));
+            *failure = Some(("jwks", error));
+            is_withdrawal.then(|| Documents::new(KeySet::default(), metadata))
         }
-    });
-    Some(Documents::new(keys.ok()?, metadata))
+    }
 }
 
 async fn get(pipeline: &Pipeline, provider: &Provider, url: &str) -> Result<Bytes, ProviderError> {
+    let accepted = "application/json, application/jwk-set+json, */*;q=0.1";
     let request = Request::get(url)
-        .header(
-            ACCEPT,
-            "application/json, application/jwk-set+json, */*;q=0.1",
-        )
-        .body(Bytes::new());
-    let response = send(
-        &pipeline.upstream,
-        provider,
-        request.map_err(|_| FetchError::Url)?,
-    )
-    .await?;
+        .header(ACCEPT, accepted)
+        .body(Bytes::new())
+        .map_err(|_| FetchError::Url)?;
+    let response = send(&pipeline.upstream, provider, request).await?;
+
     match response.status() {
         StatusCode::OK => Ok(response.into_body()),
         status => Err(FetchError::from(ExchangeError::Status(status)).into()),

@@ -20,7 +20,7 @@ use super::refusal::Refusal;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{join_cookies, strip_named_by_connection};
 
-/// Keeps the authority in `kept`, so that the host can be a part of it.
+/// Builds the read-only form of a request. The authority is stored in `kept`, for the host to borrow.
 #[inline]
 pub fn receive<'a, 'c: 'a>(
     head: &'a mut Request<RequestBody>,
@@ -32,8 +32,9 @@ pub fn receive<'a, 'c: 'a>(
     if sender.is_peer() {
         head::check(head, &context.settings.settings)?;
     }
-    let authority =
-        target::authority(head)?.map(|sent| &*kept.insert(connection.keep_authority(sent)));
+
+    let sent = target::authority(head)?;
+    let authority = sent.map(|sent| &*kept.insert(connection.keep_authority(sent)));
     let mut visitor = Visitor::new(
         connection,
         sender,
@@ -43,6 +44,7 @@ pub fn receive<'a, 'c: 'a>(
     );
     context.recipient.address = visitor.address.client;
     context.record.set_client(context.recipient.address);
+
     let host = match &connection.subrequest {
         // `mirror-host` and `auth-snippet` can change the field, but not where the request goes.
         Some(subrequest) => Some(subrequest.host.as_str().into()),
@@ -53,6 +55,7 @@ pub fn receive<'a, 'c: 'a>(
     }
     context.record.set_host(host.as_deref().unwrap_or_default());
     context.recipient.allows_hsts = host.as_deref().map(target::allows_hsts);
+
     let path = CanonicalPath::normalize(head, || {
         let takes_any_path =
             |snapshot: &Snapshot| snapshot.takes_any_path(connection.site, host.as_deref());
@@ -60,6 +63,7 @@ pub fn receive<'a, 'c: 'a>(
             && connection.tunnel.is_none()
             && connection.pipeline.worker.with_snapshot(takes_any_path)
     })?;
+
     // Rules, the key of a cache and the backend must all read the same fields.
     if head.version() < Version::HTTP_2 {
         strip_named_by_connection(head.headers_mut());

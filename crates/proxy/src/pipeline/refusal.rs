@@ -11,6 +11,8 @@ use portcullis_telemetry::reasons::Reason;
 
 use super::responses;
 
+/// Ends a request before it is forwarded. Besides errors, this covers redirects and fixed
+/// responses, so that every stage can respond with `?`.
 pub struct Refusal {
     answer: Answer,
     pub reason: Reason,
@@ -19,9 +21,9 @@ pub struct Refusal {
 enum Answer {
     /// Status and error message.
     Error(StatusCode, Cow<'static, str>),
-    /// For example a redirect.
+    /// A complete response, such as a redirect.
     Ready(Response<Bytes>),
-    /// It depends on another server, for which the stage `route` cannot wait.
+    /// The response depends on another server, for which the stage `route` cannot wait.
     Deferred(LocalBoxFuture<'static, Box<Refusal>>),
 }
 
@@ -97,7 +99,7 @@ impl Refusal {
     }
 
     /// Waits for the outcome if it is deferred.
-    pub async fn settled(mut self: Box<Self>) -> Box<Self> {
+    pub async fn resolve(mut self: Box<Self>) -> Box<Self> {
         if let Answer::Deferred(outcome) = &mut self.answer {
             outcome.await
         } else {
@@ -123,7 +125,10 @@ impl Refusal {
     pub fn into_response(self, grpc: Option<&HeaderValue>) -> Response<Bytes> {
         match self.answer {
             Answer::Error(status, message) => {
-                let grpc = grpc.filter(|_| status != StatusCode::MISDIRECTED_REQUEST);
+                let grpc = match status {
+                    StatusCode::MISDIRECTED_REQUEST => None,
+                    _ => grpc,
+                };
                 responses::failure(status, &message, grpc)
             }
             Answer::Ready(response) => response,

@@ -1,4 +1,7 @@
 //! Stage `respond`: completes every response for the client, whether a backend or the gateway wrote it.
+//!
+//! A response starts in [`from_backend`], [`refuse`] or [`fail`]. [`replace_error`] and [`redirect`]
+//! can put another one in its place, and each ends in [`finish`].
 
 pub mod alt_svc;
 pub mod body;
@@ -30,9 +33,12 @@ use portcullis_snippets::facts::Upstream;
 use portcullis_telemetry::reasons::Reason;
 
 use self::body::RecordedBody;
+use self::compression::encoder::BodyEncoder;
+use self::compression::{CodingChoice, Compression};
 use self::error_page::ErrorPage;
-use self::plan::LoginRole;
+use self::plan::{LoginRole, Recipient};
 use super::accel::Accel;
+use super::connection::ClientConnection;
 use super::context::RequestContext;
 use super::receive::target::allows_hsts;
 use super::refusal::Refusal;
@@ -41,9 +47,11 @@ use super::route::snippets::error_rules::{self, ErrorReply};
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{request_id, strip_response};
 use crate::exchange::own_cookies::{self, SetCookies};
+use crate::exchange::record::Record;
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::UpstreamError;
 
+/// A response that has not passed [`finish`] yet.
 type Unfinished = Response<ResponseBody<RequestBody>>;
 
 /// A response of the gateway itself. `headers` are those of the request.
@@ -55,6 +63,7 @@ pub fn refuse(refusal: Refusal, headers: &Fields, context: &mut RequestContext<'
     } else {
         counts::count_refusal(&context.record, context.recipient.address, &refusal);
     }
+
     context.record.set_reason(refusal.reason.name());
     if let Some(id) = request_id::sent(headers) {
         context.record.set_request_id(id);
@@ -72,41 +81,47 @@ pub async fn replace_error(
     if !context.plan.is_from_backend {
         apply_error_rule(&mut response, context);
     }
-    match context
-        .plan
-        .error_page
-        .take()
-        .filter(|page| page.replaces(response.status(), context.plan.is_from_backend))
-    {
-        // Boxed, because most responses stay.
-        Some(page) => Box::pin(replace(page, response, context)).await,
-        None => response,
+
+    match context.plan.error_page.take() {
+        Some(page) if page.replaces(response.status(), context.plan.is_from_backend) => {
+            // Boxed, because most responses stay.
+            Box::pin(fetch_error_page(page, response, context)).await
+        }
+        _ => response,
     }
 }
 
 /// Replaces a response of the gateway with that of `error_page`. The log keeps the reason of the error.
 #[cold]
 fn apply_error_rule(response: &mut Unfinished, context: &mut RequestContext<'_>) {
-    let reply = context
-        .plan
-        .error_replies
-        .take()
-        .and_then(|replies| error_rules::take(*replies, response.status()));
+    let replies = context.plan.error_replies.take();
+    let reply = replies.and_then(|replies| error_rules::take(*replies, response.status()));
     let Some((ErrorReply { reply, rules, .. }, status)) = reply else {
         return;
     };
-    context.plan.rules = rules.unwrap_or(context.plan.rules.take());
+
+    if let Some(rules) = rules {
+        context.plan.rules = rules;
+    }
     let mut page = reply.into_response(None).map(ResponseBody::from);
-    if let Some(status) = status.filter(|_| !page.status().is_redirection()) {
+    if let Some(status) = status
+        && !page.status().is_redirection()
+    {
         *page.status_mut() = status;
     }
     if page.status() == StatusCode::UNAUTHORIZED {
-        response
-            .headers()
-            .get_all(WWW_AUTHENTICATE)
-            .for_each(|it| page.headers_mut().append(WWW_AUTHENTICATE, it));
+        append_challenges(response.headers(), page.headers_mut());
     }
-    (*response, context.plan.error_page) = (page, None);
+
+    *response = page;
+    context.plan.error_page = None;
+}
+
+/// A 401 must have a challenge (RFC 9110, section 15.5.2), so a page gets those of the error.
+fn append_challenges(error: &Fields, page: &mut Fields) {
+    for line in error.get_all(WWW_AUTHENTICATE) {
+        page.append(WWW_AUTHENTICATE, line);
+    }
 }
 
 /// Ends a request whose backend sent `X-Accel-Redirect`, and returns the next one. Without a redirect that can be
@@ -122,56 +137,71 @@ pub fn redirect(
     if let Some(logged) = context.record.logged_upstreams() {
         logged.earlier.splice(..0, mem::take(&mut accel.logged));
     }
+
     // These clients cannot read the response to a GET.
     let is_stream = context.recipient.grpc.is_some()
         || context.recipient.is_extended_connect
         || response.status() == StatusCode::SWITCHING_PROTOCOLS;
-    if let Some(target) = accel
-        .target
-        .take()
-        .filter(|_| context.plan.is_from_backend && !is_stream)
+    if let Some(target) = accel.target.take()
+        && context.plan.is_from_backend
+        && !is_stream
     {
-        let next = match context.recipient.sender.takes_substitutes() {
-            true => accel.request(target, sent, authority),
-            false => Err(Refusal::new(
+        let next = if context.recipient.sender.accepts_local_response() {
+            accel.request(target, sent, authority)
+        } else {
+            Err(Refusal::new(
                 Reason::AccelRedirect,
                 "a subrequest cannot be redirected",
-            )),
+            ))
         };
-        mem::replace(response.body_mut(), ResponseBody::Empty)
-            .discard(&context.connection.pipeline.worker.deadlines);
+        discard_body(response, context.connection);
+
         match next {
             Ok(mut request) => {
-                let cookies = context
-                    .plan
-                    .auth_service_cookies
-                    .as_ref()
-                    .map_or(&[][..], |cookies| &cookies.lines);
-                accel.keep(response, cookies, &mut context.record);
-                accel.own_cookies = context.own_cookies.take();
-                accel.pass_variables(
-                    &mut request,
-                    context.scripted.as_ref().map(|it| &it.assigned),
-                );
-                if context.settings.logs_response {
-                    logged::record(None, context);
-                }
-                let upstream = context.record.as_upstream(response.status());
-                if let Some(logged) = context.record.logged_upstreams() {
-                    accel.logged = [&logged.earlier[..], &[upstream]].concat();
-                }
+                hand_over(response, context, &mut accel, &mut request);
                 return Some((request, accel));
             }
             Err(refusal) => {
                 context.record.discard_upstream(Some(response.status()));
-                (context.plan.is_from_backend, context.record.guard) = (false, None);
+                context.plan.is_from_backend = false;
+                context.record.guard = None;
                 *response = refuse(*refusal, &Fields::new(), context);
             }
         }
     }
+
     let is_refusal = !context.plan.is_from_backend && !response.status().is_success();
     accel.complete(response.headers_mut(), is_refusal);
     None
+}
+
+/// Moves what outlasts a redirected request into `accel` and the `next` request, and completes its
+/// log record.
+fn hand_over(
+    response: &Unfinished,
+    context: &mut RequestContext<'_>,
+    accel: &mut Accel,
+    next: &mut Request<RequestBody>,
+) {
+    let cookies = context.plan.auth_service_cookies.as_ref();
+    let cookies = cookies.map_or(&[][..], |cookies| &cookies.lines);
+    accel.keep(response, cookies, &mut context.record);
+    accel.own_cookies = context.own_cookies.take();
+    let assigned = context.scripted.as_ref().map(|scripted| &scripted.assigned);
+    accel.pass_variables(next, assigned);
+
+    if context.settings.logs_response {
+        logged::record(None, context);
+    }
+    let upstream = context.record.as_upstream(response.status());
+    if let Some(logged) = context.record.logged_upstreams() {
+        accel.logged = [&logged.earlier[..], &[upstream]].concat();
+    }
+}
+
+fn discard_body(response: &mut Unfinished, connection: &ClientConnection) {
+    let body = mem::replace(response.body_mut(), ResponseBody::Empty);
+    body.discard(&connection.pipeline.worker.deadlines);
 }
 
 /// Replaces a 2xx response, which the client would take for an open WebSocket (RFC 9110, section 9.3.6). It can come
@@ -186,11 +216,8 @@ fn to_extended_connect(response: &mut Unfinished, context: &mut RequestContext<'
         );
         context.record.discard_upstream(Some(status));
         context.plan.is_from_backend = false;
-        *response = refuse(
-            *Refusal::new(Reason::WebSocketNotAccepted, message),
-            &Fields::new(),
-            context,
-        );
+        let refusal = Refusal::new(Reason::WebSocketNotAccepted, message);
+        *response = refuse(*refusal, &Fields::new(), context);
     } else if status == StatusCode::MISDIRECTED_REQUEST {
         // The server refuses the stream instead, and an unsent body would be logged as a broken response.
         *response.body_mut() = ResponseBody::Empty;
@@ -202,17 +229,14 @@ fn to_extended_connect(response: &mut Unfinished, context: &mut RequestContext<'
 pub fn fail(error: &UpstreamError, context: &mut RequestContext<'_>) -> Unfinished {
     tracing::debug!(client = %context.connection.peer, %error, "request failed");
     context.record.set_reason(error.name());
-    context
-        .record
-        .discard_upstream(error.is_of_backend().then(|| error.status()));
-    responses::failure(
-        error.status(),
-        &error.to_client(),
-        context.recipient.grpc.as_ref(),
-    )
-    .map(ResponseBody::from)
+    let upstream_status = error.is_of_backend().then(|| error.status());
+    context.record.discard_upstream(upstream_status);
+
+    let grpc = context.recipient.grpc.as_ref();
+    responses::failure(error.status(), &error.to_client(), grpc).map(ResponseBody::from)
 }
 
+/// Applies the changes that only the response of a backend gets. `session` is the affinity field.
 pub fn from_backend(
     response: &mut Unfinished,
     session: Option<Box<(HeaderName, HeaderValue)>>,
@@ -223,12 +247,12 @@ pub fn from_backend(
     let received = response.version();
     let headers = response.headers_mut();
     strip_response(headers, status);
+
     if let Some(rules) = &mut context.plan.rules {
-        context
-            .plan
-            .allowance
-            .meter(|| rules.apply_to_backend_response(headers, &context.record));
+        let allowance = &mut context.plan.allowance;
+        allowance.meter(|| rules.apply_to_backend_response(headers, &context.record));
     }
+
     for name in &context.settings.hidden {
         headers.remove(name);
     }
@@ -238,11 +262,14 @@ pub fn from_backend(
     if !context.settings.settings.allow_backend_server_header {
         headers.remove(SERVER);
     }
+
     match session.map(|field| *field) {
         Some((name, cookie)) if name == SET_COOKIE => headers.append(name, cookie),
         Some((name, token)) => headers.insert(name, token),
         None => {}
     }
+
+    // The rules may have stopped halfway, so the response must not be sent.
     if context.plan.allowance.is_exhausted() {
         context.record.discard_upstream(Some(status));
         context.plan.is_from_backend = false;
@@ -250,8 +277,9 @@ pub fn from_backend(
     }
 }
 
-/// Replaces `response` with that of the default backend (`custom-http-errors`). Only `WWW-Authenticate` is kept.
-async fn replace(
+/// Replaces `response` with that of the default backend (`custom-http-errors`). Only
+/// `WWW-Authenticate` is kept, and the `Retry-After` of the gateway's own limits.
+async fn fetch_error_page(
     page: Box<ErrorPage>,
     mut response: Unfinished,
     context: &mut RequestContext<'_>,
@@ -259,18 +287,18 @@ async fn replace(
     let status = response.status();
     let connection = context.connection;
     let is_from_backend = context.plan.is_from_backend;
+
     // As in nginx, the page takes precedence over a redirect.
-    context
-        .accel
-        .iter_mut()
-        .for_each(|accel| accel.target = None);
+    if let Some(accel) = &mut context.accel {
+        accel.target = None;
+    }
     if is_from_backend {
-        mem::replace(response.body_mut(), ResponseBody::Empty)
-            .discard(&connection.pipeline.worker.deadlines);
+        discard_body(&mut response, connection);
         context.record.discard_upstream(Some(status));
         // The request no longer counts for its backend.
         context.record.guard = None;
     }
+
     let sent = Instant::now();
     let page = page.request(
         status,
@@ -281,16 +309,7 @@ async fn replace(
     );
     let mut page = match page.await {
         Some(mut page) => {
-            let upstream = Upstream {
-                duration: Some(sent.elapsed()),
-                ..context.record.as_upstream(page.status())
-            };
-            if let Some(rules) = &mut context.plan.rules {
-                rules.keep_page(upstream, page.headers());
-            }
-            if let Some(logged) = context.record.logged_upstreams() {
-                logged.page = Some(upstream);
-            }
+            record_page(&page, sent, context);
             from_backend(&mut page, None, context);
             page
         }
@@ -300,27 +319,39 @@ async fn replace(
             responses::plain(status, "the backend responded with an error").map(ResponseBody::from)
         }
     };
+
     if page.status() == StatusCode::UNAUTHORIZED && response.headers().contains(WWW_AUTHENTICATE) {
         page.headers_mut().remove(WWW_AUTHENTICATE);
-        for line in response.headers().get_all(WWW_AUTHENTICATE) {
-            page.headers_mut().append(WWW_AUTHENTICATE, line);
-        }
+        append_challenges(response.headers(), page.headers_mut());
     }
-    if let Some(wait) = response
-        .headers()
-        .get(RETRY_AFTER)
-        .filter(|_| !is_from_backend)
-    {
+    if !is_from_backend && let Some(wait) = response.headers().get(RETRY_AFTER) {
         page.headers_mut().insert(RETRY_AFTER, wait);
     }
     page
 }
 
+/// Records the default backend as one more upstream, for variables and for the access log.
+fn record_page(page: &Unfinished, sent: Instant, context: &mut RequestContext<'_>) {
+    let upstream = Upstream {
+        duration: Some(sent.elapsed()),
+        ..context.record.as_upstream(page.status())
+    };
+    if let Some(rules) = &mut context.plan.rules {
+        rules.keep_page(upstream, page.headers());
+    }
+    if let Some(logged) = context.record.logged_upstreams() {
+        logged.page = Some(upstream);
+    }
+}
+
+/// Completes the head, and hands the log record to the body, which writes it when it ends.
 #[inline]
 pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Response<RecordedBody> {
     if context.recipient.is_extended_connect {
         to_extended_connect(&mut response, &mut context);
     }
+
+    // The gateway's fields come first, so that header rules can change them.
     let status = response.status();
     add_fields(status, response.headers_mut(), &context);
     let is_configured = context.plan.rules.is_some()
@@ -330,66 +361,86 @@ pub fn finish(mut response: Unfinished, mut context: RequestContext<'_>) -> Resp
     // The rest of the head of a backend has passed its parser and `strip_response`.
     if is_configured || status == StatusCode::UPGRADE_REQUIRED {
         if let Some(rules) = &mut context.plan.rules {
-            context
-                .plan
-                .allowance
-                .meter(|| rules.apply(&mut response, &context.record));
+            let allowance = &mut context.plan.allowance;
+            allowance.meter(|| rules.apply(&mut response, &context.record));
             compression = rules.compression.as_ref().or(compression);
         }
         protocol::make_legal(status, response.headers_mut(), context.recipient.version);
     }
+
     if context.plan.login_role != LoginRole::None {
         protect_login(response.headers_mut(), context.plan.login_role);
     }
+
     context.record.set_response(status, response.headers());
     let encoder = match compression {
-        Some(compression) if !context.record.is_without_body() => {
-            let length = response.body().size_hint().exact();
-            compression.apply(
-                &mut response,
-                context.recipient.coding,
-                length,
-                |size, fallback| {
-                    let namespace = context
-                        .record
-                        .route
-                        .as_ref()
-                        .map(|route| route.owner.namespace.clone());
-                    let budgets = &context.connection.pipeline.worker.budgets;
-                    budgets.take_encoder(&namespace.unwrap_or_default(), size, fallback)
-                },
-            )
-        }
+        Some(compression) if !context.record.is_without_body() => start_encoder(
+            compression,
+            &mut response,
+            context.recipient.coding,
+            context.connection,
+            &context.record,
+        ),
         _ => None,
     };
     if context.settings.logs_response {
-        let length = response
-            .body()
-            .size_hint()
-            .exact()
-            .filter(|_| encoder.is_none());
+        let length = match encoder {
+            Some(_) => None,
+            None => response.body().size_hint().exact(),
+        };
         logged::record(Some((response.headers(), length)), &mut context);
     }
-    if let Some(filtering) = &context.filtering {
-        let current = filtering
-            .renewed
-            .iter()
-            .filter(|it| clock::seconds() <= it.until);
-        current
-            .flat_map(|it| &it.cookies.0)
-            .for_each(|line| response.headers_mut().append(SET_COOKIE, line));
-    }
-    if !context.plan.is_from_backend
-        && let Some(SetCookies(lines)) = response.extensions_mut().remove()
-    {
-        lines
-            .into_iter()
-            .for_each(|line| response.headers_mut().append(SET_COOKIE, line));
-    }
+
+    // These come last, so that neither a header rule nor the access log can read a session.
+    append_login_cookies(&mut response, &context);
     response.map(|body| RecordedBody::new(body, encoder, context.record))
 }
 
-/// Follows all that a backend or the configuration can do to a response.
+/// Returns an encoder if the response can be compressed and its namespace has the memory for one.
+#[inline]
+fn start_encoder(
+    compression: &Compression,
+    response: &mut Unfinished,
+    coding: Option<CodingChoice>,
+    connection: &ClientConnection,
+    record: &Record,
+) -> Option<Box<BodyEncoder>> {
+    let reserve = |size, fallback| {
+        let route = record.route.as_ref();
+        let namespace = route.map(|route| route.owner.namespace.clone());
+        let budgets = &connection.pipeline.worker.budgets;
+        budgets.take_encoder(&namespace.unwrap_or_default(), size, fallback)
+    };
+
+    let length = response.body().size_hint().exact();
+    compression.apply(response, coding, length, reserve)
+}
+
+#[inline]
+fn append_login_cookies(response: &mut Unfinished, context: &RequestContext<'_>) {
+    if let Some(filtering) = &context.filtering {
+        for renewed in &filtering.renewed {
+            // A slow response must not overwrite the cookie of a later renewal.
+            if clock::seconds() > renewed.until {
+                continue;
+            }
+            for line in &renewed.cookies.0 {
+                response.headers_mut().append(SET_COOKIE, line);
+            }
+        }
+    }
+
+    if !context.plan.is_from_backend
+        && let Some(SetCookies(lines)) = response.extensions_mut().remove()
+    {
+        for line in lines {
+            response.headers_mut().append(SET_COOKIE, line);
+        }
+    }
+}
+
+/// Removes forged login cookies, and keeps a response of the login out of caches. This follows all
+/// that a backend or the configuration can do to a response.
 #[inline(never)]
 fn protect_login(headers: &mut Fields, role: LoginRole) {
     own_cookies::remove_planted(headers);
@@ -402,43 +453,40 @@ fn protect_login(headers: &mut Fields, role: LoginRole) {
     }
 }
 
+/// Adds the fields of authentication services, CORS, HSTS, `Alt-Svc` and `Server`.
 fn add_fields(status: StatusCode, headers: &mut Fields, context: &RequestContext<'_>) {
-    let connection = context.connection;
     let settings = context.settings;
+
     if let Some(cookies) = &context.plan.auth_service_cookies
-        && (cookies.for_all_statuses || rules::is_usual(status))
+        && (cookies.for_all_statuses || rules::gets_added_headers(status))
     {
-        cookies
-            .lines
-            .iter()
-            .for_each(|line| headers.append(SET_COOKIE, line));
+        for line in &cookies.lines {
+            headers.append(SET_COOKIE, line);
+        }
     }
+
     if let Some(filtering) = &context.filtering {
-        let fields = &filtering.for_client;
-        let replacing = fields
-            .iter()
-            .filter(|(name, _, appends)| !appends && name != SET_COOKIE);
-        replacing.for_each(|(name, ..)| headers.remove(name));
-        fields
-            .iter()
-            .for_each(|(name, value, _)| headers.append(name, value));
+        // All removals come first, so that the lines of the filters do not replace each other.
+        for (name, _, appends) in &filtering.for_client {
+            if !appends && name != SET_COOKIE {
+                headers.remove(name);
+            }
+        }
+        for (name, value, _) in &filtering.for_client {
+            headers.append(name, value);
+        }
     }
+
     if let Some(cors) = &context.plan.cors {
         cors.mark(headers);
     }
-    // A certificate of the local CA marks a development name, whatever its domain.
+
     if let Some(hsts) = &settings.hsts
-        && connection
-            .tls
-            .as_ref()
-            .is_some_and(|tls| tls.certificate.pair.local_root.is_none())
-        && context
-            .recipient
-            .allows_hsts
-            .unwrap_or_else(|| connection.sni().is_some_and(allows_hsts))
+        && may_send_hsts(context.connection, &context.recipient)
     {
         headers.insert(STRICT_TRANSPORT_SECURITY, hsts);
     }
+
     if let Some(port) = context.recipient.http3_port
         && let Some(alt_svc) = &settings.alt_svc
         && status != StatusCode::MISDIRECTED_REQUEST
@@ -448,4 +496,19 @@ fn add_fields(status: StatusCode, headers: &mut Fields, context: &RequestContext
     if settings.settings.server_tokens && !headers.contains(SERVER) {
         headers.insert(SERVER, HeaderValue::from_static("portcullis"));
     }
+}
+
+#[inline]
+fn may_send_hsts(connection: &ClientConnection, recipient: &Recipient) -> bool {
+    let Some(tls) = &connection.tls else {
+        return false;
+    };
+    // A certificate of the local CA marks a development name, whatever its domain.
+    if tls.certificate.pair.local_root.is_some() {
+        return false;
+    }
+
+    recipient
+        .allows_hsts
+        .unwrap_or_else(|| connection.sni().is_some_and(allows_hsts))
 }

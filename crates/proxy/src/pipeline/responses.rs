@@ -17,6 +17,7 @@ const ALLOWED: HeaderValue =
 pub fn plain(status: StatusCode, reason: &str) -> Response<Bytes> {
     let title = status.canonical_reason().unwrap_or("Error");
     let text = format!("{} {title}: {reason}\n", status.as_u16());
+
     let mut response = Response::new(Bytes::from(text));
     *response.status_mut() = status;
     response.headers_mut().insert(
@@ -36,6 +37,7 @@ pub fn redirect(status: StatusCode, location: HeaderValue) -> Response<Bytes> {
     response
 }
 
+/// Attaches the cookies of a login. They become fields only after the header rules have run.
 pub fn with_cookies(mut response: Response<Bytes>, cookies: SetCookies) -> Response<Bytes> {
     response.extensions_mut().insert(cookies);
     response
@@ -59,25 +61,40 @@ pub fn failure(status: StatusCode, reason: &str, grpc: Option<&HeaderValue>) -> 
     let Some(content_type) = grpc else {
         return plain(status, reason);
     };
-    let code = match status {
-        StatusCode::REQUEST_TIMEOUT | StatusCode::GATEWAY_TIMEOUT => "4",
-        StatusCode::UNAUTHORIZED => "16",
-        StatusCode::FORBIDDEN => "7",
-        StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => "8",
-        StatusCode::NOT_FOUND => "12",
-        StatusCode::BAD_REQUEST | StatusCode::METHOD_NOT_ALLOWED => "13",
-        _ => "14",
-    };
+
     let mut response = ok();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, content_type.clone());
     headers.insert(
         HeaderName::from_static("grpc-status"),
-        HeaderValue::from_static(code),
+        HeaderValue::from_static(grpc_status(status)),
     );
     let message = HeaderValue::from_str(reason).unwrap_or(HeaderValue::from_static("failed"));
     headers.insert(HeaderName::from_static("grpc-message"), message);
     response
+}
+
+/// The gRPC status code that comes closest to an error of the gateway.
+fn grpc_status(status: StatusCode) -> &'static str {
+    const DEADLINE_EXCEEDED: &str = "4";
+    const PERMISSION_DENIED: &str = "7";
+    const RESOURCE_EXHAUSTED: &str = "8";
+    const UNIMPLEMENTED: &str = "12";
+    const INTERNAL: &str = "13";
+    const UNAVAILABLE: &str = "14";
+    const UNAUTHENTICATED: &str = "16";
+
+    match status {
+        StatusCode::REQUEST_TIMEOUT | StatusCode::GATEWAY_TIMEOUT => DEADLINE_EXCEEDED,
+        StatusCode::UNAUTHORIZED => UNAUTHENTICATED,
+        StatusCode::FORBIDDEN => PERMISSION_DENIED,
+        StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
+            RESOURCE_EXHAUSTED
+        }
+        StatusCode::NOT_FOUND => UNIMPLEMENTED,
+        StatusCode::BAD_REQUEST | StatusCode::METHOD_NOT_ALLOWED => INTERNAL,
+        _ => UNAVAILABLE,
+    }
 }
 
 /// Returns the content type of gRPC responses for a request, or `None` if the client does not use gRPC. gRPC-Web
@@ -89,6 +106,7 @@ pub fn grpc_type(headers: &Fields) -> Option<HeaderValue> {
     if !start.eq_ignore_ascii_case(GRPC) {
         return None;
     }
+
     // A message format (`+proto`) and parameters may follow.
     let end = rest
         .iter()

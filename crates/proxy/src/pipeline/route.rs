@@ -1,5 +1,10 @@
 //! Stage `route`: selects the route, and responds where the configuration does so before access control: with
 //! redirects, snippets and to preflight requests. [`select`] never waits, and keeps only the route from the snapshot.
+//!
+//! Those responses need protection too, so these guards run here and not in the stage `access`:
+//! blocklists, the check for misdirected requests, the guards of a Gateway, the filters of a
+//! listener, client certificates, the restrictions of snippets, the other readings of the path,
+//! and unenforceable settings. [`find`] has their order, and the reasons for it.
 
 mod guests;
 mod local;
@@ -16,125 +21,113 @@ pub mod view;
 mod waiting;
 mod waypoint;
 
+use std::sync::Arc;
+
 use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::{Host, Route, RouteAction};
 use portcullis_snapshot::routing::redirects::RedirectScope;
 
 pub use self::matched::Matched;
 pub use self::reserved::withhold_unrouted;
 use self::view::RouteView;
-pub use self::waiting::settle;
-use super::access::listener::{self, DueFilters};
-use super::access::{certificate, closed, gateway};
+pub use self::waiting::finish_selection;
+use super::access::certificate::{self, CertificateFields};
+use super::access::listener::{self, PendingFilters};
+use super::access::{closed, gateway};
 use super::context::RequestContext;
 use super::receive::request::ClientRequest;
 use super::refusal::Refusal;
 use super::respond::cors::CrossOrigin;
-use super::{scripted, weighted};
+use super::scripted::{self, Scripted};
+use super::weighted;
 use crate::exchange::headers::has_reserved_names;
 
+/// The result of one pass through the stage.
 pub enum Selection {
     Matched(Matched),
-    /// The stage must start again once they have allowed the request.
-    NeedsFilters(Box<DueFilters>),
-    /// Likewise for the guards of the Gateway.
+    /// The filters of the listener must allow the request. The stage then starts again.
+    NeedsFilters(Box<PendingFilters>),
+    /// The guards of the Gateway must allow the request. The stage then starts again.
     NeedsGateway(Box<Matched>),
 }
 
+/// A route, and the host that it belongs to.
+type HostRoute<'a> = (&'a Arc<Host>, &'a Arc<Route>);
+
+/// Makes one pass through the stage. [`finish_selection`] continues if that is not enough.
 #[inline]
 pub fn select(
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
 ) -> Result<Selection, Box<Refusal>> {
     let worker = &context.connection.pipeline.worker;
-    let selection = worker.with_snapshot(|snapshot| {
-        let reservations = reserved::of_host(request, snapshot, context.connection);
-        let removal = reservations.as_ref().map_or(Ok(()), |all| {
-            reserved::remove(request, snapshot, all, context)
-        });
-        if snapshot.has_logins
-            && !context.connection.only_redirects
-            && let Some(due) = logins::intercept(request, snapshot, context)?
-        {
-            return Ok(Selection::NeedsFilters(due));
-        }
-        removal?;
-        let selection = find(request, snapshot, context);
-        request.check_data()?;
-        let selection = selection?;
-        if let (Some(all), Selection::Matched(matched)) = (&reservations, &selection) {
-            reserved::finish(request, snapshot, all, &matched.route, context)?;
-        }
-        Ok::<_, Box<Refusal>>(selection)
-    })?;
+    let selection = worker.with_snapshot(|snapshot| select_in(snapshot, request, context))?;
     let Selection::Matched(matched) = &selection else {
         return Ok(selection);
     };
+
+    // The target of an `X-Accel-Redirect` starts from the fields that the client sent.
     if matched.route.policy.follows_accel && loses_fields(request, matched, context) {
         context.accel.get_or_insert_default().client_fields = Some(request.headers().clone());
     }
-    let scripted = context.scripted.as_deref();
-    let of_route = matched.route.policy.headers.as_deref();
-    if scripted.is_some() || of_route.is_some() {
-        for rules in scripted::header_rules(scripted, of_route) {
-            request.apply_input_rules(
-                &rules.input,
-                scripted.map(|scripted| &scripted.assigned),
-                scripted.and_then(|scripted| scripted.owner_of(rules)),
-                &matched.route,
-            );
-        }
-        if let Some(scripted) = scripted {
-            request.apply_input_rules(
-                &scripted.course.input,
-                Some(&scripted.assigned),
-                None,
-                &matched.route,
-            );
-        }
-    }
+
+    apply_input_rules(request, &matched.route, context.scripted.as_deref());
     Refusal::check_work()?;
     Ok(selection)
 }
 
-/// Whether the header of the client cannot be recovered from the request for the backend. Most requests need no copy.
-fn loses_fields(
-    request: &ClientRequest<'_>,
-    matched: &Matched,
-    context: &RequestContext<'_>,
-) -> bool {
-    let route = &matched.route;
-    let policy = &matched.route.policy;
-    let visitor = request.visitor();
-    policy.headers.is_some()
-        || policy.identifies()
-        || route.rewrite.is_some()
-        || route.fallback.is_some()
-        || matched.certificate.is_some()
-        || context.scripted.is_some()
-        || context.record.trace.is_some()
-        || visitor.settings.via.is_some()
-        || visitor.forwarded.is_some()
-        || visitor.connection.mesh_client().is_some()
-        || has_reserved_names(request.headers())
+/// Removes forged identity fields and login cookies, which routing must not see, and then routes.
+#[inline]
+fn select_in(
+    snapshot: &Snapshot,
+    request: &mut ClientRequest<'_>,
+    context: &mut RequestContext<'_>,
+) -> Result<Selection, Box<Refusal>> {
+    let reservations = reserved::of_host(request, snapshot, context.connection);
+    let removal = match &reservations {
+        Some(reservations) => reserved::remove(request, snapshot, reservations, context),
+        None => Ok(()),
+    };
+
+    // The login cookies leave the request even if `removal` is about to refuse it.
+    if snapshot.has_logins
+        && !context.connection.only_redirects
+        && let Some(due) = logins::intercept(request, snapshot, context)?
+    {
+        return Ok(Selection::NeedsFilters(due));
+    }
+    removal?;
+
+    // If a rule has read data that is unavailable, its refusal is as unreliable as its match.
+    let selection = find(request, snapshot, context);
+    request.check_geo_data()?;
+    let selection = selection?;
+
+    if let (Some(reservations), Selection::Matched(matched)) = (&reservations, &selection) {
+        reserved::finish(request, snapshot, reservations, &matched.route, context)?;
+    }
+    Ok(selection)
 }
 
+/// The phases of routing. Any of them can end the request with a response, so their order decides
+/// what a client can learn or reach before a guard has seen it.
 fn find(
     request: &ClientRequest<'_>,
     snapshot: &Snapshot,
     context: &mut RequestContext<'_>,
 ) -> Result<Selection, Box<Refusal>> {
     let connection = context.connection;
+
+    // 1. Checks that need no host. They come first, so that a blocked client gets nothing else.
     closed::check_blocklists(request)?;
-    if request.has_tolerated_path() && !snapshot.takes_any_path(connection.site, request.host()) {
-        return Err(Refusal::bad_request(
-            "the routes of the host have just changed, and no longer accept this path",
-        ));
-    }
-    let may_answer = request.sender().takes_substitutes();
+    check_tolerated_path(request, snapshot, connection.site)?;
+    let may_answer = request.sender().accepts_local_response();
     if may_answer {
         local::limit_forwards(request)?;
     }
+
+    // 2. Matching. At a waypoint, the tunnel names the Service, and no rule of a host applies.
     if let Some(tunnel) = &connection.tunnel {
         let (route, cluster) = waypoint::destination(snapshot, tunnel, request.head())?;
         return Ok(Selection::Matched(Matched {
@@ -145,16 +138,18 @@ fn find(
     }
     let (view, route) = matching::find(request, snapshot);
     let view = &view;
+
+    // 3. The gateway's own responses precede the guards of the host, because load balancers and
+    // ACME servers have no credentials. All other requests need a connection that fits the host.
     if may_answer {
-        local::answer_health_check(view)?;
-        local::answer_acme_challenge(view)?;
-        if connection.only_redirects {
-            return Err(redirects::of_redirect_port(view));
-        }
+        answer_locally(view)?;
         misdirected::check(view)?;
     }
-    if let Some(guards) = gateway::screen(view, context)? {
-        if let Some((host, route)) = view.rules.zip(route).filter(|_| may_answer) {
+
+    // 4. The guards of the Gateway, then the filters of the listener. No route can lift them, and
+    // routes can match on the fields that they set, so the stage starts again after each.
+    if let Some(guards) = gateway::check_without_credentials(view, context)? {
+        if may_answer && let (Some(host), Some(route)) = (view.rules, route) {
             answer_without_credentials(view, host, route, context)?;
         }
         return Ok(Selection::NeedsGateway(guards));
@@ -163,41 +158,31 @@ fn find(
         return Ok(Selection::NeedsFilters(due));
     }
 
-    // Variables of snippets read the result.
+    // 5. The client certificate and the host's snippet. The snippet's variables read the result of
+    // the check, but nothing that the host configures may be sent to a client that fails it.
     let certificate = certificate::check(view);
-    let (route, answer) = snippets::at_host(view, route, &mut context.scripted);
-    let route =
-        route.map(|route| weighted::choose_early(route, request.headers(), &snapshot.clusters));
-    let matched = view.rules.zip(route).or_else(|| matching::unmatched(view));
-    context.record.route = matched.map(|(_, route)| route.clone());
-    if let Some((scripted, (host, route))) = context.scripted.as_deref_mut().zip(matched) {
-        guests::enter(view, host, route, scripted);
-    }
-    if context.settings.settings.otlp_collector_host.is_some() {
-        context.record.trace = trace::start(view, route.map(|route| &**route));
-    }
-    // Nothing that the host configures may be sent to a client that fails this check.
-    let certificate = certificate.inspect_err(|_| {
-        omit_hsts(
-            context.settings.settings.is_nginx(),
-            &mut context.recipient.allows_hsts,
-        );
-        matched
-            .iter()
-            .for_each(|(host, route)| guests::bar(host, route, &mut context.scripted))
-    })?;
-    if let Some((host, route)) =
-        matched.filter(|(_, route)| may_answer && route.policy.cors.is_some())
-        && guests::may_answer(view, host, route, context.scripted.as_deref())
-    {
-        context.plan.cors = CrossOrigin::check(request, route)?;
-    }
-    answer.map_or(Ok(()), Err)?;
-
-    let Some((host, route)) = matched else {
-        return Err(Refusal::no_route());
+    let (matched, host_response) = enter_host(view, route, context);
+    let certificate = match certificate {
+        Ok(certificate) => certificate,
+        Err(refusal) => {
+            withhold_from_unverified(matched, context);
+            return Err(refusal);
+        }
     };
-    let route = snippets::at_route(
+
+    // 6. CORS. Preflight requests have no credentials, and the responses from here on need the
+    // CORS fields, starting with the one that the host's snippet has written.
+    if may_answer && let Some((host, route)) = matched {
+        check_cors(view, host, route, context)?;
+    }
+    if let Some(response) = host_response {
+        return Err(response);
+    }
+    let (host, route) = matched.ok_or_else(Refusal::no_route)?;
+
+    // 7. The route's snippet. It can rewrite the path and select another route, so the other
+    // readings of the path are checked after it.
+    let route = snippets::run_for_route(
         view,
         host,
         route,
@@ -205,23 +190,18 @@ fn find(
         &mut context.record.route,
     )?;
     readings::check(view, host, &route, context.scripted.as_deref())?;
+
+    // 8. Plain HTTP. The redirect comes first, so that a host that requires client certificates
+    // only refuses the requests that are not sent to HTTPS.
     if may_answer {
         redirects::to_https(view, host, &route)?;
     }
-    let unencrypted = certificate::check_unencrypted(view, host, &route);
-    let certificate = certificate
-        .or(unencrypted.inspect_err(|_| guests::bar(host, &route, &mut context.scripted))?);
+    let certificate = certificate.or(check_plain_http(view, host, &route, context)?);
+
+    // 9. The route's own redirect, which is not sent while a setting closes all routes.
     closed::check_settings(context.settings, &route)?;
-    // A rule with `ExternalAuth` redirects only the clients that the filter allows.
-    if route.policy.auth_filters.is_none() {
-        let is_alias = || matches!(&route.action, RouteAction::Redirect(it) if !it.is_guard && it.location.scope() == RedirectScope::Scheme);
-        redirects::follow(request, &route, context.scripted.as_deref()).inspect_err(|_| {
-            omit_hsts(
-                route.policy.is_nginx && is_alias(),
-                &mut context.recipient.allows_hsts,
-            )
-        })?;
-    }
+    answer_route_redirect(request, &route, context)?;
+
     Ok(Selection::Matched(Matched {
         route,
         certificate,
@@ -229,7 +209,34 @@ fn find(
     }))
 }
 
-/// Before the guards of a Gateway: browsers send no credentials in a preflight request, and none should travel in clear.
+/// Refuses an unusual path that `receive` has accepted by the routes of an earlier snapshot.
+#[inline]
+fn check_tolerated_path(
+    request: &ClientRequest<'_>,
+    snapshot: &Snapshot,
+    site: SiteKey,
+) -> Result<(), Box<Refusal>> {
+    if request.has_tolerated_path() && !snapshot.takes_any_path(site, request.host()) {
+        return Err(Refusal::bad_request(
+            "the routes of the host have just changed, and no longer accept this path",
+        ));
+    }
+    Ok(())
+}
+
+/// Answers health checks, ACME challenges, and every other request on `redirect-port`.
+#[inline]
+fn answer_locally(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
+    local::answer_health_check(view)?;
+    local::answer_acme_challenge(view)?;
+    if view.connection().only_redirects {
+        return Err(redirects::of_redirect_port(view));
+    }
+    Ok(())
+}
+
+/// Answers preflight requests and redirects to HTTPS before the guards of a Gateway. Browsers send
+/// no credentials in a preflight request, and none should be requested over plain HTTP.
 #[inline(never)]
 fn answer_without_credentials(
     view: &RouteView<'_>,
@@ -238,12 +245,15 @@ fn answer_without_credentials(
     context: &mut RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
     // These responses would also precede a restriction of the listener or the host.
-    if view.listener.is_some_and(|it| it.filters.is_some())
+    if view
+        .listener
+        .is_some_and(|listener| listener.filters.is_some())
         || host.snippet.is_some()
         || host.binds(route)
     {
         return Ok(());
     }
+
     context.plan.cors = CrossOrigin::check(view.request, route)?;
     redirects::to_https(view, host, route)?;
     match &route.action {
@@ -258,9 +268,141 @@ fn answer_without_credentials(
     }
 }
 
-/// ingress-nginx sends HSTS only from a location. From the redirect of a domain, it would bind all its subdomains.
-fn omit_hsts(is_omitted: bool, allows_hsts: &mut Option<bool>) {
-    if is_omitted {
-        *allows_hsts = Some(false);
+/// Runs the host's snippet, and records the resulting route for the log and the trace. Returns that
+/// route, and the response of the snippet if it has written one.
+#[inline]
+fn enter_host<'a>(
+    view: &RouteView<'a>,
+    route: Option<&'a Arc<Route>>,
+    context: &mut RequestContext<'_>,
+) -> (Option<HostRoute<'a>>, Option<Box<Refusal>>) {
+    let (route, response) = snippets::run_for_host(view, route, &mut context.scripted);
+    let route = route.map(|route| {
+        weighted::choose_early(route, view.request.headers(), &view.snapshot.clusters)
+    });
+    let matched = match (view.rules, route) {
+        (Some(host), Some(route)) => Some((host, route)),
+        _ => matching::unmatched(view),
+    };
+
+    context.record.route = matched.map(|(_, route)| route.clone());
+    if let (Some(scripted), Some((host, route))) = (context.scripted.as_deref_mut(), matched) {
+        guests::enter(view, host, route, scripted);
     }
+    if context.settings.settings.otlp_collector_host.is_some() {
+        context.record.trace = trace::start(view, route.map(|route| &**route));
+    }
+    (matched, response)
+}
+
+/// Limits what the stage `respond` adds to the refusal of a client certificate.
+#[cold]
+fn withhold_from_unverified(matched: Option<HostRoute<'_>>, context: &mut RequestContext<'_>) {
+    // ingress-nginx sends HSTS only from a location, which this request does not reach.
+    if context.settings.settings.is_nginx() {
+        context.recipient.allows_hsts = Some(false);
+    }
+    if let Some((host, route)) = matched {
+        guests::mark_denied(host, route, &mut context.scripted);
+    }
+}
+
+/// Answers a preflight request, or plans the CORS fields for the response to any other.
+#[inline]
+fn check_cors(
+    view: &RouteView<'_>,
+    host: &Host,
+    route: &Route,
+    context: &mut RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    if route.policy.cors.is_some()
+        && guests::may_answer(view, host, route, context.scripted.as_deref())
+    {
+        context.plan.cors = CrossOrigin::check(view.request, route)?;
+    }
+    Ok(())
+}
+
+/// Refuses a request over plain HTTP if the host requires a client certificate.
+#[inline]
+fn check_plain_http(
+    view: &RouteView<'_>,
+    host: &Host,
+    route: &Route,
+    context: &mut RequestContext<'_>,
+) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
+    let checked = certificate::check_unencrypted(view, host, route);
+    if checked.is_err() {
+        guests::mark_denied(host, route, &mut context.scripted);
+    }
+    checked
+}
+
+#[inline]
+fn answer_route_redirect(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    context: &mut RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    // A rule with `ExternalAuth` redirects in the stage `access`, once the filter allows it.
+    if route.policy.auth_filters.is_some() {
+        return Ok(());
+    }
+    let Err(response) = redirects::follow(request, route, context.scripted.as_deref()) else {
+        return Ok(());
+    };
+
+    // ingress-nginx sends HSTS only from a location. On the redirect of a whole domain, it would
+    // bind all subdomains.
+    if route.policy.is_nginx
+        && let RouteAction::Redirect(redirect) = &route.action
+        && !redirect.is_guard
+        && redirect.location.scope() == RedirectScope::Scheme
+    {
+        context.recipient.allows_hsts = Some(false);
+    }
+    Err(response)
+}
+
+/// Applies the header rules that change the client's request itself, so that access rules and
+/// variables see their result.
+#[inline]
+fn apply_input_rules(request: &mut ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) {
+    let route_rules = route.policy.headers.as_deref();
+    if scripted.is_none() && route_rules.is_none() {
+        return;
+    }
+
+    let assigned = scripted.map(|scripted| &scripted.assigned);
+    for rules in scripted::header_rules(scripted, route_rules) {
+        let owner_variables = scripted.and_then(|scripted| scripted.owner_of(rules));
+        request.apply_input_rules(&rules.input, assigned, owner_variables, route);
+    }
+    if let Some(scripted) = scripted {
+        request.apply_input_rules(&scripted.effects.input, assigned, None, route);
+    }
+}
+
+/// Whether the client's header fields cannot be recovered from the request for the backend. Most
+/// requests need no copy.
+fn loses_fields(
+    request: &ClientRequest<'_>,
+    matched: &Matched,
+    context: &RequestContext<'_>,
+) -> bool {
+    let route = &matched.route;
+    let policy = &route.policy;
+    let visitor = request.visitor();
+
+    policy.headers.is_some()
+        || policy.identifies()
+        || route.rewrite.is_some()
+        || route.fallback.is_some()
+        || matched.certificate.is_some()
+        || context.scripted.is_some()
+        || context.record.trace.is_some()
+        || visitor.settings.via.is_some()
+        || visitor.forwarded.is_some()
+        || visitor.connection.mesh_client().is_some()
+        || has_reserved_names(request.headers())
 }

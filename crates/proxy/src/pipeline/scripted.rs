@@ -17,6 +17,7 @@ use super::accel::Redirected;
 use super::receive::request::ClientRequest;
 use super::receive::target::with_query;
 
+/// The state of nginx's rewrite phase for one request: variables, rewritten path and locations.
 #[derive(Default)]
 pub struct Scripted {
     /// The snippet of the host.
@@ -31,8 +32,9 @@ pub struct Scripted {
     pub assigned: Assigned,
     /// On the route of a guest: the variables of the host's snippet, and the fields of its `if` blocks.
     pub of_owner: Option<(OwnerVariables, Vec<ResponseRule>)>,
-    pub course: Course,
-    /// Of the `if` blocks that were entered.
+    /// The effects of statements on forwarding, such as a `proxy_pass` in an `if` block.
+    pub effects: Course,
+    /// The response header rules of the `if` blocks that were entered.
     pub fields: Vec<ResponseRule>,
     /// The canonical path after a rewrite.
     pub path: Option<String>,
@@ -50,7 +52,7 @@ pub struct Scripted {
     /// The namespace whose snippet wrote `path`.
     pub rewritten_by: Option<Arc<str>>,
     /// The route is a guest, and the host denies the request. No option of the route admits it or responds instead.
-    pub is_barred: bool,
+    pub is_denied_by_host: bool,
     /// The snippet of the host responded, so the rules of the route do not apply.
     pub is_answered_by_host: bool,
     /// A snippet wrote the response, which error pages do not replace.
@@ -69,12 +71,12 @@ impl Scripted {
             ..Self::default()
         });
         scripted.assigned.target = Some(scripted.with_query(request, path));
-        // Its `internal` locations accept the request with this path too.
+        // `internal` locations accept the target of an `X-Accel-Redirect` with this path too.
         scripted.rewritten_by = request
             .head()
             .extensions()
             .get::<Redirected>()
-            .map(|it| it.namespace.clone());
+            .map(|redirected| redirected.namespace.clone());
         scripted
     }
 
@@ -94,7 +96,7 @@ impl Scripted {
 
     /// The `proxy_pass` that replaces that of the route.
     pub fn pass(&self) -> Option<&Arc<ProxyPass>> {
-        self.course
+        self.effects
             .pass
             .as_ref()
             .or_else(|| self.locations.last()?.pass.as_ref())
@@ -116,9 +118,10 @@ impl Scripted {
 
     /// Forgets what holds only for the current route or location.
     pub fn leave_route(&mut self) {
-        (self.locations, self.is_final) = Default::default();
-        self.course = Course {
-            written: self.course.written.take(),
+        self.locations = Vec::new();
+        self.is_final = false;
+        self.effects = Course {
+            written: self.effects.written.take(),
             ..Course::default()
         };
     }
@@ -139,7 +142,7 @@ impl Scripted {
         self.of_owner = Some((of_owner, take(&mut self.fields)));
     }
 
-    /// Must precede the snippet of the first route.
+    /// Saves the results of the host's snippet. This must precede the snippet of the first route.
     pub fn checkpoint(&self) -> Checkpoint {
         match &self.of_owner {
             Some((variables, fields)) => Checkpoint(variables.assigned.clone(), fields.clone()),
@@ -153,7 +156,8 @@ impl Scripted {
             target: self.assigned.target.take(),
             ..assigned
         };
-        (self.fields, self.of_owner) = (fields, None);
+        self.fields = fields;
+        self.of_owner = None;
     }
 
     /// The variables of the owner, if `rules` are those of the host and the route is a guest.
@@ -162,15 +166,11 @@ impl Scripted {
         ptr::eq(&self.host.as_ref()?.headers, rules).then_some(variables)
     }
 
-    /// `is_of_owner` if a rule of the host assigns the variable.
-    pub fn assign(&mut self, name: &str, value: Vec<u8>, is_of_owner: bool) {
-        match self
-            .of_owner
-            .as_mut()
-            .filter(|(variables, _)| is_of_owner && !variables.shares(name))
-        {
-            Some((variables, _)) => variables.assigned.set(name, value),
-            None => self.assigned.set(name, value),
+    /// Assigns a variable for a rule of the host, which on the route of a guest has its own ones.
+    pub fn assign_for_owner(&mut self, name: &str, value: Vec<u8>) {
+        match &mut self.of_owner {
+            Some((variables, _)) if !variables.shares(name) => variables.assigned.set(name, value),
+            _ => self.assigned.set(name, value),
         }
     }
 }
@@ -193,6 +193,7 @@ pub fn header_rules<'a>(
         .map_or(&[][..], |scripted| &scripted.locations)
         .iter()
         .map(|block| &block.headers);
+
     host.map(|snippet| &snippet.headers)
         .into_iter()
         .chain(route)
@@ -213,6 +214,7 @@ pub fn values<'a>(
     let target = scripted
         .and_then(|scripted| scripted.handed_over.as_deref())
         .unwrap_or(values.target);
+
     RequestValues {
         assigned,
         route,
@@ -253,9 +255,9 @@ pub fn inherited<'a>(
     request: &'a ClientRequest<'_>,
     route: Option<&Route>,
 ) -> Option<&'a Inherited> {
-    request.inherited_by(
-        route
-            .map(|route| &route.owner.namespace)
-            .or_else(|| scripted?.owner.as_ref())?,
-    )
+    let namespace = match route {
+        Some(route) => &route.owner.namespace,
+        None => scripted?.owner.as_ref()?,
+    };
+    request.inherited_by(namespace)
 }

@@ -57,12 +57,14 @@ impl Service for ClientConnection {
         self.pipeline.worker.journal.stats.panics.add_one();
     }
 
+    /// Relays an upgraded connection until a side closes it or a policy change denies it.
     async fn upgraded(
         &self,
         client: impl UpgradedClient,
         read_ahead: BytesMut,
         tunnel: Box<UpgradeTunnel>,
     ) -> io::Result<()> {
+        // The tunnel counts for its limits and its endpoint as long as it is open.
         let UpgradeTunnel {
             backend,
             guard,
@@ -77,17 +79,19 @@ impl Service for ClientConnection {
             &self.pipeline.worker.deadlines,
             backend.idle_timeout,
         );
+
         poll_fn(|cx| {
-            if guard
-                .as_ref()
-                .is_some_and(|guard| guard.poll_denied(cx).is_ready())
+            if let Some(guard) = &guard
+                && guard.poll_denied(cx).is_ready()
             {
                 return Poll::Ready(Err(io::ErrorKind::PermissionDenied.into()));
             }
+
             let relayed = relay.poll(cx);
             if !matches!(relayed, Poll::Ready(Ok(())))
                 && let Poll::Ready(reset) = relay.a.poll_reset(cx)
             {
+                // The backend must not take a truncated stream for a complete one.
                 if reset == ClientReset::WhileSending {
                     relay.b.abort();
                 }

@@ -15,6 +15,7 @@ use crate::client::service::ClientLimits;
 use crate::exchange::headers::{ViaEntry, X_FORWARDED_FOR};
 use crate::upstream::retries::Retries;
 
+/// The settings, and the values that a worker derives from them once for all requests.
 pub struct RequestSettings {
     pub settings: Arc<Settings>,
     pub hsts: Option<HeaderValue>,
@@ -32,7 +33,7 @@ pub struct RequestSettings {
     pub hidden: Vec<HeaderName>,
     /// The variables of snippets in the format of the access log, by name.
     pub logged: Vec<(Box<str>, RequestText)>,
-    /// The access log is on, and one of them is of the response.
+    /// The access log is on, and one of those variables needs the response.
     pub logs_response: bool,
     pub limits: ClientLimits,
     pub retries: Retries<'static>,
@@ -43,6 +44,7 @@ impl RequestSettings {
         let format = settings.log_line();
         let logged = format.iter().flat_map(|format| format.others());
         let logged: Vec<_> = logged.map(|(name, text)| (name.into(), text)).collect();
+
         Self {
             hsts: hsts(settings),
             alt_svc: AltSvc::new(settings),
@@ -68,11 +70,12 @@ impl RequestSettings {
     }
 }
 
-/// RFC 6797, section 6.1.
+/// The value of `Strict-Transport-Security` (RFC 6797, section 6.1).
 fn hsts(settings: &Settings) -> Option<HeaderValue> {
     if !settings.hsts {
         return None;
     }
+
     let mut value = format!("max-age={}", settings.hsts_max_age);
     if settings.hsts_include_subdomains {
         value.push_str("; includeSubDomains");

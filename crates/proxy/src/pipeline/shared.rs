@@ -20,6 +20,7 @@ use crate::exchange::worker_state::WorkerState;
 use crate::upstream::Upstream;
 use crate::upstream::pool::PoolLimits;
 
+/// The backend connections, caches and limits that the requests of one worker use.
 pub struct Pipeline {
     pub worker: Rc<WorkerState>,
     pub upstream: Upstream,
@@ -32,7 +33,7 @@ pub struct Pipeline {
     pub sessions: SessionCache,
     /// The callbacks of logins that wait for their provider.
     pub callbacks: Shares,
-    /// Likewise for renewals of sessions.
+    /// The renewals of sessions that wait for their provider.
     pub renewing: Shares,
     pub spool: Arc<Spool>,
     /// The worker has a socket for HTTP/3.
@@ -79,12 +80,8 @@ impl Pipeline {
 
     /// The settings for requests in a tunnel to a Service.
     pub fn waypoint_settings(&self) -> Rc<RequestSettings> {
-        let of_edge = self.settings();
-        let derive = || {
-            Rc::new(RequestSettings::new(
-                &of_edge.settings.for_waypoint().into(),
-            ))
-        };
+        let edge = self.settings();
+        let derive = || Rc::new(RequestSettings::new(&edge.settings.for_waypoint().into()));
         self.waypoint_settings
             .borrow_mut()
             .get_or_insert_with(derive)

@@ -46,6 +46,7 @@ use crate::upstream::body::{DRAIN_TIME, MAX_DRAINED, ResponseBody};
 use crate::upstream::error::UpstreamError;
 use crate::upstream::retries::Retries;
 
+/// A subrequest that is ready to be sent.
 pub struct Outgoing {
     pub method: Method,
     pub target: Uri,
@@ -58,7 +59,7 @@ pub fn target_of(url: &Uri) -> Uri {
         .map_or_else(Uri::default, |target| target.clone().into())
 }
 
-/// ingress-nginx omits the port.
+/// The `Host` field for a subrequest to `url`. ingress-nginx omits the port.
 pub fn host_field(url: &Uri, settings: &Settings) -> Option<HeaderValue> {
     let authority = url.authority()?;
     let host = if settings.is_nginx() {
@@ -69,6 +70,7 @@ pub fn host_field(url: &Uri, settings: &Settings) -> Option<HeaderValue> {
     HeaderValue::from_str(host).ok()
 }
 
+/// Where a subrequest goes: to another server, or to a route of this gateway.
 pub struct Receiver {
     pipeline: Rc<Pipeline>,
     /// The visitor, whom the mesh policies of a server may deny.
@@ -77,7 +79,9 @@ pub struct Receiver {
 }
 
 enum Place {
+    /// Another server gets the subrequest.
     Outside(Outside),
+    /// A route of the gateway gets it, on this connection.
     Inside(Box<ClientConnection>),
     /// Inside if the name resolves to an address of this gateway, else outside.
     Either(Outside, Result<Box<ClientConnection>, Fault>),
@@ -89,6 +93,7 @@ struct Outside {
     policy: Arc<RoutePolicy>,
 }
 
+/// Why a subrequest got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum SubrequestError {
     #[error(transparent)]
@@ -124,73 +129,68 @@ impl Receiver {
         outgoing: &Outgoing,
     ) -> Result<Self, Fault> {
         let connection = request.visitor().connection;
-        let is_https = url.scheme_str() == Some("https");
+        let protocol = match url.scheme_str() {
+            Some("https") => BackendProtocol::Https,
+            _ => BackendProtocol::Http1,
+        };
+
         let place = connection.pipeline.worker.with_snapshot(|snapshot| {
             // The route provides the timeouts, but not its credentials.
             let outside = |cluster| Outside {
                 cluster,
-                policy: without_credentials(from, is_https),
+                policy: without_credentials(from, protocol),
             };
             let upstream = &connection.pipeline.upstream;
             let ejects = snapshot.settings.eject_endpoints;
             let backend_of =
                 |endpoint| Arc::new(upstream.backend_of(&from.owner, endpoint, ejects));
+
+            // A Service of the cluster is never a route of the gateway.
             let endpoint = match server {
                 Server::Service(key, endpoint) => {
                     let known = snapshot
                         .clusters
                         .get(key)
                         .filter(|cluster| !cluster.endpoints.is_empty());
-                    return Ok(Place::Outside(outside(
-                        known.cloned().unwrap_or_else(|| backend_of(endpoint)),
-                    )));
+                    let cluster = known.cloned().unwrap_or_else(|| backend_of(endpoint));
+                    return Ok(Place::Outside(outside(cluster)));
                 }
                 Server::Name(endpoint) => Some(endpoint),
                 Server::Variable => None,
             };
+
             let head = Head {
                 method: &outgoing.method,
                 query: url.query(),
                 headers: &outgoing.fields.headers,
             };
-            let site = connection.site;
-            let host = request.host();
             let question = Question {
                 from,
-                site,
-                host,
+                site: connection.site,
+                host: request.host(),
                 purpose,
                 url,
                 is_named: endpoint.is_some(),
                 head,
             };
-            let named = || endpoint.map(backend_of).map(outside);
+            let by_name = || endpoint.map(backend_of).map(outside).ok_or(Fault::NoRoute);
             let Some(found) = snapshot.resolve(&question) else {
-                return named().map(Place::Outside).ok_or(Fault::NoRoute);
+                return by_name().map(Place::Outside);
             };
-            let inside = |target| connect(request, url, target, found.reach, outgoing);
-            match (found.reach, found.target.clone()) {
-                (
-                    Reach::Dns,
-                    Ok(Target {
-                        passthrough: Some(_),
-                        ..
-                    }),
-                ) => named().map(Place::Outside).ok_or(Fault::NoRoute),
-                (Reach::Dns, target) => Ok(Place::Either(
-                    named().ok_or(Fault::NoRoute)?,
-                    target.and_then(inside),
-                )),
-                (
-                    _,
-                    Ok(Target {
-                        passthrough: Some(passthrough),
-                        ..
-                    }),
-                ) => Outside::passed_through(request, &passthrough, snapshot)
+
+            // The gateway serves the host. With `Reach::Dns`, that only counts if the name leads here.
+            let inside = || connect(request, url, found.target.clone()?, found.reach, outgoing);
+            let target = found.target.as_ref().ok();
+            match (
+                found.reach,
+                target.and_then(|target| target.passthrough.as_ref()),
+            ) {
+                (Reach::Dns, Some(_)) => by_name().map(Place::Outside),
+                (Reach::Dns, None) => Ok(Place::Either(by_name()?, inside())),
+                (_, Some(passthrough)) => Outside::passed_through(request, passthrough, snapshot)
                     .map(Place::Outside)
                     .ok_or(Fault::NoRoute),
-                (_, target) => target.and_then(inside).map(Place::Inside),
+                (_, None) => inside().map(Place::Inside),
             }
         });
         place.map(|place| Self::new(connection, place))
@@ -219,6 +219,7 @@ impl Receiver {
             peer,
             place,
         } = self;
+
         let outside = match place {
             Place::Inside(connection) => return Ok(enter(*connection, outgoing).await),
             Place::Outside(outside) => outside,
@@ -227,24 +228,21 @@ impl Receiver {
                     .upstream
                     .look_up(&outside.cluster, outside.policy.connect_timeout);
                 let addresses = lookup.await?;
-                if pipeline
-                    .worker
-                    .with_snapshot(|snapshot| addresses.iter().any(|it| snapshot.is_served_at(*it)))
-                {
+                let is_own = pipeline.worker.with_snapshot(|snapshot| {
+                    addresses
+                        .iter()
+                        .any(|address| snapshot.is_served_at(*address))
+                });
+                if is_own {
                     return Ok(enter(*inside?, outgoing).await);
                 }
                 outside
             }
         };
-        let (response, guard) = send_to(
-            &pipeline,
-            peer,
-            &outside.cluster,
-            &outside.policy,
-            outgoing,
-            retries,
-        )
-        .await?;
+
+        let Outside { cluster, policy } = &outside;
+        let (response, guard) =
+            send_to(&pipeline, peer, cluster, policy, outgoing, retries).await?;
         let (head, body) = response.into_parts();
         Ok((head, discard(body).map(move |()| drop(guard)).boxed_local()))
     }
@@ -260,21 +258,15 @@ pub async fn send_to(
     retries: Retries<'_>,
 ) -> Result<(Response<ResponseBody<RequestBody>>, ExchangeGuard), UpstreamError> {
     let guard = pipeline.worker.exchanges.register(peer);
-    let admit = |endpoint: &Endpoint| {
-        admit(
-            &pipeline.worker,
-            &guard,
-            cluster,
-            policy.backend_mtls,
-            endpoint,
-        )
-    };
+    let mtls = policy.backend_mtls;
+    let admit = |endpoint: &Endpoint| admit(&pipeline.worker, &guard, cluster, mtls, endpoint);
     let backend = SelectedBackend {
         cluster,
         policy,
         preference: None,
         stats: None,
     };
+
     let about_client = outgoing.fields.about_client.clone();
     let request = &mut outgoing.into_request();
     let mut response = pipeline
@@ -289,6 +281,7 @@ pub async fn send_to(
             None,
         )
         .await?;
+
     let status = response.status();
     strip_response(response.headers_mut(), status);
     Ok((response, guard))
@@ -297,10 +290,8 @@ pub async fn send_to(
 /// Runs a future that discards a body: in the background, if the body has not arrived yet.
 pub async fn drain(body: impl Future<Output = ()> + 'static, deadlines: &Deadlines) {
     let mut body = Box::pin(body);
-    if poll_fn(|cx| Poll::Ready(body.as_mut().poll(cx)))
-        .await
-        .is_pending()
-    {
+    let first_poll = poll_fn(|cx| Poll::Ready(body.as_mut().poll(cx))).await;
+    if first_poll.is_pending() {
         spawn_local(deadlines.timeout(DRAIN_TIME, body));
     }
 }
@@ -320,6 +311,7 @@ impl Outside {
         else {
             return None;
         };
+
         let of_gateway = route
             .policy
             .of_gateway()
@@ -327,8 +319,9 @@ impl Outside {
         let mut sources = of_gateway
             .into_iter()
             .chain(route.policy.sources.as_deref());
-        let is_allowed =
-            sources.all(|it| request.visitor().address.all(|address| it.admit(address)));
+        let addresses = &request.visitor().address;
+        let is_allowed = sources.all(|sources| addresses.all(|address| sources.admit(address)));
+
         let route = match &route.action {
             RouteAction::Split(split) => split.choose()?,
             _ => route,
@@ -336,26 +329,39 @@ impl Outside {
         let RouteAction::Forward(key) = &route.action else {
             return None;
         };
-        let cluster = snapshot.clusters.get(key).filter(|_| is_allowed)?.clone();
+        if !is_allowed {
+            return None;
+        }
+        let cluster = snapshot.clusters.get(key)?.clone();
         Some(Self {
             cluster,
-            policy: without_credentials(route, true),
+            policy: without_credentials(route, BackendProtocol::Https),
         })
     }
 }
 
-fn without_credentials(route: &Route, is_https: bool) -> Arc<RoutePolicy> {
-    let protocol = if is_https {
-        BackendProtocol::Https
-    } else {
-        BackendProtocol::Http1
-    };
+/// The policy of `route`, without the certificates with which the gateway identifies itself there.
+fn without_credentials(route: &Route, protocol: BackendProtocol) -> Arc<RoutePolicy> {
     Arc::new(RoutePolicy {
         protocol,
         backend_mtls: false,
         backend_tls: None,
         ..(*route.policy).clone()
     })
+}
+
+/// The URLs of the subrequests that led to `request`, followed by `url`. Fails if they form a loop.
+#[inline]
+fn extend_chain(request: &ClientRequest<'_>, url: &Uri) -> Result<Vec<Uri>, Fault> {
+    let parent = request.visitor().connection.subrequest.as_ref();
+    let mut chain = parent.map_or_else(Vec::new, |parent| parent.chain.clone());
+    let is_repeated = parent.is_some() && is_same_resource(url, &request.url());
+    if chain.len() >= MAX_DEPTH || chain.contains(url) || is_repeated {
+        return Err(Fault::Loop);
+    }
+
+    chain.push(url.clone());
+    Ok(chain)
 }
 
 /// The connection on which a subrequest of `request` arrives at `target`.
@@ -367,37 +373,34 @@ fn connect(
     outgoing: &Outgoing,
 ) -> Result<Box<ClientConnection>, Fault> {
     let visitor = request.visitor();
-    let parent = request.visitor().connection;
-    let mut chain = parent
-        .subrequest
-        .as_ref()
-        .map_or_else(Vec::new, |parent| parent.chain.clone());
-    let is_repeated = parent.subrequest.is_some() && is_same_resource(url, &request.url());
-    if chain.len() >= MAX_DEPTH || chain.contains(url) || is_repeated {
-        return Err(Fault::Loop);
-    }
-    chain.push(url.clone());
+    let parent = visitor.connection;
+    let chain = extend_chain(request, url)?;
     let host = url
         .host()
         .and_then(|host| HostName::new(host).ok())
         .ok_or(Fault::NoRoute)?;
+
+    // The receiving route sees the client as if a trusted proxy had forwarded the request.
     let is_https = url.scheme_str() == Some("https") || visitor.is_https();
     let forwarded = ForwardedInfo {
         client: Some(visitor.address.client),
         https: Some(is_https),
-        // Another namespace gets nothing that a visitor could not send.
-        host: outgoing
-            .fields
-            .headers
-            .get(X_FORWARDED_HOST)
-            .filter(|_| reach == Reach::Trusted)
-            .map(Value::owned),
+        host: match reach {
+            Reach::Trusted => outgoing
+                .fields
+                .headers
+                .get(X_FORWARDED_HOST)
+                .map(Value::owned),
+            // Another namespace gets nothing that a visitor could not send.
+            _ => None,
+        },
         port: None,
         chain: visitor
             .forwarded
             .as_ref()
             .and_then(|forwarded| forwarded.chain.clone()),
     };
+
     let Target {
         site,
         listener,
@@ -408,14 +411,16 @@ fn connect(
     else {
         return Err(Fault::NoRoute);
     };
+    let certificate = match parent.client_certificate() {
+        Some(certificate) if request.host() == Some(host.as_str()) => Some(certificate.clone()),
+        _ => None,
+    };
+
     let mut connection =
         ClientConnection::new(parent.pipeline.clone(), parent.peer, None, None).at(site);
     connection.counted = parent.counted.clone();
     connection.subrequest = Some(Box::new(Subrequest {
-        certificate: parent
-            .client_certificate()
-            .filter(|_| request.host() == Some(host.as_str()))
-            .cloned(),
+        certificate,
         mesh_client: parent.mesh_client().cloned(),
         address: visitor.address.clone(),
         forwarded: Some(Box::new(forwarded)),
@@ -428,7 +433,7 @@ fn connect(
     Ok(Box::new(connection))
 }
 
-/// Boxed, because the stages can get here again.
+/// Takes a subrequest through the stages. The future is boxed, because they can get here again.
 fn enter(
     connection: ClientConnection,
     outgoing: Outgoing,
@@ -442,6 +447,7 @@ fn enter(
     })
 }
 
+/// Reads and drops a short body, so that its connection can be reused.
 pub async fn discard(body: impl Body<Data = Bytes>) {
     let mut body = pin!(body);
     let mut read = 0;
@@ -455,7 +461,8 @@ pub async fn discard(body: impl Body<Data = Bytes>) {
 impl Outgoing {
     fn into_request(self) -> Request<RequestBody> {
         let mut request = Request::new(self.body);
-        (*request.method_mut(), *request.uri_mut()) = (self.method, self.target);
+        *request.method_mut() = self.method;
+        *request.uri_mut() = self.target;
         *request.headers_mut() = self.fields.headers;
         request
     }

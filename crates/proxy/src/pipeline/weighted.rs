@@ -31,20 +31,35 @@ pub fn choose<'a>(
     headers: &Fields,
     clusters: &ClusterMap,
 ) -> &'a Arc<Route> {
-    let of_session = main.policy.affinity.as_ref().and_then(|affinity| {
-        let token = cookies::session(headers, affinity)?;
-        let named = split.routes().find(|leg| is_named(leg, token, clusters));
-        // Rules with other backends can share the cookie and replace its tag, but they keep a balanced key.
-        let by_key = || {
-            split
-                .for_key(token.key)
-                .filter(|_| affinity.mode == AffinityMode::Balanced)
-        };
-        named.or_else(|| by_key().filter(|leg| usable_cluster(leg, clusters).is_some()))
-    });
-    of_session.or_else(|| split.choose()).unwrap_or(main)
+    backend_of_session(main, split, headers, clusters)
+        .or_else(|| split.choose())
+        .unwrap_or(main)
 }
 
+#[inline]
+fn backend_of_session<'a>(
+    main: &Route,
+    split: &'a Split<Route>,
+    headers: &Fields,
+    clusters: &ClusterMap,
+) -> Option<&'a Arc<Route>> {
+    let affinity = main.policy.affinity.as_ref()?;
+    let token = cookies::session(headers, affinity)?;
+    if let Some(named) = split.routes().find(|leg| is_named(leg, token, clusters)) {
+        return Some(named);
+    }
+
+    // Rules with other backends can share the cookie and replace its tag, but they keep a balanced
+    // key.
+    if affinity.mode != AffinityMode::Balanced {
+        return None;
+    }
+    split
+        .for_key(token.key)
+        .filter(|leg| usable_cluster(leg, clusters).is_some())
+}
+
+/// Whether the tag of `token` names the backend of `leg`, and that is usable.
 fn is_named(leg: &Route, token: Token, clusters: &ClusterMap) -> bool {
     let share = leg
         .policy

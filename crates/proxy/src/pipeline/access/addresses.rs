@@ -14,16 +14,18 @@ pub enum Requirement {
     Denied,
 }
 
+/// What the address rules alone say about a client.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Listing {
     Allowed,
     Denied,
     /// Denied by the owner of the host, so `satisfy: any` does not help.
-    Barred,
+    DeniedByHost,
     /// No rule names the client. That denies nothing, and is no credential for `satisfy: any`.
     Unlisted,
 }
 
+/// With `satisfy: any`, an allowed address replaces authentication, and the other way round.
 #[inline]
 pub fn requirement(
     request: &ClientRequest<'_>,
@@ -31,11 +33,11 @@ pub fn requirement(
     scripted: Option<&Scripted>,
 ) -> Requirement {
     let authenticates = !route.policy.authentication.is_empty();
-    let is_choice = authenticates && route.policy.satisfy == Satisfy::Any;
+    let either_suffices = authenticates && route.policy.satisfy == Satisfy::Any;
     match listing(request, route, scripted) {
-        Listing::Allowed if is_choice => Requirement::Nothing,
-        Listing::Denied if !is_choice => Requirement::Denied,
-        Listing::Barred => Requirement::Denied,
+        Listing::Allowed if either_suffices => Requirement::Nothing,
+        Listing::Denied if !either_suffices => Requirement::Denied,
+        Listing::DeniedByHost => Requirement::Denied,
         _ if authenticates => Requirement::Authentication,
         _ => Requirement::Nothing,
     }
@@ -46,9 +48,10 @@ fn listing(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripte
     if route.policy.sources.is_none() && scripted.is_none() {
         return Listing::Unlisted;
     }
-    if scripted.is_some_and(|scripted| scripted.is_barred) {
-        return Listing::Barred;
+    if scripted.is_some_and(|scripted| scripted.is_denied_by_host) {
+        return Listing::DeniedByHost;
     }
+
     let sources = route.policy.sources.as_deref();
     let own = route
         .policy
@@ -58,10 +61,11 @@ fn listing(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripte
         .filter(|rules| !rules.is_empty());
     // As in nginx, the rules of a route replace those of its host.
     let inherits = sources.is_none() && !route.policy.is_challenge;
-    let host = scripted
-        .and_then(|scripted| scripted.host.as_ref())
-        .filter(|_| inherits);
-    let rules = own.or(host.map(|snippet| &snippet.access));
+    let rules = match (own, scripted) {
+        (None, Some(scripted)) if inherits => scripted.host.as_ref().map(|host| &host.access),
+        _ => own,
+    };
+
     let listing = |address| match rules.and_then(|rules| rules.outcome(address)) {
         _ if sources.is_some_and(|sources| !sources.admit(address)) => Listing::Denied,
         Some(false) => Listing::Denied,
@@ -69,6 +73,8 @@ fn listing(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripte
         None if sources.is_some_and(|sources| sources.has_allowlist()) => Listing::Allowed,
         None => Listing::Unlisted,
     };
+
+    // If the client has several possible addresses, the least favourable one counts.
     let address = &request.visitor().address;
     if address.all(|address| listing(address) == Listing::Allowed) {
         Listing::Allowed

@@ -13,12 +13,15 @@ use crate::pipeline::context::RequestContext;
 use crate::pipeline::fields::is_one_of;
 use crate::pipeline::receive::request::ClientRequest;
 
-pub fn exchange(
+/// Removes the key from the request, and adds its name if it is valid and the only one.
+pub fn replace_with_name(
     request: &mut ClientRequest<'_>,
     auth: &ApiKeyAuth,
     context: &mut RequestContext<'_>,
 ) -> Result<KeyId, Challenge> {
     let headers = request.headers();
+
+    // The target of an `X-Accel-Redirect` uses the key that was taken from the first request.
     let kept = context
         .accel
         .as_ref()
@@ -26,6 +29,7 @@ pub fn exchange(
     let kept = kept
         .filter(|(field, _)| *field == auth.field)
         .map(|(_, line)| line.as_value());
+
     let lines = || headers.get_all(&auth.field).chain(kept);
     let valid = lines().find_map(|line| Some((line.owned(), auth.keys.find(auth.key_in(line)?)?)));
     let is_repeated = lines().nth(1).is_some();
@@ -37,25 +41,31 @@ pub fn exchange(
         .into_iter()
         .chain([auth.name_field.clone()])
         .collect();
-    let valid = valid.filter(|_| !is_repeated);
+    let valid = if is_repeated { None } else { valid };
     if let Some(accel) = &mut context.accel {
-        accel
-            .client_fields
-            .iter_mut()
-            .for_each(|all| all.remove_if(|name| is_one_of(name, &removed)));
+        if let Some(fields) = &mut accel.client_fields {
+            fields.remove_if(|name| is_one_of(name, &removed));
+        }
         accel.api_key = valid
             .as_ref()
             .map(|(line, _)| (auth.field.clone(), line.clone()));
     }
     request.remove_fields(removed);
 
-    let (_, (key, name)) = valid.ok_or_else(|| challenge(auth, is_offered))?;
+    let Some((_, (key, name))) = valid else {
+        return Err(if is_offered {
+            invalid(auth)
+        } else {
+            missing(auth)
+        });
+    };
     context.record.set_field(&auth.name_field, name);
     request.add_field(&auth.name_field, name);
     Ok(key)
 }
 
-pub fn challenge(auth: &ApiKeyAuth, is_offered: bool) -> Challenge {
+/// The challenge for a request without a key.
+pub fn missing(auth: &ApiKeyAuth) -> Challenge {
     let line = if auth.is_bearer() {
         "Bearer".into()
     } else {
@@ -63,26 +73,26 @@ pub fn challenge(auth: &ApiKeyAuth, is_offered: bool) -> Challenge {
     };
     Challenge {
         lines: HeaderValue::try_from(line).into_iter().collect(),
-        reason: Some(if is_offered {
-            Reason::ApiKeyInvalid
-        } else {
-            Reason::ApiKeyMissing
-        }),
-        // A bearer token can be meant for a later rule, which knows its fault.
-        fault: (is_offered && !auth.is_bearer()).then(|| "the API key is invalid".into()),
+        reason: Some(Reason::ApiKeyMissing),
         ..Challenge::default()
+    }
+}
+
+fn invalid(auth: &ApiKeyAuth) -> Challenge {
+    Challenge {
+        reason: Some(Reason::ApiKeyInvalid),
+        // A bearer token can be meant for a later rule, which knows its fault.
+        fault: (!auth.is_bearer()).then(|| "the API key is invalid".into()),
+        ..missing(auth)
     }
 }
 
 /// Takes the key from a request that the stage `route` has answered, for its error page and its log record.
 #[cold]
 pub fn conceal(request: &mut ClientRequest<'_>, context: &mut RequestContext<'_>) {
-    if let Some(auth) = context
-        .record
-        .route
-        .as_ref()
-        .and_then(|route| route.policy.authentication.api_key().cloned())
+    if let Some(route) = &context.record.route
+        && let Some(auth) = route.policy.authentication.api_key().cloned()
     {
-        _ = exchange(request, &auth, context);
+        _ = replace_with_name(request, &auth, context);
     }
 }

@@ -20,13 +20,13 @@ use portcullis_snapshot::routing::hosts::{Route, RoutePolicy};
 use portcullis_telemetry::reasons::Reason;
 
 use self::body::ForwardedBody;
-use self::verdict::{Consent, Failure, Verdict};
+use self::verdict::{Approval, Failure, Verdict};
 use super::certificate::CertificateFields;
 use super::outcome::Identity;
 use crate::client::body::RequestBody;
 use crate::exchange::guards::ExchangeGuard;
 use crate::pipeline::context::RequestContext;
-use crate::pipeline::fields::{OutgoingFields, afford, is_one_of};
+use crate::pipeline::fields::{OutgoingFields, charge_rules, is_one_of};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::scripted;
@@ -79,48 +79,55 @@ pub async fn run(
     context: &mut RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
     for service in services {
-        let body = ForwardedBody::read(
-            request,
-            service.filter.max_body,
-            scope.namespace,
-            &mut context.record,
-        );
-        let body = body.await?;
+        let limit = service.filter.max_body;
+        let body =
+            ForwardedBody::read(request, limit, scope.namespace, &mut context.record).await?;
         let fields = fields_for(request, &service.filter, scope, identity);
         if let Some(id) = request.subrequest_id() {
             context.record.set_request_id(id);
         }
         Refusal::check_work()?;
-        let consent = match ask(request, service, scope, fields, body).await {
-            Ok(Verdict::Allow(consent)) => consent,
+
+        match ask(request, service, scope, fields, body).await {
+            Ok(Verdict::Allow(approval)) => apply_approval(approval, request, identity, context)?,
             Ok(Verdict::Deny(denial)) => {
                 return Err(denial.into_refusal(context.recipient.grpc.as_ref()));
             }
             Err(failure) => return Err(unavailable(request, service, failure)),
-        };
-        let Consent {
-            replaced,
-            fields,
-            for_client,
-        } = consent;
-        afford(replaced.len(), request.headers().len() + identity.0.len());
-        Refusal::check_work()?;
-        identity.0.retain(|(name, _)| !is_one_of(name, &replaced));
-        let mut lines: Vec<_> = fields
-            .iter()
-            .map(|(name, value)| (name.clone(), value.owned()))
-            .collect();
-        // The lines of one name must be adjacent.
-        lines.sort_by(|a, b| a.0.as_str().cmp(b.0.as_str()));
-        identity.0.extend(lines);
-        request.remove_fields(replaced);
-        if !for_client.is_empty() {
-            context
-                .filtering
-                .get_or_insert_default()
-                .for_client
-                .extend(for_client);
         }
+    }
+    Ok(())
+}
+
+/// Replaces the fields that a Service has set, both those of the client and of earlier Services.
+#[inline]
+fn apply_approval(
+    approval: Approval,
+    request: &mut ClientRequest<'_>,
+    identity: &mut Identity,
+    context: &mut RequestContext<'_>,
+) -> Result<(), Box<Refusal>> {
+    let Approval {
+        replaced,
+        fields,
+        for_client,
+    } = approval;
+    charge_rules(replaced.len(), request.headers().len() + identity.0.len());
+    Refusal::check_work()?;
+
+    identity.0.retain(|(name, _)| !is_one_of(name, &replaced));
+    let mut lines: Vec<_> = fields
+        .iter()
+        .map(|(name, value)| (name.clone(), value.owned()))
+        .collect();
+    // The lines of one name must be adjacent.
+    lines.sort_by(|a, b| a.0.as_str().cmp(b.0.as_str()));
+    identity.0.extend(lines);
+    request.remove_fields(replaced);
+
+    if !for_client.is_empty() {
+        let filtering = context.filtering.get_or_insert_default();
+        filtering.for_client.extend(for_client);
     }
     Ok(())
 }
@@ -134,18 +141,20 @@ fn fields_for(
 ) -> OutgoingFields {
     let mut fields = request.copy_fields();
     fields.headers.insert_all(&scope.certificate);
-    if afford(
-        scope.vouched.len() + filter.edits.len() + identity.0.len(),
-        fields.headers.len(),
-    ) {
+
+    let changes = scope.vouched.len() + filter.edits.len() + identity.0.len();
+    if charge_rules(changes, fields.headers.len()) {
         let mut writer = fields.writer();
         writer.remove_vouched(&scope.vouched);
-        filter.edits.iter().for_each(|edit| writer.edit(edit));
+        for edit in &filter.edits {
+            writer.edit(edit);
+        }
         writer.set_all(&identity.0);
     }
     fields
 }
 
+/// Requests the decision of a Service in its protocol. The timeout covers the whole exchange.
 async fn ask(
     request: &ClientRequest<'_>,
     service: &AuthService<RoutePolicy>,
@@ -155,6 +164,7 @@ async fn ask(
 ) -> Result<Verdict, Failure> {
     let filter = &*service.filter;
     let deadlines = &request.visitor().connection.pipeline.worker.deadlines;
+
     let decided = async {
         match &filter.protocol {
             AuthProtocol::Http {
@@ -180,6 +190,7 @@ async fn ask(
             }
         }
     };
+
     let decided = deadlines
         .timeout(scope.timeout.min(service.policy.read_timeout), decided)
         .await;
@@ -198,6 +209,7 @@ async fn send(
         .worker
         .with_snapshot(|snapshot| snapshot.clusters.get(&service.cluster).cloned());
     let cluster = cluster.ok_or(Failure::Invalid("the Service is not known yet"))?;
+
     // A check changes nothing, whatever its method is. A status is a decision, and is not retried.
     let retries = Retries {
         non_idempotent: true,
@@ -208,6 +220,7 @@ async fn send(
     Ok(subrequest::send_to(pipeline, peer, &cluster, &service.policy, outgoing, retries).await?)
 }
 
+/// The response to the client if a Service has not decided.
 fn unavailable(
     request: &ClientRequest<'_>,
     service: &AuthService<RoutePolicy>,

@@ -18,9 +18,10 @@ use portcullis_snippets::request_text::RequestValues;
 use super::bounded_map::BoundedMap;
 
 const MAX_ENTRIES: usize = 4096;
-/// For the header fields of all entries, in bytes.
+/// The limit for the header fields of all entries, in bytes.
 const MAX_SIZE: usize = 32 << 20;
 
+/// The head of a response from the service of `auth-url`.
 pub struct AuthServiceResponse {
     pub status: StatusCode,
     pub headers: Fields,
@@ -29,6 +30,7 @@ pub struct AuthServiceResponse {
 /// A digest, so that credentials do not stay in memory and each key has the same size.
 type Digest = [u8; 32];
 
+/// Identifies the requests that may share a response.
 pub struct CacheKey {
     digest: Digest,
     /// Its address is part of the digest, and is not reused while this exists. A changed route is a new one.
@@ -55,15 +57,12 @@ impl CacheKey {
         if is_anonymous || rules.key.fill_bytes(request).is_empty() {
             return None;
         }
+
         let address = Arc::as_ptr(route).addr().to_ne_bytes();
         let url = url.to_string();
         let scope = [&address[..], request.host.as_bytes(), url.as_bytes()];
-        let digest = digest_of(
-            scope
-                .into_iter()
-                .chain(client)
-                .chain(values.iter().map(|(value, _)| &value[..])),
-        )?;
+        let values = values.iter().map(|(value, _)| &value[..]);
+        let digest = digest_of(scope.into_iter().chain(client).chain(values))?;
         Some(Self {
             digest,
             route: Arc::downgrade(route),
@@ -81,6 +80,7 @@ fn digest_of<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Option<Digest> {
     context.finish().as_ref().try_into().ok()
 }
 
+/// The responses that a worker keeps for `auth-cache-key`.
 #[derive(Default)]
 pub struct AuthServiceCache {
     entries: RefCell<BoundedMap<Digest, Entry, MAX_SIZE>>,
@@ -88,7 +88,7 @@ pub struct AuthServiceCache {
 
 struct Entry {
     response: Rc<AuthServiceResponse>,
-    /// Of the request fields that `Vary` names.
+    /// The digest of the request fields that `Vary` names.
     variant: Option<Digest>,
     since: Tick,
     lifetime: Duration,
@@ -126,6 +126,7 @@ impl AuthServiceCache {
         if lifetime.is_zero() {
             return;
         }
+
         // A clone would keep the text of removed lines, which the size does not count.
         let headers: Fields = response.headers.iter().collect();
         let size: usize = headers
@@ -144,10 +145,12 @@ impl AuthServiceCache {
             lifetime,
             _route: key.route,
         };
+
+        // A minimum size makes the limit on bytes one on entries too.
         let size = size.max(MAX_SIZE / MAX_ENTRIES);
         self.entries
             .borrow_mut()
-            .insert(key.digest, entry, size, |it| !it.is_fresh(now));
+            .insert(key.digest, entry, size, |entry| !entry.is_fresh(now));
     }
 }
 
@@ -165,53 +168,56 @@ fn elements(headers: &Fields, name: HeaderName) -> impl Iterator<Item = String> 
     lines.map(|element| String::from_utf8_lossy(element.trim_ascii()).to_ascii_lowercase())
 }
 
-/// `None` if the response does not vary.
+/// The digest of the request fields that `Vary` names, or `None` if the response does not vary.
 fn variant(response: &Fields, request: &Fields) -> Option<Digest> {
+    if !response.contains(VARY) {
+        return None;
+    }
+
     let lines = |name: String| {
         let lines = HeaderName::try_from(name)
             .into_iter()
             .flat_map(|name| request.get_all(name));
         lines.map(Value::as_bytes).chain([&b"\n"[..]])
     };
-    response
-        .contains(VARY)
-        .then(|| digest_of(elements(response, VARY).flat_map(lines)))?
+    digest_of(elements(response, VARY).flat_map(lines))
 }
 
 /// How long a shared cache may use a response (RFC 9111, sections 3 and 4.2.1). `None` if it does not say.
 fn stated_lifetime(headers: &Fields) -> Option<Duration> {
-    let seconds = |text: &str| Duration::from_secs(text.trim_matches('"').parse().unwrap_or(0));
-    let of_directive =
-        |directive: String| match directive.split_once('=').unwrap_or((&directive, "")) {
-            ("no-store" | "no-cache" | "private", _) => Some(Duration::ZERO),
-            ("max-age" | "s-maxage", value) => Some(seconds(value)),
-            _ => None,
-        };
-    let expires = || {
-        let date = headers
-            .get(EXPIRES)?
-            .to_str()
-            .ok()
-            .and_then(|date| httpdate::parse_http_date(date).ok());
-        Some(
-            date.and_then(|date| date.duration_since(SystemTime::now()).ok())
-                .unwrap_or_default(),
-        )
-    };
+    let by_accel = headers
+        .get(HeaderName::from_static("x-accel-expires"))
+        .map(|value| parse_seconds(value.to_str().unwrap_or_default()));
+    let by_http = elements(headers, CACHE_CONTROL)
+        .filter_map(|directive| directive_lifetime(&directive))
+        .min()
+        .or_else(|| time_until_expires(headers));
+
     // A cookie is meant for one client.
-    let is_personal =
-        headers.contains(SET_COOKIE) || elements(headers, VARY).any(|name| name == "*");
-    let limits = [
-        is_personal.then_some(Duration::ZERO),
-        headers
-            .get(HeaderName::from_static("x-accel-expires"))
-            .map(|value| seconds(value.to_str().unwrap_or_default())),
-        elements(headers, CACHE_CONTROL)
-            .filter_map(of_directive)
-            .min()
-            .or_else(expires),
-    ];
-    limits.into_iter().flatten().min()
+    if headers.contains(SET_COOKIE) || elements(headers, VARY).any(|name| name == "*") {
+        return Some(Duration::ZERO);
+    }
+    [by_accel, by_http].into_iter().flatten().min()
+}
+
+fn directive_lifetime(directive: &str) -> Option<Duration> {
+    match directive.split_once('=').unwrap_or((directive, "")) {
+        ("no-store" | "no-cache" | "private", _) => Some(Duration::ZERO),
+        ("max-age" | "s-maxage", value) => Some(parse_seconds(value)),
+        _ => None,
+    }
+}
+
+/// An invalid date counts as one in the past (RFC 9111, section 5.3).
+fn time_until_expires(headers: &Fields) -> Option<Duration> {
+    let text = headers.get(EXPIRES)?.to_str().ok();
+    let date = text.and_then(|text| httpdate::parse_http_date(text).ok());
+    let left = date.and_then(|date| date.duration_since(SystemTime::now()).ok());
+    Some(left.unwrap_or_default())
+}
+
+fn parse_seconds(text: &str) -> Duration {
+    Duration::from_secs(text.trim_matches('"').parse().unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use portcullis_settings::Settings;
 
 use crate::exchange::matcher::Matcher;
 
+/// The compiled patterns of both blocklists.
 pub struct BlockedFields {
     user_agents: Option<Matcher>,
     referers: Option<Matcher>,

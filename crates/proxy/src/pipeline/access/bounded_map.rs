@@ -1,4 +1,5 @@
-//! The map behind the caches of a worker. When it is full, a part of it goes, so that clients do not all miss at once.
+//! The map behind the caches of a worker. When it is full, only a part is evicted, so that clients
+//! do not all miss at once.
 
 use std::borrow::Borrow;
 use std::hash::Hash;
@@ -36,6 +37,7 @@ impl<K: Hash + Eq, V, const CAPACITY: usize> BoundedMap<K, V, CAPACITY> {
     /// To make room, removes the entries that are `outdated`, and some others.
     pub fn insert(&mut self, key: K, value: V, size: usize, outdated: impl Fn(&V) -> bool) {
         self.size -= self.entries.remove(&key).map_or(0, |(_, size)| size);
+
         while self.size + size > CAPACITY && !self.entries.is_empty() {
             // A random start, or the first entries in the order of the map would never stay.
             let mut position = fastrand::usize(..EVICTED_ONE_IN);
@@ -45,6 +47,7 @@ impl<K: Hash + Eq, V, const CAPACITY: usize> BoundedMap<K, V, CAPACITY> {
             });
             self.size = self.entries.values().map(|(_, size)| size).sum();
         }
+
         self.size += size;
         self.entries.insert(key, (value, size));
     }

@@ -38,15 +38,16 @@ impl CertificateFields {
             verify: HeaderValue::from_static(verify),
             subject: client.subject().cloned(),
             issuer: client.issuer().cloned(),
-            certificate: client.escaped().filter(|_| check.pass_certificate).cloned(),
+            certificate: match client.escaped() {
+                Some(escaped) if check.pass_certificate => Some(escaped.clone()),
+                _ => None,
+            },
         }
     }
 
     pub fn verified_subject(&self) -> Option<&[u8]> {
-        self.subject
-            .as_ref()
-            .filter(|_| self.verify == "SUCCESS")
-            .map(HeaderValue::as_bytes)
+        let subject = self.subject.as_ref()?;
+        (self.verify == "SUCCESS").then_some(subject.as_bytes())
     }
 
     pub fn to_map(&self) -> Fields {
@@ -73,17 +74,21 @@ impl CertificateFields {
 /// Checks a request over TLS, or a subrequest.
 #[inline]
 pub fn check(view: &RouteView<'_>) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
-    let auth = view.rules.and_then(|host| host.client_auth.as_deref());
-    auth.filter(|_| !is_unencrypted(view))
-        .map(|auth| verified(auth, view).map(Box::new))
-        .transpose()
+    match view.rules.and_then(|host| host.client_auth.as_deref()) {
+        Some(auth) if !is_unencrypted(view) => Ok(Some(Box::new(check_over_tls(auth, view)?))),
+        _ => Ok(None),
+    }
 }
 
 fn is_unencrypted(view: &RouteView<'_>) -> bool {
     view.connection().tls.is_none() && view.request.sender().is_peer()
 }
 
-fn verified(auth: &ClientAuth, view: &RouteView<'_>) -> Result<CertificateFields, Box<Refusal>> {
+/// Checks the chain and the subject of the connection's certificate by the host's current rules.
+fn check_over_tls(
+    auth: &ClientAuth,
+    view: &RouteView<'_>,
+) -> Result<CertificateFields, Box<Refusal>> {
     let Some(check) = auth.check() else {
         return Err(cannot_be_checked());
     };
@@ -92,13 +97,17 @@ fn verified(auth: &ClientAuth, view: &RouteView<'_>) -> Result<CertificateFields
         // On this port, client certificates are verified for the mesh only.
         return Err(Refusal::misdirected());
     }
-    view.connection()
-        .client_certificate()
-        .inspect(|client| client.verdict.set("NONE"));
-    let presented = view
-        .connection()
-        .client_certificate()
-        .filter(|_| check.verify != VerifyClient::Off);
+
+    // The verdict is stored with the connection, and may be that of an earlier request.
+    let client = view.connection().client_certificate();
+    if let Some(client) = client {
+        client.verdict.set("NONE");
+    }
+    let presented = match check.verify {
+        VerifyClient::Off => None,
+        _ => client,
+    };
+
     let (verified, refused) = match presented {
         Some(client) => verify(client, check),
         None => (
@@ -118,6 +127,7 @@ fn verified(auth: &ClientAuth, view: &RouteView<'_>) -> Result<CertificateFields
             .and_then(|page| to_error_page(view.request, page, reason));
         return Err(page.unwrap_or_else(|| Refusal::new(reason, message)));
     }
+
     let is_allowed = check
         .subject
         .as_ref()
@@ -143,9 +153,10 @@ pub fn check_unencrypted(
     host: &Host,
     route: &Route,
 ) -> Result<Option<Box<CertificateFields>>, Box<Refusal>> {
-    let auth = host.client_auth.as_ref().filter(|_| is_unencrypted(view));
-    auth.map(|auth| unverified(auth, route).map(Box::new))
-        .transpose()
+    match &host.client_auth {
+        Some(auth) if is_unencrypted(view) => Ok(Some(Box::new(check_without_tls(auth, route)?))),
+        _ => Ok(None),
+    }
 }
 
 /// Whether the request came over plain HTTP, and can therefore only get a redirect or a refusal.
@@ -157,7 +168,7 @@ pub fn requires_tls_instead(view: &RouteView<'_>, host: &Host, route: &Route) ->
         && route.policy.redirect != HttpsRedirect::Exempt
 }
 
-fn unverified(auth: &ClientAuth, route: &Route) -> Result<CertificateFields, Box<Refusal>> {
+fn check_without_tls(auth: &ClientAuth, route: &Route) -> Result<CertificateFields, Box<Refusal>> {
     let harmless = route.policy.redirect == HttpsRedirect::Exempt
         || matches!(route.action, RouteAction::Redirect(_));
     match auth {
@@ -180,14 +191,17 @@ const MISSING: Fault = (
     "client certificate required",
 );
 const BAD: Fault = (Reason::ClientCertificateBad, "invalid client certificate");
-/// Named, because renewals at public CAs remove the usage without any change in the configuration.
+/// This fault has its own message, because renewals at public CAs remove the usage without any
+/// change in the configuration.
 const WRONG_USAGE: Fault = (
     Reason::ClientCertificateBad,
     "invalid client certificate: the extended key usage of the certificate or of its issuer lacks clientAuth",
 );
 
+/// The reason for the log, and the message for the client.
 type Fault = (Reason, &'static str);
 
+/// Verifies the chain. Returns the fields for the backend, and the fault if the host refuses it.
 fn verify(client: &ClientCertificate, check: &ClientCheck) -> (CertificateFields, Option<Fault>) {
     let fault = match client.trust(&check.authorities, clock::seconds()) {
         ChainTrust::Good { intermediates } if intermediates <= check.depth => {
@@ -199,16 +213,16 @@ fn verify(client: &ClientCertificate, check: &ClientCheck) -> (CertificateFields
         }
         ChainTrust::Bad(fault) => fault,
     };
-    let passes = check.verify == VerifyClient::Unenforced
-        || check.verify == VerifyClient::OptionalNoCa && fault.is_unknown_authority();
-    let refusal = if fault == ChainError::Purpose {
-        WRONG_USAGE
-    } else {
-        BAD
+
+    let refusal = match check.verify {
+        VerifyClient::Unenforced => None,
+        VerifyClient::OptionalNoCa if fault.is_unknown_authority() => None,
+        _ if fault == ChainError::Purpose => Some(WRONG_USAGE),
+        _ => Some(BAD),
     };
     (
         CertificateFields::new(fault.failed(), client, check),
-        (!passes).then_some(refusal),
+        refusal,
     )
 }
 

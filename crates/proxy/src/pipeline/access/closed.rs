@@ -40,10 +40,10 @@ pub fn check_settings(settings: &RequestSettings, route: &Route) -> Result<(), B
 
 #[inline]
 pub fn check_route(route: &Route) -> Result<(), Box<Refusal>> {
-    route
-        .action
-        .closure()
-        .map_or(Ok(()), |closure| Err(refusal(closure)))
+    match route.action.closure() {
+        Some(closure) => Err(refusal(closure)),
+        None => Ok(()),
+    }
 }
 
 #[cold]

@@ -19,7 +19,7 @@ use portcullis_snapshot::routing::paths::canonical_path;
 use crate::exchange::password_cache::PasswordCache;
 use crate::pipeline::receive::request::ClientRequest;
 
-/// In seconds.
+/// The seconds for which a nonce is accepted.
 const NONCE_LIFETIME: u64 = 300;
 
 /// The error is the value of `WWW-Authenticate`.
@@ -33,18 +33,20 @@ pub fn check(
         key: &visitor.connection.pipeline.passwords.known,
         client: visitor.address.client,
     };
+
     let credentials = DigestCredentials::of(request.headers()).filter(|credentials| {
         credentials.is_correct(&auth.users, realm, request.method().as_str())
             && is_same_target(credentials.get("uri"), request)
     });
     let now = clock::seconds();
-    if credentials
-        .as_ref()
-        .is_some_and(|credentials| nonces.is_valid(credentials.get("nonce"), now))
+    if let Some(credentials) = &credentials
+        && nonces.is_valid(credentials.get("nonce"), now)
     {
         return Ok(());
     }
+
     let nonce = nonces.issue(now).unwrap_or_default();
+    // If only the nonce is wrong, the client need not ask for the password again.
     let stale = if credentials.is_some() {
         ", stale=true"
     } else {
@@ -100,15 +102,18 @@ pub struct DigestCredentials<'a>(Vec<(&'a str, String)>);
 impl<'a> DigestCredentials<'a> {
     fn of(headers: &'a Fields) -> Option<Self> {
         let mut fields = headers.get_all(AUTHORIZATION);
-        let field = fields.next().filter(|_| fields.next().is_none())?;
+        let (Some(field), None) = (fields.next(), fields.next()) else {
+            return None;
+        };
         Self::parse(str::from_utf8(field.as_bytes()).ok()?)
     }
 
-    /// RFC 9110, section 11.4.
+    /// Parses the value of `Authorization` (RFC 9110, section 11.4).
     pub fn parse(field: &'a str) -> Option<Self> {
         let (_, mut rest) = field
             .split_once(' ')
             .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("digest"))?;
+
         let mut parameters = Vec::new();
         while let Some((name, after)) = rest.split_once('=') {
             let (value, after) = take_value(after.trim_start())?;
@@ -123,20 +128,21 @@ impl<'a> DigestCredentials<'a> {
         let mut found = self
             .0
             .iter()
-            .filter(|(it, _)| it.eq_ignore_ascii_case(name));
-        found
-            .next()
-            .filter(|_| found.next().is_none())
-            .map_or("", |(_, value)| value)
+            .filter(|(key, _)| key.eq_ignore_ascii_case(name));
+        match (found.next(), found.next()) {
+            (Some((_, value)), None) => value,
+            _ => "",
+        }
     }
 
-    /// RFC 7616, section 3.4.1. Takes the same time for unknown users.
+    /// Verifies `response` (RFC 7616, section 3.4.1). This takes the same time for unknown users.
     fn is_correct(&self, users: &Users, realm: &str, method: &str) -> bool {
         let md5 = |parts: &[&str]| HEXLOWER.encode(&Md5::digest(parts.join(":")));
         let secret = users
             .digest_secret(realm, self.get("username").as_bytes())
             .map(|secret| &*secret.0);
         let [nonce, count, client_nonce] = ["nonce", "nc", "cnonce"].map(|name| self.get(name));
+
         let request = md5(&[method, self.get("uri")]);
         let expected = md5(&[
             secret.unwrap_or(&request),
@@ -157,6 +163,7 @@ fn take_value(text: &str) -> Option<(String, &str)> {
         let (token, rest) = text.split_once(',').unwrap_or((text, ""));
         return Some((token.trim_end().to_owned(), rest));
     };
+
     let mut value = String::new();
     let mut letters = quoted.chars();
     loop {

@@ -24,10 +24,10 @@ use super::outcome::{Challenge, Identity, RuleOutcome};
 use super::token;
 use crate::client::body::RequestBody;
 use crate::pipeline::context::RequestContext;
-use crate::pipeline::fields::{OutgoingFields, RULE_COST, afford, filled};
+use crate::pipeline::fields::{OutgoingFields, RULE_COST, charge_rules, filled};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
-use crate::pipeline::respond::plan::AuthServiceCookies;
+use crate::pipeline::respond::plan::{AuthServiceCookies, ResponsePlan};
 use crate::pipeline::route::Matched;
 use crate::pipeline::scripted::{self, Scripted};
 use crate::pipeline::subrequest::{self, Outgoing, Receiver, SubrequestError};
@@ -47,9 +47,10 @@ const CONDITIONS: [HeaderName; 6] = [
     RANGE,
 ];
 
+/// The identity fields that earlier rules have verified.
 type Known = [(HeaderName, HeaderValue)];
 
-/// `known` is what earlier rules have verified about the client.
+/// Gets the decision of the service, and keeps its cookies and the variables that it determines.
 pub async fn check(
     request: &ClientRequest<'_>,
     matched: &Matched,
@@ -57,8 +58,8 @@ pub async fn check(
     known: &Known,
     context: &mut RequestContext<'_>,
 ) -> RuleOutcome {
-    let of_snippet = run_snippet(request, &matched.route, auth, &mut context.scripted);
-    let response = match of_snippet {
+    let snippet_status = run_snippet(request, &matched.route, auth, &mut context.scripted);
+    let response = match snippet_status {
         Some(status) => Refusal::check_work().map(|()| {
             Rc::new(AuthServiceResponse {
                 status,
@@ -70,37 +71,23 @@ pub async fn check(
     if let Some(id) = request.subrequest_id() {
         context.record.set_request_id(id);
     }
-    let AuthServiceResponse { status, headers } = &*match response {
+    let response = match response {
         Ok(response) => response,
         Err(refusal) => return RuleOutcome::Unavailable(refusal),
     };
-    let lines = |name: &HeaderName| {
-        headers
-            .get_all(name)
-            .filter(|it| !it.is_empty())
-            .map(Value::owned)
-            .collect()
-    };
+    let AuthServiceResponse { status, headers } = &*response;
+
     if headers.contains(SET_COOKIE) {
-        let of_gateway = context
-            .plan
-            .auth_service_cookies
-            .take()
-            .map(|it| it.lines)
-            .unwrap_or_default();
-        let cookies = AuthServiceCookies {
-            lines: [of_gateway, lines(&SET_COOKIE)].concat(),
-            for_all_statuses: auth.always_set_cookie,
-        };
-        context.plan.auth_service_cookies = Some(Box::new(cookies));
+        keep_cookies(headers, auth, &mut context.plan);
     }
+
     // nginx reads the variables in the subrequest, whose response is that of the service.
-    let service = of_snippet.is_none().then_some(Upstream {
+    let service = snippet_status.is_none().then_some(Upstream {
         status: *status,
         address: None,
         duration: None,
     });
-    let response = ResponseValues {
+    let response_values = ResponseValues {
         status: Some(*status),
         sent: Some(headers),
         upstreams: service.as_slice(),
@@ -111,25 +98,51 @@ pub async fn check(
         request,
         &matched.route,
         auth,
-        &response,
+        &response_values,
         &mut context.scripted,
     );
+
     let values = scripted::values(context.scripted.as_deref(), request, Some(&matched.route));
+    outcome_of(&response, auth, &values)
+}
+
+/// Plans the service's `Set-Cookie` lines for the response, after those of the Gateway's service.
+fn keep_cookies(headers: &Fields, auth: &ExternalAuth, plan: &mut ResponsePlan) {
+    let earlier = plan.auth_service_cookies.take();
+    let mut all = earlier.map(|cookies| cookies.lines).unwrap_or_default();
+    all.extend(lines(headers, &SET_COOKIE));
+    plan.auth_service_cookies = Some(Box::new(AuthServiceCookies {
+        lines: all,
+        for_all_statuses: auth.always_set_cookie,
+    }));
+}
+
+/// The values of a field that are not empty.
+#[inline]
+fn lines(headers: &Fields, name: &HeaderName) -> impl Iterator<Item = HeaderValue> {
+    headers
+        .get_all(name)
+        .filter(|line| !line.is_empty())
+        .map(Value::owned)
+}
+
+/// As with nginx's `auth_request`, only 2xx, 401 and 403 are decisions.
+#[inline]
+fn outcome_of(
+    AuthServiceResponse { status, headers }: &AuthServiceResponse,
+    auth: &ExternalAuth,
+    values: &RequestValues<'_>,
+) -> RuleOutcome {
     match *status {
         status if status.is_success() => {
-            let named = |name: &HeaderName| {
-                lines(name)
-                    .into_iter()
-                    .map(|line| (name.clone(), line))
-                    .collect::<Vec<_>>()
-            };
-            RuleOutcome::Allow(Identity(
-                auth.response_fields.iter().flat_map(named).collect(),
-            ))
+            let names = auth.response_fields.iter();
+            let fields =
+                names.flat_map(|name| lines(headers, name).map(|line| (name.clone(), line)));
+            RuleOutcome::Allow(Identity(fields.collect()))
         }
         StatusCode::UNAUTHORIZED => RuleOutcome::Challenge(Challenge {
-            lines: lines(&WWW_AUTHENTICATE),
-            sign_in: auth.sign_in.as_ref().and_then(|page| filled(page, &values)),
+            lines: lines(headers, &WWW_AUTHENTICATE).collect(),
+            sign_in: auth.sign_in.as_ref().and_then(|page| filled(page, values)),
             ..Challenge::default()
         }),
         StatusCode::FORBIDDEN => RuleOutcome::Deny(Refusal::new(
@@ -147,42 +160,41 @@ fn run_snippet(
     auth: &ExternalAuth,
     scripted: &mut Option<Box<Scripted>>,
 ) -> Option<StatusCode> {
-    let statements = auth
-        .snippet
-        .as_ref()
-        .map(|snippet| &snippet.statements)
-        .filter(|it| !it.is_empty())?;
+    let statements = &auth.snippet.as_ref()?.statements;
+    if statements.is_empty() {
+        return None;
+    }
     let Scripted {
         assigned,
         handed_over,
         ..
     } = &mut **scripted.get_or_insert_default();
+
     // In nginx, `$uri` and `$args` are those of the subrequest. A condition that is never true there must allow nothing.
     let target = assigned.target.replace("/_external-auth".into());
     let values = scripted::values(None, request, Some(route));
-    let fields = &mut Vec::new();
-    let course = &mut Course::default();
     let values = RequestValues {
         target: handed_over.as_deref().unwrap_or(values.target),
         ..values
     };
-    let outcome = Run {
+    let mut run = Run {
         request: values,
         path: request.path(),
         assigned,
-        fields,
-        course,
-    }
-    .run(statements);
+        fields: &mut Vec::new(),
+        course: &mut Course::default(),
+    };
+    let outcome = run.run(statements);
     assigned.target = target;
-    if let ScriptOutcome::Reply { status, .. } = outcome {
-        Some(status)
-    } else {
-        None
+
+    match outcome {
+        ScriptOutcome::Reply { status, .. } => Some(status),
+        ScriptOutcome::Continue { .. } => None,
     }
 }
 
-/// From the cache, or else from the service. If that does not respond, the status is 502 or 504.
+/// Gets the response from the cache, or else from the service. If that does not respond, the
+/// status is 502 or 504.
 async fn response_for(
     request: &ClientRequest<'_>,
     matched: &Matched,
@@ -195,26 +207,23 @@ async fn response_for(
     let deadlines = &connection.pipeline.worker.deadlines;
     let values = scripted::values(scripted, request, Some(&matched.route));
     let url = url_for(request, auth, scripted, &values)?;
+
+    // A derived route exists for one request only, so the key has the one in the snapshot.
     let route = scripted
         .and_then(|scripted| scripted.base.as_ref())
         .unwrap_or(&matched.route);
-    let key = auth.cache.as_ref().and_then(|cache| {
-        let ([name, token], users) = (client_of(request, route), users_of(request, known));
-        CacheKey::new(
-            cache,
-            route,
-            &url,
-            [name, &[token, &users].join(&b'\n')],
-            &values,
-        )
+    let key = auth.cache.as_ref().and_then(|rules| {
+        let [key_name, token] = client_of(request, route);
+        let user = [token, &users_of(request, known)].join(&b'\n');
+        CacheKey::new(rules, route, &url, [key_name, &user], &values)
     });
     Refusal::check_work()?;
-    if let Some(cached) = key
-        .as_ref()
-        .and_then(|key| cache.get(key, request.headers(), deadlines.now()))
+    if let Some(key) = &key
+        && let Some(cached) = cache.get(key, request.headers(), deadlines.now())
     {
         return Ok(cached);
     }
+
     if is_returned(request) && is_same_resource(&url, &request.url()) {
         return Err(misconfigured(Fault::Loop));
     }
@@ -235,18 +244,19 @@ async fn response_for(
             }));
         }
     };
+
     Refusal::check_work()?;
     let response = Rc::new(AuthServiceResponse {
         status: head.status,
         headers: head.headers,
     });
-    if let Some((key, rules)) = key.zip(auth.cache.as_ref()) {
+    if let (Some(key), Some(rules)) = (key, &auth.cache) {
         cache.put(key, rules, &response, request.headers(), deadlines.now());
     }
     Ok(response)
 }
 
-/// Through a load balancer, a subrequest comes back as the request of a visitor.
+/// Whether this is a subrequest that has come back through a load balancer, as if from a client.
 fn is_returned(request: &ClientRequest<'_>) -> bool {
     request
         .headers()
@@ -256,7 +266,7 @@ fn is_returned(request: &ClientRequest<'_>) -> bool {
 
 /// Whether `request` is a subrequest, for which a 2xx status could allow another request.
 pub fn may_seek_approval(request: &ClientRequest<'_>) -> bool {
-    !request.sender().takes_substitutes() || is_returned(request)
+    !request.sender().accepts_local_response() || is_returned(request)
 }
 
 /// The name of the API key, and the token. The service may decide by them, although `auth-cache-key` names only
@@ -275,7 +285,8 @@ fn client_of<'a>(request: &'a ClientRequest<'_>, route: &'a Route) -> [&'a [u8];
     [name.map(Value::as_bytes), token].map(Option::unwrap_or_default)
 }
 
-/// Likewise for the user of a login, whose cookie is withheld. That of a Gateway is in the request already.
+/// The user of a login, for the same reason as [`client_of`]: its cookie is withheld. The user of
+/// a Gateway's login is in the request already.
 fn users_of(request: &ClientRequest<'_>, known: &Known) -> Vec<u8> {
     let of_gateway = USER_FIELDS
         .iter()
@@ -308,17 +319,12 @@ pub fn check_receiver(
     scripted: Option<&Scripted>,
 ) -> Result<(), Box<Refusal>> {
     let values = scripted::values(scripted, request, Some(&matched.route));
-    subrequest_for(
-        request,
-        matched,
-        auth,
-        &[],
-        &url_for(request, auth, scripted, &values)?,
-        &values,
-    )
-    .map(drop)
+    let url = url_for(request, auth, scripted, &values)?;
+    subrequest_for(request, matched, auth, &[], &url, &values)?;
+    Ok(())
 }
 
+/// Fills in the variables of `auth-url`.
 fn url_for(
     request: &ClientRequest<'_>,
     auth: &ExternalAuth,
@@ -330,8 +336,11 @@ fn url_for(
         let (path, query) = target
             .split_once('?')
             .map_or((target, None), |(path, query)| (path, Some(query)));
-        (url.path, url.canonical, url.query) = (path, path, query);
+        url.path = path;
+        url.canonical = path;
+        url.query = query;
     }
+
     auth.url
         .fill_with(&url, Some(values))
         .and_then(|url| url.parse().ok())
@@ -354,6 +363,7 @@ fn subrequest_for(
         fields,
         body: RequestBody::Empty,
     };
+
     let receiver = Receiver::find(
         request,
         &matched.route,
@@ -381,26 +391,23 @@ fn fields_for(
     }
     fields.headers.remove(CONTENT_LENGTH);
     if auth.cache.is_some() {
-        CONDITIONS
-            .iter()
-            .for_each(|name| fields.headers.remove(name));
+        for name in &CONDITIONS {
+            fields.headers.remove(name);
+        }
     }
+
     let text = |text: &str| HeaderValue::from_str(text).ok();
     let scheme = if values.https { "https" } else { "http" };
     let return_to = auth
         .request_redirect
         .as_ref()
         .and_then(|to| filled(to, values));
+    let host = subrequest::host_field(url, &request.visitor().settings.settings);
+    let original_url = format!("{scheme}://{}{}", values.http_host, values.target);
     let mut writer = fields.writer();
     for (name, value) in [
-        (
-            "host",
-            subrequest::host_field(url, &request.visitor().settings.settings),
-        ),
-        (
-            "x-original-url",
-            text(&format!("{scheme}://{}{}", values.http_host, values.target)),
-        ),
+        ("host", host),
+        ("x-original-url", text(&original_url)),
         ("x-original-uri", text(values.target)),
         ("x-original-method", text(values.method.as_str())),
         (
@@ -414,25 +421,25 @@ fn fields_for(
     ] {
         writer.set(&HeaderName::from_static(name), value);
     }
-    // The service could take them for the claims of a verified token. Those that can have credentials are still there.
-    let of_token = matched
-        .route
-        .policy
-        .authentication
-        .token()
-        .into_iter()
-        .flat_map(|it| &it.fields);
-    of_token.for_each(|(name, _)| writer.set(name, None));
+
+    // The service could take the client's values for the claims of a verified token. `route` has not
+    // removed those fields that can also carry credentials.
+    if let Some(token) = matched.route.policy.authentication.token() {
+        for (name, _) in &token.fields {
+            writer.set(name, None);
+        }
+    }
     writer.set_all(known);
-    if afford(auth.request_fields.len(), writer.headers.len()) {
-        auth.request_fields
-            .iter()
-            .for_each(|(name, value)| writer.set(name, filled(value, values)));
+
+    if charge_rules(auth.request_fields.len(), writer.headers.len()) {
+        for (name, value) in &auth.request_fields {
+            writer.set(name, filled(value, values));
+        }
     }
     fields
 }
 
-/// `auth_request_set`.
+/// Runs each `auth_request_set`, which assigns a variable from the response of the service.
 fn assign_variables(
     request: &ClientRequest<'_>,
     route: &Arc<Route>,
@@ -442,40 +449,42 @@ fn assign_variables(
 ) {
     // In `auth-snippet`, nginx only declares the variables.
     let is_nginx = request.visitor().settings.settings.is_nginx();
-    let of_login = auth
-        .snippet
-        .as_ref()
-        .filter(|_| !is_nginx)
-        .map(|snippet| &snippet.headers);
-    let rules = of_login.into_iter().chain(scripted::header_rules(
-        scripted.as_deref(),
-        route.policy.headers.as_deref(),
-    ));
+    let auth_rules = match &auth.snippet {
+        Some(snippet) if !is_nginx => Some(&snippet.headers),
+        _ => None,
+    };
+    let route_rules = scripted::header_rules(scripted.as_deref(), route.policy.headers.as_deref());
+    let rules = auth_rules.into_iter().chain(route_rules);
+
+    // The assignments are copied, because the rules are borrowed from the state that they change.
     let variables = rules.flat_map(|rules| {
         let is_of_owner = scripted
             .as_ref()
-            .is_some_and(|it| it.owner_of(rules).is_some());
+            .is_some_and(|scripted| scripted.owner_of(rules).is_some());
         rules
             .login_variables
             .iter()
             .map(move |variable| (variable.clone(), is_of_owner))
     });
-    for ((name, text), is_of_owner) in variables
-        .take_while(|_| work::spend(RULE_COST))
-        .collect::<Vec<_>>()
-    {
+    let variables: Vec<_> = variables.take_while(|_| work::spend(RULE_COST)).collect();
+
+    for ((name, text), is_of_owner) in variables {
         let scripted = scripted.get_or_insert_default();
-        let of_owner = scripted
-            .of_owner
-            .as_ref()
-            .filter(|_| is_of_owner)
-            .map(|(variables, _)| variables);
+        let of_owner = match &scripted.of_owner {
+            Some((variables, _)) if is_of_owner => Some(variables),
+            _ => None,
+        };
         let values = scripted::values(Some(scripted), request, Some(route)).for_host(of_owner);
         let value = text.fill_bytes(&RequestValues {
             response: Some(response),
             ..values
         });
-        scripted.assign(&name, value, is_of_owner);
+
+        if is_of_owner {
+            scripted.assign_for_owner(&name, value);
+        } else {
+            scripted.assigned.set(&name, value);
+        }
     }
 }
 

@@ -16,18 +16,18 @@ use crate::pipeline::route::view::RouteView;
 
 /// Applies the rules that no credential lifts. Returns the guards unless the request has passed them.
 #[inline]
-pub fn screen(
+pub fn check_without_credentials(
     view: &RouteView<'_>,
     context: &mut RequestContext<'_>,
 ) -> Result<Option<Box<Matched>>, Box<Refusal>> {
     match view.listener.and_then(|listener| listener.guards.as_ref()) {
-        Some(guards) => screen_with(view, guards, context),
+        Some(guards) => check_guards(view, guards, context),
         None => Ok(None),
     }
 }
 
 #[inline(never)]
-fn screen_with(
+fn check_guards(
     view: &RouteView<'_>,
     guards: &Arc<Route>,
     context: &mut RequestContext<'_>,
@@ -35,10 +35,12 @@ fn screen_with(
     let passed = context
         .filtering
         .as_ref()
-        .and_then(|it| it.gateway.as_ref());
+        .and_then(|filtering| filtering.gateway.as_ref());
     if passed.is_some_and(|passed| passed.owner == guards.owner) {
         return Ok(None);
     }
+
+    // Credentials stay out of the log, even if the request ends before they are checked.
     let rules = &guards.policy.authentication;
     let token = rules
         .token()
@@ -46,7 +48,8 @@ fn screen_with(
     let credentials = [token, rules.api_key().map(|auth| auth.field.clone())];
     context
         .record
-        .withhold_fields(|name| credentials.iter().flatten().any(|it| it == name));
+        .withhold_fields(|name| credentials.iter().flatten().any(|field| field == name));
+
     if addresses::requirement(view.request, guards, None) == Requirement::Denied {
         return Err(Refusal::address_denied());
     }
@@ -58,7 +61,8 @@ fn screen_with(
     })))
 }
 
-/// What the guards find out becomes part of the request, so that routes can match on it.
+/// Authenticates the client. Its identity replaces the client's own fields of those names, so that
+/// routes can match on it.
 pub async fn admit(
     guards: &Matched,
     request: &mut ClientRequest<'_>,
@@ -69,16 +73,22 @@ pub async fn admit(
     if rules.oidc().is_some() {
         request.remove_fields(USER_FIELDS.to_vec());
     }
+
     let fields = super::decide(request, guards, context).await?.fields();
     request.remove_fields(policy.identity_fields().cloned().collect());
+
     let filtering = context.filtering.get_or_insert_default();
-    let of_key = rules.api_key().map(|auth| &auth.name_field);
-    filtering
-        .vouched
-        .extend(fields.iter().map(|(name, _)| name).chain(of_key).cloned());
+    let key_name_field = rules.api_key().map(|auth| &auth.name_field);
+    filtering.vouched.extend(
+        fields
+            .iter()
+            .map(|(name, _)| name)
+            .chain(key_name_field)
+            .cloned(),
+    );
     filtering.gateway = Some(guards.route.clone());
-    fields
-        .into_iter()
-        .for_each(|(name, value)| request.add_field(&name, value));
+    for (name, value) in fields {
+        request.add_field(&name, value);
+    }
     Ok(())
 }

@@ -17,10 +17,11 @@ use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::scripted::{self, Scripted};
 use crate::pipeline::shared::Pipeline;
 
-/// Grants between two turns of the other tasks.
+/// How many grants are checked before other tasks get a turn.
 const BATCH: usize = 128;
 
-/// `outer` is that of the Gateway. It is the result unless a key or a password was accepted.
+/// The grant for an accepted key or password. `outer` is the grant of the Gateway, which is the
+/// result if there is neither.
 pub fn new(
     request: &ClientRequest<'_>,
     route: &Arc<Route>,
@@ -31,6 +32,7 @@ pub fn new(
     if api_key.is_none() && user.is_none() {
         return outer;
     }
+
     let mut path = scripted::selecting_target(scripted, request);
     path.truncate(path.find('?').unwrap_or(path.len()));
     let site = request.visitor().connection.site;
@@ -46,11 +48,12 @@ pub fn new(
     }))
 }
 
+/// Checks the grants of open exchanges against the current snapshot, and ends the revoked ones.
 pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
     for batch in open.chunks(BATCH) {
         for exchange in batch {
             for grant in [&exchange.grant].into_iter().chain(&exchange.grant.outer) {
-                if !holds(&pipeline, grant).await {
+                if !is_still_valid(&pipeline, grant).await {
                     pipeline.worker.exchanges.revoke(exchange);
                     break;
                 }
@@ -60,12 +63,15 @@ pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
     }
 }
 
+/// Whether the credentials of `grant` still give access.
+///
 /// An exchange outlasts the removal of all guards, but not that of its route: nothing could revoke it afterwards.
-async fn holds(pipeline: &Pipeline, grant: &Grant) -> bool {
+async fn is_still_valid(pipeline: &Pipeline, grant: &Grant) -> bool {
     let current = pipeline
         .worker
         .with_snapshot(|snapshot| current_route(snapshot, grant));
     let Some(route) = current else { return false };
+
     if grant.route.kind == Kind::Gateway && route.kind != Kind::Gateway {
         // The Gateway has no guards any more.
         return true;
@@ -73,30 +79,34 @@ async fn holds(pipeline: &Pipeline, grant: &Grant) -> bool {
     if Arc::ptr_eq(&route, &grant.route) {
         return true;
     }
+
     let rules = &route.policy.authentication;
-    let of_key = grant
-        .api_key
-        .zip(rules.api_key())
-        .map(|(key, auth)| auth.keys.contains(key));
-    let of_user = match grant.user.as_ref().zip(rules.password()) {
-        Some((user, auth)) => Some(knows(pipeline, grant, user, auth).await),
-        None => None,
+    let is_key_valid = match (grant.api_key, rules.api_key()) {
+        (Some(key), Some(auth)) => Some(auth.keys.contains(key)),
+        _ => None,
     };
-    match (of_key, of_user) {
+    let is_user_valid = match (&grant.user, rules.password()) {
+        (Some(user), Some(auth)) => Some(is_password_valid(pipeline, grant, user, auth).await),
+        _ => None,
+    };
+
+    match (is_key_valid, is_user_valid) {
+        // The route no longer checks these credentials, so it must be open without any.
         (None, None) => !route.action.is_closed() && !route.guards().any(Guard::requires_identity),
-        _ => of_key != Some(false) && of_user != Some(false),
+        (Some(false), _) | (_, Some(false)) => false,
+        _ => true,
     }
 }
 
 /// The conditions of rules cannot be evaluated without the request, so one of the same object takes precedence.
 fn current_route(snapshot: &Snapshot, grant: &Grant) -> Option<Arc<Route>> {
-    let listener = || snapshot.listener(grant.site, grant.host.as_deref());
-    if let Some(guards) = (grant.route.kind == Kind::Gateway)
-        .then(|| listener()?.guards.clone())
-        .flatten()
+    if grant.route.kind == Kind::Gateway
+        && let Some(listener) = snapshot.listener(grant.site, grant.host.as_deref())
+        && let Some(guards) = &listener.guards
     {
-        return Some(guards);
+        return Some(guards.clone());
     }
+
     let hosts = snapshot.hosts_for(grant.site, grant.host.as_deref());
     let routes = hosts
         .flat_map(|host| host.routes.find_all(&grant.path))
@@ -106,7 +116,7 @@ fn current_route(snapshot: &Snapshot, grant: &Grant) -> Option<Arc<Route>> {
         .cloned()
 }
 
-async fn knows(
+async fn is_password_valid(
     pipeline: &Pipeline,
     grant: &Grant,
     user: &Credentials,
@@ -119,11 +129,13 @@ async fn knows(
         let secret = auth.users.digest_secret(realm, &user.name);
         return secret.is_some() && secret == before.users.digest_secret(realm, &user.name);
     }
-    // Helm's `htpasswd` gives the same password a new salt at each upgrade.
-    auth.users.find(&user.name) == before.users.find(&user.name) && before.digest_realm.is_none()
-        || pipeline
-            .passwords
-            .check(&auth.users, user, &grant.route.owner.namespace)
-            .await
-            == PasswordCheck::Valid
+
+    if auth.users.find(&user.name) == before.users.find(&user.name) && before.digest_realm.is_none()
+    {
+        return true;
+    }
+
+    // Another hash need not mean another password: Helm's `htpasswd` salts it at each upgrade.
+    let namespace = &grant.route.owner.namespace;
+    pipeline.passwords.check(&auth.users, user, namespace).await == PasswordCheck::Valid
 }

@@ -17,11 +17,11 @@ use crate::pipeline::receive::request::ClientRequest;
 pub struct Accepted {
     pub api_key: Option<KeyId>,
     pub user: Option<Credentials>,
-    /// Only if a limit can read them.
+    /// The claims of the token, which are only kept if a limit can read them.
     pub claims: Option<Rc<Claims>>,
 }
 
-/// What limits can count by.
+/// The verified identities of a client, which limits can count by.
 #[derive(Default)]
 pub struct Identities {
     claims: Option<Rc<Claims>>,
@@ -37,12 +37,11 @@ impl Identities {
         accepted: &Accepted,
         session: Option<Rc<OpenSession>>,
     ) -> Self {
-        let auth = policy
-            .authentication
-            .api_key()
-            .filter(|_| accepted.api_key.is_some());
-        let key_name =
-            auth.and_then(|auth| Some(request.headers().get(&auth.name_field)?.as_bytes().into()));
+        let key_name = match policy.authentication.api_key() {
+            Some(auth) if accepted.api_key.is_some() => request.headers().get(&auth.name_field),
+            _ => None,
+        };
+        let key_name = key_name.map(|name| name.as_bytes().into());
         let user = accepted.user.as_ref().map(|user| user.name.clone());
         Self {
             claims: accepted.claims.clone(),
@@ -58,11 +57,11 @@ impl Identities {
             Credential::Claim(name) => self
                 .claims
                 .as_ref()
-                .map(|it| it.values(name).join(",").into_bytes().into()),
+                .map(|claims| claims.values(name).join(",").into_bytes().into()),
             Credential::Login => self
                 .session
                 .as_ref()
-                .map(|it| Vec::from(it.subject()).into()),
+                .map(|session| Vec::from(session.subject()).into()),
             Credential::ApiKey => self.key_name.as_deref().map(Cow::from),
             Credential::User => self.user.as_deref().map(Cow::from),
         };

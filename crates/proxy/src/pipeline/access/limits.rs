@@ -44,13 +44,13 @@ pub fn admit(
     let Some(limits) = limits_of(request, route) else {
         return Ok(None);
     };
+
     let client = request.visitor().address.client;
-    let slot = context
-        .connection
-        .pipeline
-        .limiter
-        .open(limits, LimitedObject::of(route), client);
+    let limiter = &context.connection.pipeline.limiter;
+    let slot = limiter.open(limits, LimitedObject::of(route), client);
     let slot = slot.map_err(|exceeded| refusal(exceeded, context))?;
+
+    // A limit is skipped if its key has no value.
     let value_of = |key: &LimitKey| match key {
         LimitKey::Address => Some(Cow::default()),
         LimitKey::Text(key, _) => {
@@ -62,22 +62,20 @@ pub fn admit(
             // The text may be cut short, and the request is refused below.
             (!work::is_exhausted()).then(|| text.into())
         }
-        LimitKey::Certificate => Some(
-            certificate
+        LimitKey::Certificate => {
+            let subject = certificate
                 .as_ref()
-                .and_then(|it| it.verified_subject())
-                .unwrap_or_default()
-                .into(),
-        ),
+                .and_then(|fields| fields.verified_subject());
+            Some(subject.unwrap_or_default().into())
+        }
+        // `admit_credentials` counts these after authentication.
         LimitKey::Credential(credential) if verifies(&route.policy, credential) => None,
-        LimitKey::Credential(credential) => Some(
-            context
-                .filtering
-                .as_ref()
-                .map(|it| it.identities.value(credential))
-                .unwrap_or_default(),
-        ),
+        LimitKey::Credential(credential) => match &context.filtering {
+            Some(filtering) => Some(filtering.identities.value(credential)),
+            None => Some(Cow::default()),
+        },
     };
+
     charge(request, route, limits, value_of, context)?;
     Refusal::check_work()?;
     Ok(slot)
@@ -94,18 +92,17 @@ pub fn admit_credentials(
         return Ok(());
     };
     let value_of = |key: &LimitKey| match key {
-        LimitKey::Credential(it) if verifies(&route.policy, it) => Some(identities.value(it)),
+        LimitKey::Credential(credential) if verifies(&route.policy, credential) => {
+            Some(identities.value(credential))
+        }
         _ => None,
     };
     charge(request, route, limits, value_of, context)
 }
 
 fn limits_of<'a>(request: &ClientRequest<'_>, route: &'a Route) -> Option<&'a Limits> {
-    route
-        .policy
-        .limits
-        .as_deref()
-        .filter(|_| request.sender().is_peer())
+    let limits = route.policy.limits.as_deref()?;
+    request.sender().is_peer().then_some(limits)
 }
 
 fn charge<'v>(
@@ -132,6 +129,7 @@ fn refusal(exceeded: ExceededLimit, context: &RequestContext<'_>) -> Box<Refusal
     const RATE: &str = "rate limit exceeded";
     let status = exceeded.status(&context.settings.settings);
     let reason = exceeded.reason();
+
     match exceeded {
         ExceededLimit::Requests => Refusal::with_status(status, reason, RATE),
         ExceededLimit::Connections => Refusal::with_status(
@@ -159,15 +157,11 @@ pub fn check_body(
 ) -> Result<(), Box<Refusal>> {
     let stated = request.head().body().size_hint().exact();
     let stated = stated.or_else(|| {
-        request
-            .headers()
-            .get(CONTENT_LENGTH)?
-            .to_str()
-            .ok()?
-            .parse()
-            .ok()
+        let length = request.headers().get(CONTENT_LENGTH)?;
+        length.to_str().ok()?.parse().ok()
     });
     record.received = stated.unwrap_or_default();
+
     if policy.max_body.is_some_and(|limit| record.received > limit) {
         return Err(Refusal::new(
             Reason::BodyTooLarge,

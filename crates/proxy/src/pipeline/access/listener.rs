@@ -18,8 +18,9 @@ use crate::pipeline::refusal::Refusal;
 use crate::pipeline::route::view::RouteView;
 use crate::pipeline::scripted;
 
-pub struct DueFilters {
-    /// What the request has once they allow it.
+/// The filters of a listener that a request has yet to pass.
+pub struct PendingFilters {
+    /// The proof that the request gets once they allow it.
     pub pass: ListenerPass,
     /// The fields about the client certificate.
     certificate: Fields,
@@ -30,14 +31,13 @@ pub struct DueFilters {
 pub fn check(
     view: &RouteView<'_>,
     context: &RequestContext<'_>,
-) -> Result<Option<Box<DueFilters>>, Box<Refusal>> {
-    match view
-        .listener
-        .and_then(|listener| Some((listener, listener.filters.as_ref()?)))
+) -> Result<Option<Box<PendingFilters>>, Box<Refusal>> {
+    if let Some(listener) = view.listener
+        && let Some(filters) = &listener.filters
     {
-        Some((listener, filters)) => check_pass(view, listener, filters, context),
-        None => Ok(None),
+        return check_pass(view, listener, filters, context);
     }
+    Ok(None)
 }
 
 #[inline(never)]
@@ -46,42 +46,45 @@ fn check_pass(
     listener: &Listener,
     filters: &Arc<ListenerFilters>,
     context: &RequestContext<'_>,
-) -> Result<Option<Box<DueFilters>>, Box<Refusal>> {
+) -> Result<Option<Box<PendingFilters>>, Box<Refusal>> {
     let request = view.request;
-    // The route of a subrequest was chosen by fields that no filter had checked.
-    let route = view.connection().subrequest.as_ref().and_then(|_| {
-        listener
-            .find(request.host(), request.path(), request.head())?
-            .route
-            .cloned()
-    });
+    // The route of a subrequest was chosen by fields that no filter had checked, so the same route
+    // must match before and after the filters.
+    let route = if view.connection().subrequest.is_some() {
+        let found = listener.find(request.host(), request.path(), request.head());
+        found.and_then(|found| found.route.cloned())
+    } else {
+        None
+    };
+
     let pass = context
         .filtering
         .as_ref()
         .and_then(|filtering| filtering.listener.as_ref());
-    match pass.filter(|pass| Arc::ptr_eq(&pass.filters, filters) || pass.filters == *filters) {
-        Some(pass) if pass.route.as_ref().map(Arc::as_ptr) == route.as_ref().map(Arc::as_ptr) => {
-            Ok(None)
+    if let Some(pass) = pass
+        && (Arc::ptr_eq(&pass.filters, filters) || pass.filters == *filters)
+    {
+        if pass.route.as_ref().map(Arc::as_ptr) == route.as_ref().map(Arc::as_ptr) {
+            return Ok(None);
         }
-        Some(_) => {
-            let message = "the filters of the listener select another route for the subrequest";
-            Err(Refusal::new(Reason::SubrequestUnrouted, message))
-        }
-        None if filters.services.is_none() => Err(invalid()),
-        None => {
-            let certificate = certificate::check(view)?
-                .map(|it| it.to_map())
-                .unwrap_or_default();
-            let pass = ListenerPass {
-                filters: filters.clone(),
-                route,
-            };
-            Ok(Some(Box::new(DueFilters { pass, certificate })))
-        }
+        let message = "the filters of the listener select another route for the subrequest";
+        return Err(Refusal::new(Reason::SubrequestUnrouted, message));
     }
+
+    if filters.services.is_none() {
+        return Err(invalid());
+    }
+    let certificate = certificate::check(view)?
+        .map(|fields| fields.to_map())
+        .unwrap_or_default();
+    let pass = ListenerPass {
+        filters: filters.clone(),
+        route,
+    };
+    Ok(Some(Box::new(PendingFilters { pass, certificate })))
 }
 
-impl DueFilters {
+impl PendingFilters {
     /// The fields of the Services become part of the request, so that routes can match on them.
     pub async fn run(
         &self,
@@ -99,6 +102,7 @@ impl DueFilters {
             vouched: Vec::new(),
             timeout: Duration::MAX,
         };
+
         let mut identity = Identity::default();
         auth_filter::run(
             request,
@@ -108,15 +112,15 @@ impl DueFilters {
             context,
         )
         .await?;
+
         let filtering = context.filtering.get_or_insert_default();
         filtering
             .vouched
             .extend(identity.0.iter().map(|(name, _)| name.clone()));
         filtering.listener = Some(self.pass.clone());
-        identity
-            .0
-            .into_iter()
-            .for_each(|(name, value)| request.add_field(&name, value));
+        for (name, value) in identity.0 {
+            request.add_field(&name, value);
+        }
         Ok(())
     }
 }
@@ -128,7 +132,7 @@ fn invalid() -> Box<Refusal> {
     )
 }
 
-pub fn keep_changing() -> Box<Refusal> {
+pub fn unstable_filters() -> Box<Refusal> {
     Refusal::new(
         Reason::AuthFilterUnavailable,
         "the filters of the listener keep changing",

@@ -30,33 +30,35 @@ pub async fn check(
         Ok(found) => found,
         Err(fault) => return RuleOutcome::Challenge(invalid(&fault)),
     };
+
     let mut fields = Vec::new();
     let mut removed = Vec::new();
     if let Some(token) = found.token {
         let pipeline = &request.visitor().connection.pipeline;
-        // A token in another place is one for other rules.
+        // A cached result only counts if its rule reads the token from where it is this time.
         let cached = pipeline
             .tokens
             .of_waypoints
             .get(tokens, token, clock::now());
-        let valid = match cached.filter(|it| found.sources.iter().any(|(rule, _)| *rule == it.rule))
-        {
+        let valid = match cached.filter(|cached| found.is_read_by(cached.rule)) {
             Some(valid) => valid,
-            None => match Box::pin(verify(pipeline, tokens, token, &found.sources)).await {
+            None => match Box::pin(verify(pipeline, tokens, token, &found)).await {
                 Ok(valid) => valid,
                 Err(error) => return failure(error),
             },
         };
-        if tokens
-            .rules
-            .get(valid.rule)
-            .is_some_and(|(_, usage)| !usage.is_forwarded)
+
+        if let Some((_, usage)) = tokens.rules.get(valid.rule)
+            && !usage.is_forwarded
         {
             removed.extend(found.sources.iter().filter_map(|(_, field)| *field));
         }
-        (fields, *claims) = (valid.fields.clone(), Some(valid.claims.clone()));
+        fields = valid.fields.clone();
+        *claims = Some(valid.claims.clone());
     }
-    // `prepare` removes all these fields, but one without a token can have other credentials.
+
+    // `prepare` removes all fields that can have a token. The others among them can have different
+    // credentials, so they are passed on as part of the identity.
     let kept = tokens
         .consumed
         .iter()
@@ -66,6 +68,7 @@ pub async fn check(
     RuleOutcome::Allow(Identity(fields))
 }
 
+/// The one token of a request, and where it is.
 struct Found<'a> {
     token: Option<&'a [u8]>,
     /// The positions of the rules that have found it, each with the field that has nothing else.
@@ -84,17 +87,18 @@ impl<'a> Found<'a> {
             sources: Vec::new(),
         };
         let query = request.uri().query().unwrap_or_default();
+
         for (rule, (_, usage)) in tokens.rules.iter().enumerate() {
             let in_fields = usage
                 .sources
                 .iter()
                 .map(|source| (find(request.headers(), source), source.field()));
-            for (token, field) in in_fields.chain(
-                usage
-                    .parameters
-                    .iter()
-                    .map(|name| (find_in_query(query, name), None)),
-            ) {
+            let in_query = usage
+                .parameters
+                .iter()
+                .map(|name| (find_in_query(query, name), None));
+
+            for (token, field) in in_fields.chain(in_query) {
                 let Some(token) = token.map_err(|_| SEVERAL)? else {
                     continue;
                 };
@@ -106,15 +110,23 @@ impl<'a> Found<'a> {
         }
         Ok(found)
     }
+
+    #[inline]
+    fn is_read_by(&self, rule: usize) -> bool {
+        self.sources.iter().any(|(source, _)| *source == rule)
+    }
 }
 
+/// Verifies the token with the first rule that accepts it, and caches the result.
 async fn verify(
     pipeline: &Rc<Pipeline>,
     tokens: &Arc<MeshTokens>,
     token: &[u8],
-    sources: &[(usize, Option<&HeaderName>)],
+    found: &Found<'_>,
 ) -> Result<Rc<MeshToken>, VerifyError> {
     let text = str::from_utf8(token).map_err(|_| TokenError::Malformed)?;
+
+    // Issuer and audience need no keys, so they select the rules whose keys are worth fetching.
     let mut candidates = Vec::new();
     let mut error = VerifyError::Invalid(TokenError::Issuer);
     {
@@ -123,7 +135,7 @@ async fn verify(
             .rules
             .iter()
             .enumerate()
-            .filter(|(at, _)| sources.iter().any(|(rule, _)| rule == at));
+            .filter(|(at, _)| found.is_read_by(*at));
         for (at, (provider, usage)) in rules {
             match parsed.check_purpose(usage.expected(provider)) {
                 Ok(()) => candidates.push((at, provider, usage)),
@@ -132,6 +144,7 @@ async fn verify(
             }
         }
     }
+
     for (rule, provider, usage) in candidates.into_iter().take(MAX_ATTEMPTS) {
         match providers::verify(pipeline, provider, text, usage.expected(provider)).await {
             Ok(verified) => {
@@ -156,28 +169,27 @@ async fn verify(
     Err(error)
 }
 
+/// Derives the fields for the backend, and the claims for the policies.
 fn accept(
     rule: usize,
     usage: &TokenUsage,
     token: &str,
     Verified { claims, .. }: &Verified,
 ) -> MeshToken {
-    let payload = usage.payload_field.clone().zip(
-        token
-            .split('.')
-            .nth(1)
-            .and_then(|it| HeaderValue::from_str(it).ok()),
-    );
+    let payload = usage.payload_field.clone().and_then(|name| {
+        let encoded = token.split('.').nth(1)?;
+        Some((name, HeaderValue::from_str(encoded).ok()?))
+    });
     let fields = usage
         .fields
         .iter()
         .filter_map(|(name, claim)| Some((name.clone(), claims.field_value(claim)?)));
     let fields = fields.chain(payload).collect();
+
     let mut claims = claims.clone();
-    usage
-        .word_lists
-        .iter()
-        .for_each(|name| claims.split_into_words(name));
+    for name in &usage.word_lists {
+        claims.split_into_words(name);
+    }
     MeshToken {
         rule,
         fields,

@@ -30,7 +30,6 @@ use portcullis_telemetry::reasons::Reason;
 
 use self::cache::OpenSession;
 use self::flow::Flow;
-use self::renewal::Renewed;
 use self::session::Verdict;
 use super::outcome::{Challenge, Identity, RuleOutcome};
 use crate::exchange::own_cookies::SetCookies;
@@ -50,7 +49,7 @@ pub enum NoSession {
     Refused(RuleOutcome),
 }
 
-/// Sets `allowing` to the session that allows the request.
+/// Checks the session cookie, and sets `allowing` to the session if it allows the request.
 #[inline]
 pub async fn check(
     request: &ClientRequest<'_>,
@@ -78,49 +77,36 @@ async fn with_provider(
 ) -> RuleOutcome {
     let pipeline = &request.visitor().connection.pipeline;
     let client = &login.client;
+    let replica = pipeline.providers.renewals.replica;
+
     if let Ok(open) = &found
         && let Some(tokens) = &open.session.tokens
-        && renewal::is_due(
-            tokens,
-            tokens.validity(client),
-            pipeline.providers.renewals.replica,
-            clock::seconds(),
-        )
+        && renewal::is_due(tokens, tokens.validity(client), replica, clock::seconds())
     {
-        match renewal::renew(
-            pipeline,
-            login,
-            request.host().unwrap_or_default(),
-            open.clone(),
-        )
-        .await
-        {
-            Ok(Renewed {
-                session,
-                cookies,
-                may_have_raced,
-            }) => {
-                // A page loses nothing by going through the provider.
-                if may_have_raced
-                    && !is_navigation(request)
-                    && let Some(redirect) = renewal::repeat(request).await
-                {
-                    context.plan.login_role = LoginRole::Responds;
-                    return RuleOutcome::Unavailable(redirect);
-                }
-                found = judge(request, login, session);
-                if let Some(cookies) = cookies {
-                    context
-                        .filtering
-                        .get_or_insert_default()
-                        .renewed
-                        .push(cookies);
-                    context.plan.login_role = LoginRole::Responds;
-                }
-            }
+        let host = request.host().unwrap_or_default();
+        let renewed = match renewal::renew(pipeline, login, host, open.clone()).await {
+            Ok(renewed) => renewed,
             Err(refusal) => return RuleOutcome::Unavailable(refusal),
+        };
+
+        // If another replica has won, the browser repeats the request with the winner's cookie. A
+        // navigation needs no such help: it loses nothing by going through the provider.
+        if renewed.may_have_raced
+            && !is_navigation(request)
+            && let Some(redirect) = renewal::repeat(request).await
+        {
+            context.plan.login_role = LoginRole::Responds;
+            return RuleOutcome::Unavailable(redirect);
+        }
+
+        found = authorize(request, login, renewed.session);
+        if let Some(cookies) = renewed.cookies {
+            let filtering = context.filtering.get_or_insert_default();
+            filtering.renewed.push(cookies);
+            context.plan.login_role = LoginRole::Responds;
         }
     }
+
     let outcome = match found {
         Ok(open) => {
             let token = allowing.insert(open).session.token_field(client);
@@ -142,41 +128,45 @@ pub fn session(
     cookies: Option<&HeaderValue>,
 ) -> Result<Rc<OpenSession>, NoSession> {
     check_scheme(request).map_err(|refusal| NoSession::Refused(RuleOutcome::Deny(refusal)))?;
-    let redirected = request.head().extensions().get::<Redirected>();
+
     // The backend of another namespace cannot request a page in the name of the user.
-    let cookies = cookies
-        .filter(|_| redirected.is_none_or(|it| it.namespace == login.client.provider.namespace));
+    let cookies = match request.head().extensions().get::<Redirected>() {
+        Some(redirected) if redirected.namespace != login.client.provider.namespace => None,
+        _ => cookies,
+    };
+
     let cache = &request.visitor().connection.pipeline.sessions;
     let host = request.host().unwrap_or_default();
-    judge(
-        request,
-        login,
-        cookies.and_then(|cookies| cache.open(cookies, &login.client, host)),
-    )
+    let session = cookies.and_then(|cookies| cache.open(cookies, &login.client, host));
+    authorize(request, login, session)
 }
 
+/// Returns `session` if it is current and meets the conditions of `login`.
 #[inline]
-fn judge(
+fn authorize(
     request: &ClientRequest<'_>,
     login: &OidcLogin,
     session: Option<Rc<OpenSession>>,
 ) -> Result<Rc<OpenSession>, NoSession> {
-    let verdict = session.as_ref().map_or(Verdict::Expired, |it| {
-        it.session.verdict(login, clock::seconds())
-    });
+    let verdict = match &session {
+        Some(open) => open.session.verdict(login, clock::seconds()),
+        None => Verdict::Expired,
+    };
     let can_log_in = || request.sender().has_chosen_url() && is_navigation(request);
-    Err(NoSession::Refused(match (verdict, session) {
+
+    let outcome = match (verdict, session) {
         (Verdict::Allowed, Some(session)) => return Ok(session),
         (Verdict::Expired | Verdict::Outdated, _) if can_log_in() => return Err(NoSession::LogsIn),
         (Verdict::Denied | Verdict::Outdated, Some(open)) => RuleOutcome::Deny(Refusal::new(
             Reason::LoginDenied,
             format!(
                 "access denied for your account: {}; to use another one, open {LOGOUT_PATH}",
-                open.session.shortfall(login)
+                open.session.explain_denial(login)
             ),
         )),
         _ => RuleOutcome::Challenge(Challenge::default()),
-    }))
+    };
+    Err(NoSession::Refused(outcome))
 }
 
 /// Browsers neither store nor send the cookies over plain HTTP.
@@ -197,9 +187,10 @@ fn is_navigation(request: &ClientRequest<'_>) -> bool {
     let accepts_page = || {
         headers
             .get(ACCEPT)
-            .and_then(|it| it.to_str().ok())
-            .is_some_and(|it| it.contains("text/html"))
+            .and_then(|accept| accept.to_str().ok())
+            .is_some_and(|accept| accept.contains("text/html"))
     };
+
     request.method() == Method::GET
         && match headers.get(SEC_FETCH_MODE) {
             // A service worker passes a navigation on in this mode.
@@ -222,6 +213,7 @@ async fn start(
         let flow = Flow::start(request.uri(), cookies, &mut new_cookies, clock::seconds())?;
         authorization::page(request, client, &metadata, &flow)
     });
+
     match page {
         Some(page) => RuleOutcome::Challenge(Challenge {
             sign_in: Some(page),

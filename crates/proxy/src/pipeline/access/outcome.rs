@@ -9,6 +9,7 @@ use crate::exchange::own_cookies::SetCookies;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::responses;
 
+/// The decision of one authentication rule.
 pub enum RuleOutcome {
     Allow(Identity),
     Deny(Box<Refusal>),
@@ -19,7 +20,7 @@ pub enum RuleOutcome {
 }
 
 impl RuleOutcome {
-    /// For a rule that passes no field to the backend.
+    /// Allows the request, without a field for the backend.
     pub fn allow() -> Self {
         Self::Allow(Identity::default())
     }
@@ -29,17 +30,18 @@ impl RuleOutcome {
 #[derive(Default)]
 pub struct Identity(pub Vec<(HeaderName, HeaderValue)>);
 
+/// Requests credentials from the client, by a 401 or a redirect to a login page.
 #[derive(Default)]
 pub struct Challenge {
     /// The lines of `WWW-Authenticate`.
     pub lines: Vec<HeaderValue>,
     /// The login page.
     pub sign_in: Option<HeaderValue>,
-    /// For the redirect to that page.
+    /// The cookies to set with the redirect to that page.
     pub cookies: Option<SetCookies>,
-    /// For the log, if there is a better one than `Unauthorized`.
+    /// The reason for the log, if there is a better one than `Unauthorized`.
     pub reason: Option<Reason>,
-    /// For the client, if it sent credentials and may learn their fault.
+    /// The message for a client that sent credentials and may learn their fault.
     pub fault: Option<String>,
 }
 
@@ -47,14 +49,13 @@ impl Challenge {
     /// `grpc` is the same as in [`responses::failure`]. gRPC clients cannot follow a redirect.
     pub fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
         if let (Some(page), None) = (self.sign_in, grpc) {
-            let redirect = responses::redirect(StatusCode::FOUND, page);
-            return Refusal::ready(
-                self.cookies
-                    .into_iter()
-                    .fold(redirect, responses::with_cookies),
-                Reason::SignIn,
-            );
+            let mut redirect = responses::redirect(StatusCode::FOUND, page);
+            if let Some(cookies) = self.cookies {
+                redirect = responses::with_cookies(redirect, cookies);
+            }
+            return Refusal::ready(redirect, Reason::SignIn);
         }
+
         let message = self.fault.as_deref().unwrap_or("authentication required");
         let mut response = responses::failure(StatusCode::UNAUTHORIZED, message, grpc);
         for line in self.lines {
@@ -67,10 +68,12 @@ impl Challenge {
     fn add(&mut self, next: Self) {
         self.lines.extend(next.lines);
         if next.sign_in.is_some() {
-            (self.sign_in, self.cookies) = (next.sign_in, next.cookies);
+            self.sign_in = next.sign_in;
+            self.cookies = next.cookies;
         }
         if self.fault.is_none() {
-            (self.reason, self.fault) = (next.reason, next.fault);
+            self.reason = next.reason;
+            self.fault = next.fault;
         }
     }
 }
@@ -134,13 +137,14 @@ impl Tally {
     /// A challenge takes precedence over a denial, because the client can still answer it.
     pub fn conclude(self, grpc: Option<&HeaderValue>) -> Result<Identity, Box<Refusal>> {
         let is_allowed = self.satisfy == Satisfy::Any || !self.has_objection();
-        if let Some(identity) = self.identity.filter(|_| is_allowed) {
+        if is_allowed && let Some(identity) = self.identity {
             return Ok(identity);
         }
-        let challenge = self.challenge.map(|challenge| challenge.into_refusal(grpc));
-        Err(challenge
-            .or(self.refusal)
-            .unwrap_or_else(Refusal::address_denied))
+
+        match self.challenge {
+            Some(challenge) => Err(challenge.into_refusal(grpc)),
+            None => Err(self.refusal.unwrap_or_else(Refusal::address_denied)),
+        }
     }
 }
 

@@ -36,19 +36,15 @@ pub async fn check(
         })
     };
     let invalid = || challenge(auth.challenge.clone());
+
     if let Some(realm) = &auth.digest_realm {
         digest::check(request, auth, realm).map_err(challenge)?;
         return offered(request, auth).ok_or_else(invalid);
     }
+
     let credentials = offered(request, auth).ok_or_else(invalid)?;
-    match request
-        .visitor()
-        .connection
-        .pipeline
-        .passwords
-        .check(&auth.users, &credentials, namespace)
-        .await
-    {
+    let passwords = &request.visitor().connection.pipeline.passwords;
+    match passwords.check(&auth.users, &credentials, namespace).await {
         PasswordCheck::Valid => Ok(credentials),
         PasswordCheck::Invalid => Err(invalid()),
         PasswordCheck::Busy => Err(RuleOutcome::Unavailable(Refusal::new(

@@ -32,6 +32,7 @@ pub struct Passwords {
     waiting: Shares,
 }
 
+/// The result of checking a name and a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PasswordCheck {
     Valid,
@@ -43,11 +44,14 @@ pub enum PasswordCheck {
 /// Parses the credentials (RFC 7617). Returns `None` if there are several `Authorization` fields.
 pub fn basic_credentials(headers: &Fields) -> Option<Credentials> {
     let mut fields = headers.get_all(AUTHORIZATION);
-    let field = fields.next().filter(|_| fields.next().is_none())?;
+    let (Some(field), None) = (fields.next(), fields.next()) else {
+        return None;
+    };
     let (scheme, encoded) = field.as_bytes().split_at_checked("Basic ".len())?;
     if !scheme.eq_ignore_ascii_case(b"Basic ") {
         return None;
     }
+
     let decoded = Zeroizing::new(STANDARD.decode(encoded.trim_ascii()).ok()?);
     let colon = decoded.iter().position(|byte| *byte == b':')?;
     let (name, password) = decoded.split_at_checked(colon)?;
@@ -76,6 +80,7 @@ impl Passwords {
         let Some((hash, is_sufficient)) = users.find(&credentials.name) else {
             return PasswordCheck::Invalid;
         };
+
         let is_valid = if hash.is_slow() {
             self.check_slow_hash(hash, &credentials.password, namespace)
                 .await
@@ -98,6 +103,7 @@ impl Passwords {
             .clone()
     }
 
+    /// Returns whether the password is valid, or `None` if too many checks are waiting.
     async fn check_slow_hash(
         &self,
         hash: &Arc<PasswordHash>,
@@ -108,9 +114,11 @@ impl Passwords {
         if entry.is_some_and(|entry| self.known.contains(&entry)) {
             return Some(true);
         }
+
         let _waiting = self.waiting.take(namespace, 1, MAX_WAITING)?;
         let _turn = self.turn_of(namespace).acquire_owned().await.ok()?;
         let permit = self.permit.clone().acquire_owned().await.ok()?;
+
         let hash = hash.clone();
         let password = password.clone();
         // If the client disconnects, the permit is kept until the check has finished.
@@ -119,8 +127,9 @@ impl Passwords {
             drop(permit);
             is_valid
         });
+
         let is_valid = check.await.ok()?;
-        if let Some(entry) = entry.filter(|_| is_valid) {
+        if is_valid && let Some(entry) = entry {
             self.known.insert(entry);
         }
         Some(is_valid)

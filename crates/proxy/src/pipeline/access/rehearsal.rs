@@ -26,59 +26,62 @@ pub fn authenticate(
     let mut tally = Tally::new(policy.satisfy);
     for rule in policy.authentication.in_order(policy.satisfy) {
         if tally.is_open() {
-            tally.add(
-                objection(rule, request, matched, context, needed)
-                    .unwrap_or_else(RuleOutcome::allow),
-            )?;
+            tally.add(assumed_outcome(rule, request, matched, context, needed))?;
         }
     }
     tally.conclude(context.recipient.grpc.as_ref()).map(drop)
 }
 
-fn objection(
+/// The outcome of `rule` if every credential in the request is valid.
+fn assumed_outcome(
     rule: &AuthRule,
     request: &ClientRequest<'_>,
     matched: &Matched,
     context: &RequestContext<'_>,
     needed: &mut Vec<Arc<Provider>>,
-) -> Option<RuleOutcome> {
-    let challenge = match rule {
-        AuthRule::MeshToken(_) => None,
-        AuthRule::ApiKey(auth) => {
-            (!auth.is_offered(request.headers())).then(|| api_key::challenge(auth, false))
-        }
+) -> RuleOutcome {
+    match rule {
+        AuthRule::MeshToken(_) => RuleOutcome::allow(),
+
+        AuthRule::ApiKey(auth) if auth.is_offered(request.headers()) => RuleOutcome::allow(),
+        AuthRule::ApiKey(auth) => RuleOutcome::Challenge(api_key::missing(auth)),
+
         AuthRule::Token(auth) => {
-            // Of several issuers, only the token tells which one is needed.
-            let only = auth
-                .issuers
-                .iter()
-                .filter(|_| auth.issuers.len() == 1)
-                .map(|it| it.provider.clone());
-            token::offered(request, auth)
-                .map(|_| needed.extend(only))
-                .err()
+            if let Err(challenge) = token::offered(request, auth) {
+                return RuleOutcome::Challenge(challenge);
+            }
+            // With several issuers, only the token says which one is needed.
+            if let [issuer] = &*auth.issuers {
+                needed.push(issuer.provider.clone());
+            }
+            RuleOutcome::allow()
         }
-        AuthRule::Password(auth) => password::offered(request, auth)
-            .is_none()
-            .then(Challenge::default),
+
+        AuthRule::Password(auth) => match password::offered(request, auth) {
+            Some(_) => RuleOutcome::allow(),
+            None => RuleOutcome::Challenge(Challenge::default()),
+        },
+
         AuthRule::Service(auth) => {
-            let receiver =
-                external::check_receiver(request, matched, auth, context.scripted.as_deref());
-            return receiver.err().map(RuleOutcome::Unavailable);
+            match external::check_receiver(request, matched, auth, context.scripted.as_deref()) {
+                Ok(()) => RuleOutcome::allow(),
+                Err(refusal) => RuleOutcome::Unavailable(refusal),
+            }
         }
+
         AuthRule::Oidc(login) => {
-            match oidc::session(request, login, context.own_cookies.as_ref()).err()? {
-                NoSession::Refused(outcome) => return Some(outcome),
-                NoSession::LogsIn => {
+            match oidc::session(request, login, context.own_cookies.as_ref()) {
+                Ok(_) => RuleOutcome::allow(),
+                Err(NoSession::Refused(outcome)) => outcome,
+                Err(NoSession::LogsIn) => {
                     let provider = &login.client.provider;
                     needed.push(provider.clone());
-                    Some(Challenge {
+                    RuleOutcome::Challenge(Challenge {
                         sign_in: HeaderValue::from_str(&provider.issuer).ok(),
                         ..Challenge::default()
                     })
                 }
             }
         }
-    };
-    challenge.map(RuleOutcome::Challenge)
+    }
 }

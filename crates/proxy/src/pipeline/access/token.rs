@@ -34,6 +34,7 @@ pub async fn check(
         Ok(token) => token,
         Err(challenge) => return RuleOutcome::Challenge(challenge),
     };
+
     let pipeline = &request.visitor().connection.pipeline;
     match pipeline.tokens.of_routes.get(auth, token, clock::now()) {
         Some(known) => allow(known, claims),
@@ -58,6 +59,7 @@ fn allow(token: RouteToken, claims: &mut Option<Rc<Claims>>) -> RuleOutcome {
     RuleOutcome::Allow(Identity(token.fields))
 }
 
+/// Checks the signature and the required claims of a token that is not cached, and caches it.
 async fn verify(
     pipeline: &Rc<Pipeline>,
     auth: &Arc<TokenAuth>,
@@ -72,21 +74,19 @@ async fn verify(
         Ok(verified) => verified,
         Err(error) => return failure(error),
     };
+
     if let Some(rule) = issuer.required.first_unmet(&verified.claims) {
-        let message = match verified.claims.is_left_out(rule.name.as_str()) {
-            true => format!(
+        let message = if verified.claims.is_left_out(rule.name.as_str()) {
+            format!(
                 "the account has so many {} that the provider left out this claim",
                 rule.name
-            ),
-            false => format!("the claim {} of the token does not give access", rule.name),
+            )
+        } else {
+            format!("the claim {} of the token does not give access", rule.name)
         };
-        let mut response = responses::failure(Reason::ClaimMissing.status(), &message, grpc);
-        response.headers_mut().insert(
-            WWW_AUTHENTICATE,
-            HeaderValue::from_static("Bearer error=\"insufficient_scope\""),
-        );
-        return RuleOutcome::Deny(Refusal::ready(response, Reason::ClaimMissing));
+        return RuleOutcome::Deny(insufficient_scope(&message, grpc));
     }
+
     let fields = auth
         .fields
         .iter()
@@ -96,8 +96,9 @@ async fn verify(
     let size = fields
         .iter()
         .map(|field| size_of_val(field) + field.1.len())
-        .chain(kept.iter().map(|it| it.size()))
+        .chain(kept.iter().map(|claims| claims.size()))
         .sum();
+
     let result = RouteToken {
         fields,
         claims: kept,
@@ -109,6 +110,18 @@ async fn verify(
     allow(result, claims)
 }
 
+/// The response for a valid token that does not give access (RFC 6750, section 3.1).
+fn insufficient_scope(message: &str, grpc: Option<&HeaderValue>) -> Box<Refusal> {
+    let mut response = responses::failure(Reason::ClaimMissing.status(), message, grpc);
+    let challenge = HeaderValue::from_static("Bearer error=\"insufficient_scope\"");
+    response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
+    Refusal::ready(response, Reason::ClaimMissing)
+}
+
+/// Verifies the token with the first issuer that its `iss` names.
+///
+/// The user flows of a tenant have one `iss`, so only their required claims tell them apart. They
+/// are all tried, and if none accepts the token, the result is that of the first.
 async fn verify_with_issuer<'a>(
     pipeline: &Rc<Pipeline>,
     auth: &'a TokenAuth,
@@ -116,11 +129,11 @@ async fn verify_with_issuer<'a>(
 ) -> Result<(&'a TokenIssuer, Verified), VerifyError> {
     let mut first = None;
     for issuer in &auth.issuers {
-        // The user flows of a tenant have one `iss`, so only their rules tell them apart.
         let is_flow = vendors::is_user_flow(&issuer.provider.issuer);
         if first.is_some() && !is_flow {
             continue;
         }
+
         match providers::verify_for(pipeline, &issuer.provider, token, &issuer.audiences).await {
             Err(VerifyError::Invalid(TokenError::Issuer)) => {}
             Ok(verified) if is_flow && issuer.required.first_unmet(&verified.claims).is_none() => {
@@ -168,7 +181,7 @@ pub(super) fn is_in_query(request: &ClientRequest<'_>, others: &[Box<str>]) -> b
     };
     others
         .iter()
-        .map(|it| &**it)
+        .map(|name| &**name)
         .chain([ACCESS_TOKEN])
         .any(|name| parameters(query, name).next().is_some())
 }
@@ -189,7 +202,7 @@ fn parameters<'a>(query: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
         .map(|(_, value)| value)
 }
 
-/// A backend could read another value than the one that is verified.
+/// A token's place occurs twice, so a backend could read another value than the verified one.
 #[derive(Debug, PartialEq, thiserror::Error)]
 #[error("the header, cookie or parameter with the token is repeated")]
 pub(super) struct Repeated;
@@ -202,23 +215,26 @@ pub(super) fn find<'a>(
     let token = match source {
         TokenSource::Bearer => {
             let line = only(headers.get_all(AUTHORIZATION))?;
-            line.and_then(|line| after(b"bearer ", line).or_else(|| after(b"bearer\t", line)))
+            line.and_then(|line| {
+                strip_scheme(b"bearer ", line).or_else(|| strip_scheme(b"bearer\t", line))
+            })
         }
         TokenSource::Field(name, prefix) => {
             let lines = headers
                 .iter()
                 .filter(|(other, _)| is_spelling_of(other.as_str(), name.as_str()));
-            only(lines)?.and_then(|(_, line)| after(prefix.as_bytes(), line))
+            only(lines)?.and_then(|(_, line)| strip_scheme(prefix.as_bytes(), line))
         }
         TokenSource::Cookie(name) => {
             only(cookies::lookalikes(headers, name))?;
-            // RFC 6265, section 4.1.1.
+            // The value of a cookie may be in quotes (RFC 6265, section 4.1.1).
             let unquoted = |value: &'a [u8]| value.strip_prefix(b"\"")?.strip_suffix(b"\"");
             cookies::all(headers, name)
                 .next()
                 .map(|value| unquoted(value).unwrap_or(value))
         }
     };
+
     Ok(token.filter(|token| !token.is_empty()))
 }
 
@@ -231,7 +247,7 @@ fn only<T>(mut values: impl Iterator<Item = T>) -> Result<Option<T>, Repeated> {
     }
 }
 
-fn after<'a>(prefix: &[u8], line: Value<'a>) -> Option<&'a [u8]> {
+fn strip_scheme<'a>(prefix: &[u8], line: Value<'a>) -> Option<&'a [u8]> {
     let (start, rest) = line.as_bytes().split_at_checked(prefix.len())?;
     start
         .eq_ignore_ascii_case(prefix)

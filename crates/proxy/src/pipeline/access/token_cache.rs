@@ -18,6 +18,7 @@ const MAX_BYTES: usize = 8 << 20;
 /// What an entry costs besides its token and its result.
 const ENTRY_BYTES: usize = 256;
 
+/// The token caches of a worker.
 #[derive(Default)]
 pub struct TokenCaches {
     pub of_routes: TokenCache<TokenAuth, RouteToken>,
@@ -27,9 +28,9 @@ pub struct TokenCaches {
 /// A token that a route admits.
 #[derive(Clone)]
 pub struct RouteToken {
-    /// For the backend.
+    /// The claims as header fields for the backend.
     pub fields: Vec<(HeaderName, HeaderValue)>,
-    /// Only if the route keeps them.
+    /// All claims, if the route keeps them for its limits.
     pub claims: Option<Rc<Claims>>,
 }
 
@@ -41,7 +42,7 @@ pub struct MeshToken {
     pub claims: Arc<Claims>,
 }
 
-/// A result holds for one version of the rules `R`.
+/// Maps tokens to results `T`, each of which holds for one version of the rules `R`.
 pub struct TokenCache<R, T> {
     /// By a hash with a secret key, so that a client cannot choose the token that its own is compared with.
     entries: RefCell<BoundedMap<u64, Entry<R, T>, MAX_BYTES>>,
@@ -49,9 +50,10 @@ pub struct TokenCache<R, T> {
 }
 
 struct Entry<R, T> {
-    /// Also keeps other rules from getting the same address.
+    /// The weak reference also keeps other rules from getting the same address.
     rules: Weak<R>,
     token: Box<[u8]>,
+    /// The keys that verified the token. The entry is invalid once they are replaced.
     documents: Option<Weak<Documents>>,
     /// In Unix seconds.
     valid: std::ops::Range<i64>,
@@ -91,22 +93,20 @@ impl<R, T: Clone> TokenCache<R, T> {
         (result, size): (T, usize),
         now: i64,
     ) {
+        let expires = verified.claims.expires().unwrap_or(i64::MAX);
         let entry = Entry {
             rules: Arc::downgrade(rules),
             token: token.into(),
             documents: verified.documents.clone(),
-            valid: now..verified
-                .claims
-                .expires()
-                .unwrap_or(i64::MAX)
-                .min(now + LIFETIME),
+            valid: now..expires.min(now + LIFETIME),
             result,
         };
+
         let size = ENTRY_BYTES + token.len() + size;
         self.entries
             .borrow_mut()
-            .insert(self.key(rules, token), entry, size, |it| {
-                !it.valid.contains(&now)
+            .insert(self.key(rules, token), entry, size, |entry| {
+                !entry.valid.contains(&now)
             });
     }
 

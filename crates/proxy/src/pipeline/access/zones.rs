@@ -15,34 +15,46 @@ use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::scripted::{self, Scripted};
 
-/// Subrequests and the targets of `X-Accel-Redirect` do not count.
+/// Whether a `limit_req` applies. Subrequests and the targets of `X-Accel-Redirect` do not count.
 #[inline]
 pub fn apply_to(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> bool {
     scripted.is_some_and(|scripted| {
-        blocks(route, scripted).any(|(rates, _)| !rates.rules.is_empty())
+        blocks(route, scripted).any(|block| !block.rates.rules.is_empty())
             && request.sender().has_chosen_url()
     })
 }
 
-/// The blocks around the request, the innermost first, each with whether it is the host.
-fn blocks<'a>(
-    route: &'a Route,
-    scripted: &'a Scripted,
-) -> impl Iterator<Item = (&'a RateRules, bool)> + Clone {
+/// The rate rules of a location, a route or a host.
+struct Block<'a> {
+    rates: &'a RateRules,
+    is_host: bool,
+}
+
+/// The blocks around the request, the innermost first.
+fn blocks<'a>(route: &'a Route, scripted: &'a Scripted) -> impl Iterator<Item = Block<'a>> + Clone {
     let of_route = &scripted.base.as_deref().unwrap_or(route).policy.snippet;
     let inner = scripted
         .locations
         .iter()
         .rev()
         .chain(of_route)
-        .map(|snippet| (&snippet.rates, false));
-    inner.chain(scripted.host.iter().map(|snippet| (&snippet.rates, true)))
+        .map(|snippet| Block {
+            rates: &snippet.rates,
+            is_host: false,
+        });
+    let host = scripted.host.iter().map(|snippet| Block {
+        rates: &snippet.rates,
+        is_host: true,
+    });
+    inner.chain(host)
 }
 
 /// A `limit_req` that applies to the request.
 struct InForce<'a> {
     rule: &'a RateRule,
     is_of_host: bool,
+    /// The rule is from the settings or the owner of the host, so the route cannot lift it.
+    is_binding: bool,
     is_dry_run: bool,
 }
 
@@ -53,38 +65,43 @@ fn in_force<'a>(
     scripted: &'a Scripted,
     is_dry_by_default: bool,
 ) -> Vec<InForce<'a>> {
-    let stated = blocks(route, scripted).filter_map(|(rates, _)| rates.is_dry_run);
+    let stated = blocks(route, scripted).filter_map(|block| block.rates.is_dry_run);
     let innermost = stated.clone().next();
     let is_ever_off = stated.clone().any(|is_on| !is_on);
-    let mut rules: Vec<(bool, InForce<'_>)> = Vec::new();
-    for (rates, is_of_host) in blocks(route, scripted) {
-        let inner = rules.len();
-        let is_of_owner = is_of_host && scripted.of_owner.is_some();
-        for rule in rates.rules.iter().rev() {
-            let is_replaced = rules
-                .iter()
-                .take(inner)
-                .any(|(_, it)| it.rule.is_of_settings == rule.is_of_settings);
-            let binds = rule.is_of_settings || is_of_owner;
-            let is_dry_run = match (binds, rule.is_dry_run) {
-                (false, _) => innermost.unwrap_or(is_dry_by_default),
-                (true, Some(is_on)) => is_on && innermost != Some(false),
-                (true, None) => is_dry_by_default && !is_ever_off,
+
+    let mut rules: Vec<InForce<'_>> = Vec::new();
+    for block in blocks(route, scripted) {
+        let inner_count = rules.len();
+        let is_of_owner = block.is_host && scripted.of_owner.is_some();
+
+        for rule in block.rates.rules.iter().rev() {
+            let mut inner = rules.iter().take(inner_count);
+            let is_replaced = inner.any(|inner| inner.rule.is_of_settings == rule.is_of_settings);
+            if is_replaced && !is_of_owner {
+                continue;
+            }
+
+            // A block can switch the dry run of a binding rule off, but not on.
+            let is_binding = rule.is_of_settings || is_of_owner;
+            let is_dry_run = match rule.is_dry_run {
+                _ if !is_binding => innermost.unwrap_or(is_dry_by_default),
+                Some(is_on) => is_on && innermost != Some(false),
+                None => is_dry_by_default && !is_ever_off,
             };
-            rules.extend((is_of_owner || !is_replaced).then_some((
-                binds,
-                InForce {
-                    rule,
-                    is_of_host,
-                    is_dry_run,
-                },
-            )));
+            rules.push(InForce {
+                rule,
+                is_of_host: block.is_host,
+                is_binding,
+                is_dry_run,
+            });
         }
     }
-    rules.sort_by_key(|(binds, _)| !binds);
-    rules.into_iter().map(|(_, rule)| rule).collect()
+
+    rules.sort_by_key(|rule| !rule.is_binding);
+    rules
 }
 
+/// Counts the request once in each zone that applies, and waits for the longest of their delays.
 pub async fn admit(
     request: &ClientRequest<'_>,
     route: &Route,
@@ -97,7 +114,7 @@ pub async fn admit(
     let limiter = &context.connection.pipeline.limiter;
     let definitions = settings.http_snippet.definitions();
     let status = blocks(route, scripted)
-        .find_map(|(rates, _)| rates.status)
+        .find_map(|block| block.rates.status)
         .or_else(|| definitions?.rate_status);
     let status = status.unwrap_or_else(|| ExceededLimit::Requests.status(settings));
     let refusal = || Refusal::with_status(status, Reason::RateLimited, "rate limit exceeded");
@@ -108,36 +125,41 @@ pub async fn admit(
         ..values
     };
     let of_owner = scripted.of_owner.as_ref().map(|(variables, _)| variables);
+
     let mut counted = Vec::new();
     let mut delay = Duration::ZERO;
-    let rules = in_force(route, scripted, definitions.is_some_and(|it| it.is_dry_run));
+    let is_dry_by_default = definitions.is_some_and(|definitions| definitions.is_dry_run);
+    let rules = in_force(route, scripted, is_dry_by_default);
     for &InForce {
         rule,
         is_of_host,
         is_dry_run,
+        ..
     } in &rules
     {
         // The zone of a rule that is still in use can be gone from the settings.
         let zone = definitions
-            .and_then(|it| it.zone(&rule.zone))
+            .and_then(|definitions| definitions.zone(&rule.zone))
             .ok_or_else(refusal)?;
         // A dry run must not stand in for a rule that is enforced.
-        let is_enforced = |it: &InForce<'_>| it.rule.zone == rule.zone && !it.is_dry_run;
+        let is_enforced = |other: &InForce<'_>| other.rule.zone == rule.zone && !other.is_dry_run;
         if counted.contains(&&zone.name) || is_dry_run && rules.iter().any(is_enforced) {
             continue;
         }
         counted.push(&zone.name);
-        let key = zone
-            .key
-            .fill_bytes(&values.for_host(of_owner.filter(|_| is_of_host)));
+
+        let variables = if is_of_host { of_owner } else { None };
+        let key = zone.key.fill_bytes(&values.for_host(variables));
         Refusal::check_work()?;
+        // As in nginx, requests with an empty key are not counted.
         if key.is_empty() {
             continue;
         }
-        let times = |requests: u32| zone.interval.saturating_mul(requests.into());
+
+        let nanos_for = |requests: u32| zone.interval.saturating_mul(requests.into());
         let rate = Rate {
             interval: zone.interval,
-            burst: times(rule.burst),
+            burst: nanos_for(rule.burst),
         };
         match limiter.charge_zone(&zone.name, &key, rate, context.record.started()) {
             None if is_dry_run => {
@@ -149,12 +171,14 @@ pub async fn admit(
             None => return Err(refusal()),
             Some(_) if is_dry_run => {}
             Some(early) => {
-                delay = delay.max(early.saturating_sub(Duration::from_nanos(times(rule.undelayed))))
+                let undelayed = Duration::from_nanos(nanos_for(rule.undelayed));
+                delay = delay.max(early.saturating_sub(undelayed));
             }
         }
     }
+
     if !delay.is_zero() {
-        let _place = limiter.wait().ok_or_else(refusal)?;
+        let _slot = limiter.wait().ok_or_else(refusal)?;
         tokio::time::sleep(delay).await;
     }
     Ok(())

@@ -36,14 +36,15 @@ pub async fn send(
     if let Some(tunnel) = &connection.tunnel {
         prepare_guard(guard, tunnel, request, client_fields);
     }
+
     let cluster = backend.cluster;
     let mtls = backend.policy.backend_mtls;
     let admit = |endpoint: &Endpoint| admit(&pipeline.worker, guard, cluster, mtls, endpoint);
-    // Only requests on a route have statistics.
-    let bound = backend
-        .stats
-        .filter(|_| connection.subrequest.is_none())
-        .map(|_| &connection.bound);
+    // Only a client's own request on a route may use the backend connections that are bound to it.
+    // Requests for error pages have no statistics.
+    let bound =
+        (backend.stats.is_some() && connection.subrequest.is_none()).then_some(&connection.bound);
+
     let timeout = retries.rule.and_then(|rule| rule.request_timeout);
     let mut deadline = timeout.map(|timeout| pipeline.worker.deadlines.deadline(timeout));
     let mut forward = pin!(pipeline.upstream.forward(
@@ -55,16 +56,17 @@ pub async fn send(
         request,
         interim
     ));
-    poll_fn(|cx| match guard.poll_denied(cx) {
-        Poll::Ready(()) => Poll::Ready(Err(FailureReason::PolicyChanged.into())),
-        Poll::Pending
-            if deadline
-                .as_mut()
-                .is_some_and(|deadline| deadline.poll_passed(cx).is_ready()) =>
-        {
-            Poll::Ready(Err(FailureReason::ReadTimeout.into()))
+
+    poll_fn(|cx| {
+        if guard.poll_denied(cx).is_ready() {
+            return Poll::Ready(Err(FailureReason::PolicyChanged.into()));
         }
-        Poll::Pending => forward.as_mut().poll(cx),
+        if let Some(deadline) = &mut deadline
+            && deadline.poll_passed(cx).is_ready()
+        {
+            return Poll::Ready(Err(FailureReason::ReadTimeout.into()));
+        }
+        forward.as_mut().poll(cx)
     })
     .await
 }
@@ -79,6 +81,7 @@ fn prepare_guard(
 ) {
     let mut headers = request.headers().clone();
     client_fields.insert_into(&mut headers);
+
     let attributes = RequestAttributes {
         method: request.method().clone(),
         authority: headers

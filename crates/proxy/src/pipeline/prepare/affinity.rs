@@ -24,10 +24,11 @@ use crate::upstream::choice::Preference;
 const DRAWS: usize = 20;
 const MAX_DRAWS: usize = 1000;
 
+/// The affinity of one request: the token that the client sent, and the endpoint that it leads to.
 pub struct Session {
     mode: AffinityMode,
     change_on_failure: bool,
-    /// From the cookie of the client.
+    /// The token in the cookie or header of the client.
     client_token: Option<Token>,
     /// The route has a canary or weighted backends, and sessions must stay with one, so the cookie must identify it.
     split: bool,
@@ -50,6 +51,7 @@ impl Session {
         let new_key = || draw_key(affinity.share);
         let is_incompatible =
             || cookie.conditional_same_site_none && !knows_same_site_none(headers);
+
         Self {
             mode: affinity.mode,
             change_on_failure: affinity.change_on_failure,
@@ -86,10 +88,13 @@ impl Session {
         if let Some(nginx) = &self.nginx {
             return nginx.choose(cluster, tried);
         }
+
         let failed = (0..cluster.endpoints.len()).any(&tried);
         if failed && self.may_move(cluster) {
             self.redraw_key(cluster, &tried);
         }
+
+        // A persistent key is the ID of an endpoint. Any other key ranks all endpoints.
         let home = match self.mode {
             AffinityMode::Balanced => None,
             AffinityMode::Persistent => {
@@ -106,15 +111,13 @@ impl Session {
     /// Changes the session key, so that the next request does not try the failed endpoint first.
     fn redraw_key(&self, cluster: &Cluster, tried: impl Fn(usize) -> bool) {
         let all = cluster.endpoints.len();
-        let draws = (DRAWS * all)
-            .checked_div((0..all).filter(|at| !tried(*at)).count())
-            .unwrap_or(0);
+        let untried = (0..all).filter(|at| !tried(*at)).count();
+        let draws = (DRAWS * all).checked_div(untried).unwrap_or(0);
+
         for _ in 0..draws.min(MAX_DRAWS) {
             let key = draw_key(self.share);
-            if cluster
-                .first_for(key, |_| true)
-                .is_some_and(|at| !tried(at))
-            {
+            let first = cluster.first_for(key, |_| true);
+            if first.is_some_and(|at| !tried(at)) {
                 self.key.set(key);
                 return;
             }
@@ -135,13 +138,10 @@ impl Session {
         path: &str,
     ) -> Option<HeaderValue> {
         if let Some(nginx) = &self.nginx {
-            return self.write(
-                nginx.cookie_value(cluster)?,
-                &affinity.cookie,
-                path,
-                SystemTime::now(),
-            );
+            let value = nginx.cookie_value(cluster)?;
+            return self.write(value, &affinity.cookie, path, SystemTime::now());
         }
+
         let key = match self.mode {
             AffinityMode::Balanced => self.key.get(),
             AffinityMode::Persistent if self.may_move(cluster) => self.chosen.get(),
@@ -152,10 +152,15 @@ impl Session {
             key,
             tag: cluster.tag().wrapping_add(repetition),
         };
-        let known = self.client_token.is_some_and(|client_token| {
+
+        let is_current = self.client_token.is_some_and(|client_token| {
             client_token.key == key && (!self.split || client_token.tag == token.tag)
         });
-        let value = (!known).then(|| affinity.write(token, clock::seconds()))?;
+        if is_current {
+            return None;
+        }
+
+        let value = affinity.write(token, clock::seconds());
         match affinity.header {
             Some(_) => HeaderValue::try_from(value).ok(),
             None => self.write(value, &affinity.cookie, path, SystemTime::now()),
@@ -171,6 +176,7 @@ impl Session {
         now: SystemTime,
     ) -> Option<HeaderValue> {
         let mut line = format!("{}={token}", cookie.name);
+
         if let Some(seconds) = cookie.expires {
             let end = now + Duration::from_secs(seconds.into());
             let _ = write!(line, "; Expires={}", httpdate::fmt_http_date(end));
@@ -181,11 +187,9 @@ impl Session {
         if let Some(domain) = &cookie.domain {
             let _ = write!(line, "; Domain={domain}");
         }
-        let _ = write!(
-            line,
-            "; Path={}",
-            cookie.path.as_deref().unwrap_or_else(|| cookie_path(path))
-        );
+        let path = cookie.path.as_deref().unwrap_or_else(|| cookie_path(path));
+        let _ = write!(line, "; Path={path}");
+
         if self.secure {
             line.push_str("; Secure");
         }
@@ -222,16 +226,17 @@ fn draw_key(share: Option<WeightedShare>) -> u64 {
 /// Returns a cookie path that covers all requests of the route: a cookie for `/x/` would not be sent to `/x`. The
 /// path is cut at characters that are not allowed in the attribute.
 fn cookie_path(path: &str) -> &str {
-    let odd = path
+    let illegal = path
         .bytes()
         .position(|byte| byte == b';' || !byte.is_ascii_graphic());
-    let whole = match odd {
-        Some(odd) => path
-            .get(..odd)
+    let whole = match illegal {
+        Some(illegal) => path
+            .get(..illegal)
             .and_then(|fits| Some(fits.rsplit_once('/')?.0))
             .unwrap_or(""),
         None => path,
     };
+
     match whole.trim_end_matches('/') {
         "" => "/",
         path => path,
@@ -250,6 +255,7 @@ fn knows_same_site_none(headers: &Fields) -> bool {
         .split(|letter: char| !letter.is_ascii_digit())
         .next()
         .unwrap_or("");
+
     let old_chrome = matches!(version.parse(), Ok(40_u32..70));
     let old_ios = has("CPU iPhone OS 12") || has("iPad; CPU OS 12");
     let old_safari =

@@ -10,6 +10,7 @@ use portcullis_snapshot::backends::endpoint_load::OpenRequest;
 
 use crate::upstream::choice::Preference;
 
+/// Selects the endpoint for one request by open requests or response time, and counts it there.
 pub struct ByLoad {
     algorithm: LoadBalance,
     /// The request to the endpoint that was chosen last.
@@ -19,13 +20,13 @@ pub struct ByLoad {
 impl ByLoad {
     /// `None` for round robin.
     pub fn new(algorithm: LoadBalance) -> Option<Box<Self>> {
-        let is_needed = algorithm != LoadBalance::RoundRobin;
-        is_needed.then(|| {
-            Box::new(Self {
-                algorithm,
-                request: RefCell::default(),
-            })
-        })
+        if algorithm == LoadBalance::RoundRobin {
+            return None;
+        }
+        Some(Box::new(Self {
+            algorithm,
+            request: RefCell::default(),
+        }))
     }
 
     /// Records the time to the response head. The request stays in flight until the result is dropped.
@@ -35,27 +36,32 @@ impl ByLoad {
         Some(request)
     }
 
-    fn best(&self, cluster: &Cluster, may_be: &dyn Fn(usize) -> bool) -> Option<usize> {
+    fn best(&self, cluster: &Cluster, is_eligible: &dyn Fn(usize) -> bool) -> Option<usize> {
         let count = cluster.endpoints.len();
         // A random start keeps workers from all choosing the same endpoint at equal load.
         let start = fastrand::usize(..count.max(1));
-        let candidates = || (start..count).chain(0..start).filter(|at| may_be(*at));
+        let candidates = || (start..count).chain(0..start).filter(|at| is_eligible(*at));
         let load = |at: &usize| cluster.health(*at).map(|health| &health.load);
+
         if self.algorithm == LoadBalance::LeastConnections {
             return candidates().min_by_key(|at| load(at).map_or(0, |load| load.open()));
         }
+
         // Power of two choices, as in ingress-nginx: the best endpoint overall would get every request until its
         // next response.
         let first = candidates().next()?;
         let others = candidates().skip(1).count();
-        let second = (others > 0)
-            .then(|| candidates().nth(1 + fastrand::usize(..others)))
-            .flatten();
+        let second = match others {
+            0 => None,
+            _ => candidates().nth(1 + fastrand::usize(..others)),
+        };
+
         let now = Moment::now();
         let average = |at: &usize| load(at).map_or(0.0, |load| load.average(now));
-        second
-            .filter(|second| average(second) < average(&first))
-            .or(Some(first))
+        match second {
+            Some(second) if average(&second) < average(&first) => Some(second),
+            _ => Some(first),
+        }
     }
 }
 

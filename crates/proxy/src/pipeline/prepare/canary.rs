@@ -21,25 +21,31 @@ pub fn choose<'a>(
 ) -> &'a Arc<Route> {
     let new = cluster_of(&canary.route, clusters).filter(|cluster| cluster.is_usable());
     let Some(new) = new else { return main };
-    let affinity = main
-        .policy
-        .affinity
-        .as_ref()
-        .filter(|_| canary.rules.sticky);
-    let tag = affinity
-        .and_then(|affinity| cookies::session(headers, affinity))
-        .map(|token| token.tag);
     let is_nginx = main.policy.is_nginx;
-    let key = affinity
-        .filter(|_| is_nginx)
-        .and_then(|affinity| nginx::backend_key(headers, affinity));
-    let stays_at = |cluster: &Cluster| {
-        tag == Some(cluster.tag()) || key.is_some_and(|key| key == cluster.backend_key())
-    };
-    if cluster_of(main, clusters).is_some_and(|old| stays_at(old)) {
-        return main;
+
+    // A session stays with the backend that its cookie names, whatever the rules say.
+    if canary.rules.sticky
+        && let Some(affinity) = &main.policy.affinity
+    {
+        let tag = cookies::session(headers, affinity).map(|token| token.tag);
+        let key = if is_nginx {
+            nginx::backend_key(headers, affinity)
+        } else {
+            None
+        };
+        let stays_at = |cluster: &Cluster| {
+            tag == Some(cluster.tag()) || key.is_some_and(|key| key == cluster.backend_key())
+        };
+
+        if cluster_of(main, clusters).is_some_and(|old| stays_at(old)) {
+            return main;
+        }
+        if stays_at(new) {
+            return &canary.route;
+        }
     }
-    if stays_at(new) || takes(&canary.rules, headers, is_nginx) {
+
+    if takes(&canary.rules, headers, is_nginx) {
         &canary.route
     } else {
         main
@@ -49,29 +55,35 @@ pub fn choose<'a>(
 /// Whether the rules send a request to the canary. For nginx, a cookie has its name in any case, and `_` in the name of a
 /// field stands for `-`.
 fn takes(rules: &CanaryRules, headers: &Fields, is_nginx: bool) -> bool {
-    let by_header = || {
-        rules
-            .header
-            .as_ref()
-            .and_then(|rule| by_header(rule, headers, is_nginx))
-    };
-    let by_cookie = || {
-        let name = rules.cookie.as_ref()?;
-        word(if is_nginx {
+    if let Some(rule) = &rules.header
+        && let Some(decision) = by_header(rule, headers, is_nginx)
+    {
+        return decision;
+    }
+
+    if let Some(name) = &rules.cookie {
+        let value = if is_nginx {
             cookies::in_any_case(headers, name)
         } else {
             cookies::all(headers, name).next()
-        }?)
-    };
-    by_header()
-        .or_else(by_cookie)
-        .unwrap_or_else(|| fastrand::u32(0..rules.total.max(1)) < rules.weight)
+        };
+        if let Some(decision) = value.and_then(word) {
+            return decision;
+        }
+    }
+
+    fastrand::u32(0..rules.total.max(1)) < rules.weight
 }
 
+/// `None` leaves the decision to the cookie and the weight.
 fn by_header(rule: &HeaderRule, headers: &Fields, is_nginx: bool) -> Option<bool> {
-    let name = Some(rule.name.as_str()).filter(|name| is_nginx && name.contains('_'));
-    let with_dashes = || headers.get(HeaderName::try_from(name?.replace('_', "-")).ok()?);
-    let value = headers.get(&rule.name).or_else(with_dashes)?.as_bytes();
+    let name = rule.name.as_str();
+    let mut value = headers.get(&rule.name);
+    if value.is_none() && is_nginx && name.contains('_') {
+        value = headers.get(HeaderName::try_from(name.replace('_', "-")).ok()?);
+    }
+
+    let value = value?.as_bytes();
     match &rule.values {
         HeaderValues::Words => word(value),
         HeaderValues::Exactly(wanted) => (value == wanted.as_bytes()).then_some(true),

@@ -10,6 +10,7 @@ use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, hash, ring};
 use portcullis_snapshot::routing::fixed_response::FixedResponse;
 use portcullis_snapshot::routing::hosts::{Route, RouteAction};
+use portcullis_snippets::request_text::RequestText;
 use portcullis_snippets::variables::{Assigned, RequestValues, decoded_path};
 use portcullis_telemetry::reasons::Reason;
 
@@ -20,12 +21,14 @@ use super::rewrite::Rewritten;
 use crate::exchange::record::Record;
 use crate::pipeline::access::may_seek_approval;
 use crate::pipeline::receive::request::ClientRequest;
+use crate::pipeline::receive::sender::Sender;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::scripted::{self, Scripted};
 use crate::pipeline::weighted;
 use crate::upstream::SelectedBackend;
 use crate::upstream::choice::Preference;
 
+/// The backend of a request, and how one of its endpoints is selected.
 pub struct Destination {
     pub route: Arc<Route>,
     pub cluster: Arc<Cluster>,
@@ -39,11 +42,9 @@ pub struct Destination {
 
 /// Maps requests with the same hash to the same endpoints.
 pub enum RequestHash {
-    Ranked {
-        key: u64,
-        subset: usize,
-    },
-    /// As in ingress-nginx.
+    /// The request goes to any of the first `subset` endpoints in the order that `key` gives.
+    Ranked { key: u64, subset: usize },
+    /// The request goes to this point on the consistent hash ring of ingress-nginx.
     OnRing(u32),
 }
 
@@ -88,17 +89,24 @@ impl Destination {
             .is_some_and(|fallback| *fallback == self.cluster.key)
     }
 
-    /// `is_split` if the route has a canary that sessions stick to.
+    /// Sets up the ways to select an endpoint other than round robin. `is_split` is set if the route
+    /// has a canary that sessions stick to.
     #[inline(never)]
-    fn prefer(&mut self, request: &ClientRequest<'_>, scripted: Option<&Scripted>, is_split: bool) {
+    fn set_preferences(
+        &mut self,
+        request: &ClientRequest<'_>,
+        scripted: Option<&Scripted>,
+        is_split: bool,
+    ) {
         let policy = &self.route.policy;
         let visitor = request.visitor();
-        let shared = self
-            .cluster
-            .balancing
-            .shared
-            .as_deref()
-            .filter(|_| policy.is_nginx);
+        // In ingress-nginx, these options belong to the backend, so other routes to it can set them.
+        let shared = if policy.is_nginx {
+            self.cluster.balancing.shared.as_deref()
+        } else {
+            None
+        };
+
         let affinity = policy
             .affinity
             .as_ref()
@@ -108,42 +116,50 @@ impl Destination {
         } else {
             Session::new
         };
-        self.session = affinity.map(|it| {
-            Box::new(new_session(
-                request.headers(),
-                it,
-                visitor.is_https(),
-                is_split,
-            ))
+        let is_https = visitor.is_https();
+        self.session = affinity
+            .map(|affinity| Box::new(new_session(request.headers(), affinity, is_https, is_split)));
+
+        let hashing = policy.hash_by.as_ref().or_else(|| shared?.hash_by.as_ref());
+        self.hash = hashing.map(|hashing| {
+            Box::new(self.hash_request(&hashing.key, hashing.subset, request, scripted))
         });
-        self.hash = policy
-            .hash_by
-            .as_ref()
-            .or_else(|| shared?.hash_by.as_ref())
-            .map(|hashing| {
-                let assigned = self.after_rewrite(request, scripted, hashing.key.has_groups());
-                let values = scripted::values(scripted, request, Some(&self.route));
-                let values = RequestValues {
-                    assigned: assigned.as_ref().or(values.assigned),
-                    ..values
-                };
-                Box::new(match hashing.subset {
-                    1 if policy.is_nginx => {
-                        RequestHash::OnRing(ring::point(&hashing.key.fill_for_hash(&values)))
-                    }
-                    subset => RequestHash::Ranked {
-                        key: hash(&[&hashing.key.fill(&values)]),
-                        subset,
-                    },
-                })
-            });
+
         let is_default = policy.balance == visitor.settings.settings.load_balance;
-        self.by_load = ByLoad::new(
-            shared
-                .and_then(|it| it.balance)
-                .filter(|_| is_default)
-                .unwrap_or(policy.balance),
-        );
+        let algorithm = match shared.and_then(|shared| shared.balance) {
+            Some(shared) if is_default => shared,
+            _ => policy.balance,
+        };
+        self.by_load = ByLoad::new(algorithm);
+    }
+
+    #[inline]
+    fn hash_request(
+        &self,
+        key: &RequestText,
+        subset: usize,
+        request: &ClientRequest<'_>,
+        scripted: Option<&Scripted>,
+    ) -> RequestHash {
+        let is_nginx = self.route.policy.is_nginx;
+        let assigned = if key.has_groups() || is_nginx {
+            self.after_rewrite(request, scripted)
+        } else {
+            None
+        };
+        let values = scripted::values(scripted, request, Some(&self.route));
+        let values = RequestValues {
+            assigned: assigned.as_ref().or(values.assigned),
+            ..values
+        };
+
+        if is_nginx && subset == 1 {
+            return RequestHash::OnRing(ring::point(&key.fill_for_hash(&values)));
+        }
+        RequestHash::Ranked {
+            key: hash(&[&key.fill(&values)]),
+            subset,
+        }
     }
 
     /// The variables for a hash, if the rule changes them: its groups, and as in ingress-nginx the rewritten target.
@@ -151,53 +167,46 @@ impl Destination {
         &self,
         request: &ClientRequest<'_>,
         scripted: Option<&Scripted>,
-        reads_groups: bool,
     ) -> Option<Assigned> {
-        let rewrite = self
-            .route
-            .rewrite
-            .as_ref()
-            .filter(|_| reads_groups || self.route.policy.is_nginx)?;
-        let mut assigned = scripted.map(|it| it.assigned.clone()).unwrap_or_default();
-        let path = scripted.map_or(request.path(), |it| it.path(request));
+        let rewrite = self.route.rewrite.as_ref()?;
+        let mut assigned = scripted
+            .map(|scripted| scripted.assigned.clone())
+            .unwrap_or_default();
+        let path = scripted.map_or(request.path(), |scripted| scripted.path(request));
+
         // The last expression that has matched supplies the groups.
-        let last = rewrite
-            .pattern
-            .as_ref()
-            .filter(|_| rewrite.target.is_some() || assigned.groups.is_empty());
-        if let Some(groups) = last.and_then(|it| it.regex()?.groups(&decoded_path(path))) {
+        if (rewrite.target.is_some() || assigned.groups.is_empty())
+            && let Some(regex) = rewrite.pattern.as_ref().and_then(|pattern| pattern.regex())
+            && let Some(groups) = regex.groups(&decoded_path(path))
+        {
             assigned.groups = groups;
         }
-        let rewritten = Rewritten::new(request, &self.route, scripted)
-            .ok()
-            .and_then(|it| it.target);
-        assigned.target = rewritten.map(|it| it.to_string()).or(assigned.target);
+
+        if let Ok(rewritten) = Rewritten::new(request, &self.route, scripted)
+            && let Some(target) = rewritten.target
+        {
+            assigned.target = Some(target.to_string());
+        }
         Some(assigned)
     }
 
     /// `None` selects endpoints by round robin.
     fn preference(&self) -> Option<&dyn Preference> {
-        let session = self
-            .session
-            .as_deref()
-            .map(|session| session as &dyn Preference);
-        let hash = || self.hash.as_deref().map(|hash| hash as &dyn Preference);
-        session
-            .or_else(hash)
-            .or_else(|| self.by_load.as_deref().map(|load| load as &dyn Preference))
+        match (&self.session, &self.hash, &self.by_load) {
+            (Some(session), _, _) => Some(&**session),
+            (None, Some(hash), _) => Some(&**hash),
+            (None, None, Some(by_load)) => Some(&**by_load),
+            (None, None, None) => None,
+        }
     }
 
     /// Returns the response field with the token of the session, if the client needs a new one.
     pub fn session_field(&self) -> Option<Box<(HeaderName, HeaderValue)>> {
         let affinity = self.route.policy.affinity.as_ref()?;
-        let value =
-            self.session
-                .as_ref()?
-                .field_value(&self.cluster, affinity, &self.route.path)?;
-        Some(Box::new((
-            affinity.header.clone().unwrap_or(SET_COOKIE),
-            value,
-        )))
+        let session = self.session.as_ref()?;
+        let value = session.field_value(&self.cluster, affinity, &self.route.path)?;
+        let name = affinity.header.clone().unwrap_or(SET_COOKIE);
+        Some(Box::new((name, value)))
     }
 }
 
@@ -211,27 +220,25 @@ pub fn choose(
     record: &mut Record,
 ) -> Result<Destination, Box<Refusal>> {
     let visitor = request.visitor();
+    let worker = &visitor.connection.pipeline.worker;
     let headers = request.headers();
     let is_split = main
         .canary
         .as_ref()
         .is_some_and(|canary| canary.rules.sticky);
+
     let (route, cluster) = match service {
         Some(service) => (main, service),
-        None => visitor
-            .connection
-            .pipeline
-            .worker
-            .with_snapshot(|snapshot| {
-                let route = share(main, headers, snapshot, record);
-                if let RouteAction::Respond(response) = &route.action {
-                    return Err(fixed_response(request, response));
-                }
-                let cluster =
-                    cluster(snapshot, &route, visitor.sender.takes_substitutes())?.clone();
-                Ok::<_, Box<Refusal>>((route, cluster))
-            })?,
+        None => worker.with_snapshot(|snapshot| {
+            let route = split_traffic(main, headers, snapshot, record);
+            if let RouteAction::Respond(response) = &route.action {
+                return Err(fixed_response(request, response));
+            }
+            let cluster = find_cluster(snapshot, &route, visitor.sender)?.clone();
+            Ok::<_, Box<Refusal>>((route, cluster))
+        })?,
     };
+
     let mut destination = Destination {
         route,
         cluster,
@@ -245,7 +252,7 @@ pub fn choose(
         || policy.balance != LoadBalance::RoundRobin
         || destination.cluster.balancing.shared.is_some()
     {
-        destination.prefer(request, scripted, is_split);
+        destination.set_preferences(request, scripted, is_split);
     }
     Ok(destination)
 }
@@ -264,7 +271,7 @@ fn fixed_response(request: &ClientRequest<'_>, fixed: &FixedResponse) -> Box<Ref
 
 /// The route of the canary or of the weighted backend that gets this request.
 #[inline]
-fn share(
+fn split_traffic(
     main: Arc<Route>,
     headers: &Fields,
     snapshot: &Snapshot,
@@ -285,11 +292,11 @@ fn share(
     }
 }
 
-/// Returns the cluster, or with `falls_back` the default backend if the cluster has no endpoints.
-fn cluster<'s>(
+/// Returns the cluster of `route`, or the default backend if that cluster has no endpoints.
+fn find_cluster<'s>(
     snapshot: &'s Snapshot,
     route: &Route,
-    falls_back: bool,
+    sender: Sender,
 ) -> Result<&'s Arc<Cluster>, Box<Refusal>> {
     let own = match &route.action {
         RouteAction::Forward(key) => snapshot.clusters.get(key),
@@ -303,13 +310,14 @@ fn cluster<'s>(
             ));
         }
     };
-    let has_endpoints = |cluster: &&Arc<Cluster>| !cluster.endpoints.is_empty();
-    let fallback = || {
-        snapshot
-            .clusters
-            .get(route.fallback.as_ref().filter(|_| falls_back)?)
-            .filter(has_endpoints)
-    };
-    let cluster = own.filter(has_endpoints).or_else(fallback).or(own);
-    cluster.ok_or_else(|| Refusal::new(Reason::NoBackend, "the backend Service is not known yet"))
+
+    if own.is_none_or(|own| own.endpoints.is_empty())
+        && sender.accepts_local_response()
+        && let Some(key) = &route.fallback
+        && let Some(fallback) = snapshot.clusters.get(key)
+        && !fallback.endpoints.is_empty()
+    {
+        return Ok(fallback);
+    }
+    own.ok_or_else(|| Refusal::new(Reason::NoBackend, "the backend Service is not known yet"))
 }

@@ -20,9 +20,10 @@ use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::scripted::{self, Scripted};
 use crate::pipeline::subrequest::{self, Outgoing, Receiver};
 
+/// The mirror requests that were selected for one request, and are not sent yet.
 pub struct Copies {
     all: Vec<MirrorCopy>,
-    /// Of the route, whose budget they use.
+    /// The namespace of the route, whose budget they use.
     namespace: Arc<str>,
 }
 
@@ -33,7 +34,7 @@ struct MirrorCopy {
     gets_body: bool,
 }
 
-/// `vouched` are the fields that a client must not send on this route.
+/// Samples the mirrors of a route. `vouched` are the fields that a client must not send on it.
 #[cold]
 pub fn select(
     request: &ClientRequest<'_>,
@@ -43,31 +44,34 @@ pub fn select(
     scripted: Option<&Scripted>,
 ) -> Copies {
     let connection = request.visitor().connection;
-    let to_service = |mirror: &ServiceMirror<RoutePolicy>| {
-        let cluster = connection
-            .pipeline
-            .worker
-            .with_snapshot(|it| it.clusters.get(&mirror.cluster).cloned())?;
-        let receiver = Receiver::service(connection, cluster, mirror.policy.clone());
-        Some(MirrorCopy {
-            receiver,
-            request: None,
-            gets_body: true,
-        })
-    };
     let services = mirrors
         .services
         .iter()
         .filter(|mirror| mirror.fraction.sample())
-        .filter_map(to_service);
+        .filter_map(|mirror| to_service(connection, mirror));
     let target = mirrors
         .target
         .as_ref()
         .and_then(|mirror| to_url(request, route, mirror, vouched, scripted));
+
     Copies {
         all: services.chain(target).collect(),
         namespace: route.owner.namespace.clone(),
     }
+}
+
+fn to_service(
+    connection: &ClientConnection,
+    mirror: &ServiceMirror<RoutePolicy>,
+) -> Option<MirrorCopy> {
+    let worker = &connection.pipeline.worker;
+    let cluster =
+        worker.with_snapshot(|snapshot| snapshot.clusters.get(&mirror.cluster).cloned())?;
+    Some(MirrorCopy {
+        receiver: Receiver::service(connection, cluster, mirror.policy.clone()),
+        request: None,
+        gets_body: true,
+    })
 }
 
 /// As in ingress-nginx, the URL gets the request of the client, without what is meant for the backend.
@@ -84,18 +88,16 @@ fn to_url(
         .fill_with(&request.url(), Some(&values))?
         .parse()
         .ok()?;
+
     let mut fields = request.copy_fields();
     fields.writer().remove_vouched(vouched);
     let host = mirror.host.as_ref().and_then(|host| filled(host, &values));
-    fields.writer().set(
-        &HOST,
-        host.or_else(|| subrequest::host_field(&url, &request.visitor().settings.settings)),
-    );
-    let method = request.method().clone();
-    let target = subrequest::target_of(&url);
+    let host = host.or_else(|| subrequest::host_field(&url, &request.visitor().settings.settings));
+    fields.writer().set(&HOST, host);
+
     let outgoing = Outgoing {
-        method,
-        target,
+        method: request.method().clone(),
+        target: subrequest::target_of(&url),
         fields,
         body: RequestBody::Empty,
     };
@@ -123,37 +125,25 @@ impl Copies {
         head: &mut Request<RequestBody>,
         about_client: &Rc<ClientFields>,
     ) {
+        let budgets = &connection.pipeline.worker.budgets;
         let retries = connection.pipeline.settings().retries.for_unprocessed();
+
         for MirrorCopy {
             receiver,
             request,
             gets_body,
         } in self.all
         {
-            let share = connection
-                .pipeline
-                .worker
-                .budgets
-                .take_mirror(&self.namespace);
-            let Some(MirrorShare { open, body }) = share else {
+            // Mirrors are dropped when the namespace has used up its budget.
+            let Some(MirrorShare { open, body }) = budgets.take_mirror(&self.namespace) else {
                 return;
             };
-            let mut copy = request.unwrap_or_else(|| {
-                let mut fields = OutgoingFields {
-                    headers: head.headers().clone(),
-                    about_client: about_client.clone(),
-                };
-                fields.writer().remove_vouched(&[EXPECT, UPGRADE]);
-                Outgoing {
-                    method: head.method().clone(),
-                    target: head.uri().clone(),
-                    fields,
-                    body: RequestBody::Empty,
-                }
-            });
+
+            let mut copy = request.unwrap_or_else(|| copy_head(head, about_client));
             if gets_body {
                 (*head.body_mut(), copy.body) = std::mem::take(head.body_mut()).copied(body);
             }
+
             spawn_local(async move {
                 let _open = open;
                 match receiver.exchange(copy, retries).await {
@@ -162,5 +152,19 @@ impl Copies {
                 }
             });
         }
+    }
+}
+
+fn copy_head(head: &Request<RequestBody>, about_client: &Rc<ClientFields>) -> Outgoing {
+    let mut fields = OutgoingFields {
+        headers: head.headers().clone(),
+        about_client: about_client.clone(),
+    };
+    fields.writer().remove_vouched(&[EXPECT, UPGRADE]);
+    Outgoing {
+        method: head.method().clone(),
+        target: head.uri().clone(),
+        fields,
+        body: RequestBody::Empty,
     }
 }

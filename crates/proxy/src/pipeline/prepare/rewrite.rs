@@ -24,6 +24,8 @@ pub struct Rewritten {
     host: Option<HeaderValue>,
 }
 
+/// Computes the rewrite, and refuses it if the client could reach a guarded path through it.
+///
 /// `None` if nothing changes. Afterwards, `$uri` and `$args` are those of the new target, as in nginx.
 #[inline]
 pub fn plan(
@@ -35,21 +37,22 @@ pub fn plan(
     if route.rewrite.is_none() && scripted.is_none() {
         return Ok(None);
     }
+
     let mut rewritten = Rewritten::new(request, route, scripted.as_deref())?;
-    if let Some(target) = rewritten
-        .target
-        .as_ref()
-        .filter(|_| route.policy.headers.is_some() || scripted.is_some())
-    {
+    let has_variables = route.policy.headers.is_some() || scripted.is_some();
+    if has_variables && let Some(target) = &rewritten.target {
         scripted.get_or_insert_default().assigned.target = Some(target.to_string());
     }
+
+    // The target of a `proxy_pass` takes precedence, but variables do not see it.
     let mut written = None;
-    if let Some(passed) = scripted
-        .as_mut()
-        .and_then(|scripted| scripted.passed_target.take())
+    if let Some(scripted) = scripted
+        && let Some((target, constant_part)) = scripted.passed_target.take()
     {
-        (rewritten.target, written) = Some(passed).unzip();
+        rewritten.target = Some(target);
+        written = Some(constant_part);
     }
+
     if let Some(target) = &mut rewritten.target {
         let written = || written.or_else(|| written_path(route, scripted.as_deref()));
         let worker = &request.visitor().connection.pipeline.worker;
@@ -60,14 +63,9 @@ pub fn plan(
                     .parse()
                     .unwrap_or_default();
             }
-            readings::check_rewritten(
-                request,
-                snapshot,
-                route,
-                &cluster.key.service,
-                target.path(),
-                written,
-            )
+
+            let service = &cluster.key.service;
+            readings::check_rewritten(request, snapshot, route, service, target.path(), written)
         })?;
     }
     Ok(Some(Box::new(rewritten)))
@@ -82,17 +80,22 @@ fn written_path(route: &Route, scripted: Option<&Scripted>) -> Option<String> {
         .filter(|rewrite| rewrite.path.is_some() || !is_final);
     rewrite
         .and_then(|rewrite| rewrite.written())
-        .or_else(|| scripted?.course.written.clone())
+        .or_else(|| scripted?.effects.written.clone())
 }
 
 impl Rewritten {
+    /// Starts from the target that snippets have left, and applies the rewrite of the route to it.
     pub fn new(
         request: &ClientRequest<'_>,
         route: &Route,
         scripted: Option<&Scripted>,
     ) -> Result<Self, Box<Refusal>> {
-        let by_snippet =
-            scripted.and_then(|it| it.path.as_deref().zip(it.assigned.target.as_deref()));
+        let by_snippet = scripted.and_then(|scripted| {
+            Some((
+                scripted.path.as_deref()?,
+                scripted.assigned.target.as_deref()?,
+            ))
+        });
         let (path, query) = match by_snippet {
             Some((path, target)) => (path, target.split_once('?').map(|(_, query)| query)),
             None => (request.path(), request.uri().query()),
@@ -100,24 +103,26 @@ impl Rewritten {
         let with_query = |path: &str| target::with_query(path, query);
         let too_long = || refusal(RewriteError::TooLong);
         let mut rewritten = Self::default();
+
         // `rewrite ^ $request_uri` is written to keep the escapes of the client.
-        let spelling = Spelling::of(
-            route.policy.is_nginx && !scripted.is_some_and(|it| it.course.is_undecoded),
-        );
+        let is_undecoded = scripted.is_some_and(|scripted| scripted.effects.is_undecoded);
+        let spelling = Spelling::of(route.policy.is_nginx && !is_undecoded);
         if let Some((_, target)) = by_snippet {
             let written = spelling.apply(target.split('?').next().unwrap_or(path));
-            let target =
-                Uri::try_from(with_query(&written.map_err(|error| refusal(error.into()))?));
+            let written = written.map_err(|error| refusal(error.into()))?;
+            let target = Uri::try_from(with_query(&written));
             rewritten.target =
                 Some(target.map_err(|_| Refusal::bad_request("the rewritten path is malformed"))?);
         }
+
         let Some(rewrite) = &route.rewrite else {
             return Ok(rewritten);
         };
         let values = || scripted::values(scripted, request, Some(route));
         let captures = rewrite.captures(path);
         let is_final = scripted.is_some_and(|scripted| scripted.is_final);
-        let target = match (&rewrite.path, rewrite.target.as_ref().filter(|_| !is_final)) {
+        let target = match (&rewrite.path, &rewrite.target) {
+            // The filter `URLRewrite` keeps the client's spelling of the rest of the path.
             (Some(change), _) => {
                 let as_sent = if by_snippet.is_some() {
                     path
@@ -126,17 +131,18 @@ impl Rewritten {
                 };
                 Some(with_query(&change.apply(as_sent)))
             }
-            (None, Some(target)) => Some(
-                target
-                    .for_request(|| values().in_rewrite_phase())
-                    .fill_as(spelling, &captures, query)
-                    .map_err(refusal)?,
-            ),
-            (None, None) => None,
+            // `rewrite-target` does not apply after a `rewrite … break`.
+            (None, Some(target)) if !is_final => {
+                let target = target.for_request(|| values().in_rewrite_phase());
+                let filled = target.fill_as(spelling, &captures, query);
+                Some(filled.map_err(refusal)?)
+            }
+            (None, _) => None,
         };
         if let Some(target) = target {
             rewritten.target = Some(Uri::try_from(target).map_err(|_| too_long())?);
         }
+
         if let Some(prefix) = &rewrite.prefix {
             let filled = prefix
                 .for_request(values)
@@ -154,11 +160,11 @@ impl Rewritten {
         if let Some(target) = self.target {
             set_target(head, target);
         }
-        let fields = [(X_FORWARDED_PREFIX, self.prefix), (HOST, self.host)];
-        for (name, value) in fields {
-            value
-                .into_iter()
-                .for_each(|value| head.headers_mut().insert(&name, value));
+        if let Some(prefix) = self.prefix {
+            head.headers_mut().insert(&X_FORWARDED_PREFIX, prefix);
+        }
+        if let Some(host) = self.host {
+            head.headers_mut().insert(&HOST, host);
         }
     }
 }

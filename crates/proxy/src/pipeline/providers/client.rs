@@ -17,12 +17,12 @@ use tokio::time::{Instant, timeout};
 use crate::upstream::Upstream;
 use crate::upstream::error::{FailureReason, UpstreamError};
 
-/// In bytes; real documents have a few thousand.
+/// The limit for a response in bytes. Real documents have a few thousand.
 const MAX_BODY: usize = 256 * 1024;
-/// For the whole request.
+/// The time for the whole request, including the DNS lookup.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Messages contain no text of the request or of the server.
+/// Why a request to a provider failed. Messages contain no text of the request or of the server.
 #[derive(Debug, thiserror::Error)]
 pub enum ProviderError {
     #[error("too many requests of this namespace wait for identity providers")]
@@ -49,6 +49,7 @@ pub async fn send(
 ) -> Result<Response<Bytes>, ProviderError> {
     let call = Call::try_from(request)?;
     let started = Instant::now();
+
     let host = call.url.host();
     let resolving = timeout(
         TIMEOUT,
@@ -62,6 +63,7 @@ pub async fn send(
             FailureReason::Denied(_) => ProviderError::Guarded,
             _ => ProviderError::Address(error),
         })?;
+
     let fetch = Fetch {
         reach: addresses.as_deref().map_or(Reach::OPERATOR, Reach::Checked),
         roots: &provider

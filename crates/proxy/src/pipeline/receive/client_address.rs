@@ -9,9 +9,10 @@ use crate::exchange::headers::forwarded::{
 };
 use crate::pipeline::settings::RequestSettings;
 
+/// The addresses that access rules check for a request.
 #[derive(Clone)]
 pub struct ClientAddress {
-    /// From the connection or a trusted proxy.
+    /// The peer of the connection, or the client that a trusted proxy reports.
     pub client: IpAddr,
     /// What the peer forwards if the settings expect a proxy but trust none; `None` for an entry that is no address.
     /// The peer may be a load balancer in an allowed network, so these must be allowed too.
@@ -19,7 +20,15 @@ pub struct ClientAddress {
 }
 
 impl ClientAddress {
-    /// Also returns the client information of a trusted proxy.
+    #[inline]
+    fn only(client: IpAddr) -> Self {
+        Self {
+            client,
+            claimed: Box::default(),
+        }
+    }
+
+    /// Determines the address, and what else a trusted proxy reports about the client.
     #[inline]
     pub fn of(
         peer: IpAddr,
@@ -29,13 +38,7 @@ impl ClientAddress {
         if settings.settings.use_forwarded_headers || settings.settings.enable_real_ip {
             Self::behind_proxy(peer, headers, settings)
         } else {
-            (
-                Self {
-                    client: peer,
-                    claimed: Box::default(),
-                },
-                None,
-            )
+            (Self::only(peer), None)
         }
     }
 
@@ -46,29 +49,31 @@ impl ClientAddress {
     ) -> (Self, Option<Box<ForwardedInfo>>) {
         let field = &settings.forwarded_for;
         let settings = &settings.settings;
-        let mut address = Self {
-            client: peer,
-            claimed: Box::default(),
-        };
+        let mut address = Self::only(peer);
         let trusted = &settings.proxy_real_ip_cidr;
+
         let forwarded = if trusted.is_empty() {
             // With the PROXY protocol, the peer is the client.
             if !settings.use_proxy_protocol {
                 address.claimed = claimed_addresses(headers, field).collect();
             }
+
             // Trust the scheme from a private address. Otherwise, behind a load balancer that terminates TLS, the
             // redirect to HTTPS would loop.
-            let https = forwarded_https(headers).filter(|_| is_private(peer));
-            https.map(|https| ForwardedInfo {
-                https: Some(https),
-                ..ForwardedInfo::default()
-            })
+            match forwarded_https(headers) {
+                Some(https) if is_private(peer) => Some(ForwardedInfo {
+                    https: Some(https),
+                    ..ForwardedInfo::default()
+                }),
+                _ => None,
+            }
         } else if is_trusted(peer, trusted) {
             let info = forwarded_info(headers, field, trusted);
             address.client = info.client.unwrap_or(peer);
             Some(if settings.use_forwarded_headers {
                 info
             } else {
+                // `enable-real-ip` alone trusts only the address.
                 ForwardedInfo {
                     client: info.client,
                     ..ForwardedInfo::default()
@@ -77,6 +82,7 @@ impl ClientAddress {
         } else {
             None
         };
+
         (address, forwarded.map(Box::new))
     }
 

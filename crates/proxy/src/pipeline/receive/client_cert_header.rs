@@ -19,6 +19,7 @@ pub fn set(
     trusted: bool,
 ) {
     use ForwardClientCert::{AlwaysForwardOnly, AppendForward, ForwardOnly, Sanitize, SanitizeSet};
+
     let kept = match (mode, client) {
         _ if !trusted => None,
         (AlwaysForwardOnly, _) | (ForwardOnly | AppendForward, Some(_)) => {
@@ -30,6 +31,7 @@ pub fn set(
         AppendForward | SanitizeSet => client.and_then(|client| client.element(by)).cloned(),
         Sanitize | ForwardOnly | AlwaysForwardOnly => None,
     };
+
     // Hashing the long name takes longer than a pass over the usual number of fields.
     if headers.contains(&X_FORWARDED_CLIENT_CERT) {
         headers.remove(X_FORWARDED_CLIENT_CERT);

@@ -17,6 +17,7 @@ pub fn check(request: &Request<RequestBody>, settings: &Settings) -> Result<(), 
             "CONNECT and TRACE are not allowed",
         ));
     }
+
     // The `:authority` of HTTP/2 and HTTP/3 is stored as Host, but does not count.
     let pseudo = usize::from(request.version() >= Version::HTTP_2);
     if exceeds(request.headers(), settings.client_max_header_count + pseudo) {
@@ -31,7 +32,9 @@ pub fn check(request: &Request<RequestBody>, settings: &Settings) -> Result<(), 
 /// `Max-Forwards` of an OPTIONS request (RFC 9110, section 7.6.2).
 #[inline]
 pub fn forwards_left(request: &Request<RequestBody>) -> Option<u64> {
-    let field =
-        (request.method() == Method::OPTIONS).then(|| request.headers().get(MAX_FORWARDS))??;
+    if request.method() != Method::OPTIONS {
+        return None;
+    }
+    let field = request.headers().get(MAX_FORWARDS)?;
     field.to_str().ok()?.parse().ok()
 }

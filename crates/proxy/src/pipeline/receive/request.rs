@@ -22,13 +22,16 @@ use portcullis_telemetry::reasons::Reason;
 
 use super::sender::Sender;
 use super::target::{CanonicalPath, authority_text, port, set_target, with_query};
-use super::visitor::Visitor;
+use super::visitor::{Underscores, Visitor};
 use crate::client::body::RequestBody;
 use crate::exchange::headers::request_id;
 use crate::exchange::original_target::OriginalTarget;
 use crate::exchange::own_cookies;
 use crate::pipeline::fields::{self, OutgoingFields};
 use crate::pipeline::refusal::Refusal;
+
+/// Work units for each byte of `Connection` that is searched for a field name.
+const CONNECTION_BYTE_COST: usize = 20;
 
 /// Everything that access rules and variables may read. Until it is admitted, only the stage `route` and the access
 /// rules themselves change it.
@@ -81,12 +84,12 @@ impl<'a> ClientRequest<'a> {
         self.head.headers()
     }
 
-    /// Canonical.
+    /// The host in canonical form.
     pub fn host(&self) -> Option<&str> {
         self.host.as_deref()
     }
 
-    /// Canonical.
+    /// The path in canonical form.
     pub fn path(&self) -> &str {
         self.path.of(self.head.uri())
     }
@@ -103,19 +106,21 @@ impl<'a> ClientRequest<'a> {
 
     /// The values of variables in annotations.
     pub fn values(&self) -> RequestValues<'_> {
+        let settings = &self.visitor.settings.settings;
         let host = self.host().unwrap_or_default();
         let original = self
             .head
             .extensions()
             .get::<OriginalTarget>()
-            .and_then(|it| str::from_utf8(&it.0).ok());
+            .and_then(|original| str::from_utf8(&original.0).ok());
+
         RequestValues {
             https: self.visitor.is_https(),
             host,
             http_host: self
                 .visitor
                 .authority
-                .map_or(host, |it| authority_text(it.as_value())),
+                .map_or(host, |authority| authority_text(authority.as_value())),
             method: self.method(),
             target: original
                 .or(self.uri().path_and_query().map(|target| target.as_str()))
@@ -123,16 +128,13 @@ impl<'a> ClientRequest<'a> {
             path: self.path(),
             client: self.visitor.address.client,
             headers: self.headers(),
-            has_underscores: self.visitor.settings.settings.enable_underscores_in_headers,
+            has_underscores: settings.enable_underscores_in_headers,
             assigned: None,
             of_owner: None,
-            definitions: self
-                .visitor
-                .settings
-                .settings
+            definitions: settings
                 .http_snippet
                 .definitions()
-                .map(|it| it as _),
+                .map(|definitions| definitions as _),
             lacks_data: Some(&self.lacks_data),
             connection: Some(self),
             route: None,
@@ -144,7 +146,7 @@ impl<'a> ClientRequest<'a> {
 
     /// Fails if the decisions so far have read a variable without its database.
     #[inline]
-    pub fn check_data(&self) -> Result<(), Box<Refusal>> {
+    pub fn check_geo_data(&self) -> Result<(), Box<Refusal>> {
         if self.lacks_data.get() {
             return Err(Refusal::new(
                 Reason::GeoDatabaseMissing,
@@ -211,15 +213,19 @@ impl<'a> ClientRequest<'a> {
         format!("{scheme}://{}{port}", host.unwrap_or_default())
     }
 
-    /// The header for a subrequest.
+    /// Copies the header fields for a subrequest, which gets the same request ID.
     pub fn copy_fields(&self) -> OutgoingFields {
         let mut headers = self.headers().clone();
         self.visitor
             .request_id
             .get_or_init(request_id::unpredictable);
-        let about_client = self
-            .visitor
-            .introduce(&mut headers, self.head.version(), false, |_| {});
+        let about_client = self.visitor.write_forwarding_fields(
+            &mut headers,
+            self.head.version(),
+            Underscores::BySetting,
+            |_| {},
+        );
+
         for name in [EXPECT, UPGRADE] {
             headers.remove(name);
         }
@@ -232,12 +238,11 @@ impl<'a> ClientRequest<'a> {
     /// The ID that the subrequests and the variables of this request have.
     pub fn subrequest_id(&self) -> Option<Value<'_>> {
         let generated = self.visitor.request_id.get()?;
-        request_id::sent(self.headers()).or(self
-            .visitor
-            .settings
-            .settings
-            .generate_request_id
-            .then_some(generated.as_value()))
+        let settings = &self.visitor.settings.settings;
+        match request_id::sent(self.headers()) {
+            None if settings.generate_request_id => Some(generated.as_value()),
+            sent => sent,
+        }
     }
 
     /// Runs `more_set_input_headers`, which nginx applies to the request of the client before its access phase.
@@ -248,10 +253,12 @@ impl<'a> ClientRequest<'a> {
         of_owner: Option<&OwnerVariables>,
         route: &Route,
     ) {
-        if rules.is_empty() || !fields::afford(rules.len(), self.headers().len()) {
+        if rules.is_empty() || !fields::charge_rules(rules.len(), self.headers().len()) {
             return;
         }
+
         for rule in rules {
+            // The new value can read the old one, so it is computed before the removal.
             let field = match rule {
                 InputRule::Set(name, text) if fields::is_configurable(name) => {
                     let inherited = self.inherited_by(&route.owner.namespace);
@@ -261,13 +268,12 @@ impl<'a> ClientRequest<'a> {
                         inherited,
                         ..self.values()
                     };
-                    Some(name).zip(fields::filled(
-                        text,
-                        &values.for_host(of_owner).in_rewrite_phase(),
-                    ))
+                    let values = values.for_host(of_owner).in_rewrite_phase();
+                    fields::filled(text, &values).map(|value| (name, value))
                 }
                 _ => None,
             };
+
             self.head
                 .headers_mut()
                 .remove_if(|name| fields::is_changed_by(name, rule));
@@ -293,22 +299,23 @@ impl<'a> ClientRequest<'a> {
         *self.head.body_mut() = self.take_body().without_trailers(is_removed);
     }
 
-    /// The values of the client must be removed before.
+    /// Appends a field of the gateway. The values of the client must be removed before.
     pub fn add_field(&mut self, name: &HeaderName, value: impl AsValue) {
         let headers = self.head.headers_mut();
         headers.append(name, value);
-        if !work::spend(
-            headers
-                .get_all(CONNECTION)
-                .map(|options| 20 * options.len())
-                .sum(),
-        ) {
+
+        let cost = headers
+            .get_all(CONNECTION)
+            .map(|line| CONNECTION_BYTE_COST * line.len())
+            .sum();
+        if !work::spend(cost) {
             return;
         }
+
         // The client must not remove the new field by naming it there.
         let options = headers
             .get_all(CONNECTION)
-            .flat_map(|it| it.as_bytes().split(|byte| *byte == b','));
+            .flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
         let others =
             options.filter(|option| !option.trim_ascii().eq_ignore_ascii_case(name.as_ref()));
         match HeaderValue::from_bytes(&others.collect::<Vec<_>>().join(&b',')) {
@@ -317,7 +324,7 @@ impl<'a> ClientRequest<'a> {
         }
     }
 
-    /// Leaves only the other cookies, and returns the field as it was.
+    /// Removes the cookies of the gateway's login, and returns the `Cookie` field as it was.
     pub fn take_own_cookies(&mut self) -> Option<HeaderValue> {
         let headers = self.head.headers_mut();
         let sent = headers

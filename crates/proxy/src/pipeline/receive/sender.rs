@@ -1,5 +1,6 @@
 //! The origin of a request, and all that depends on it.
 
+/// Who has caused a request to pass the stages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Sender {
     Client,
@@ -23,7 +24,7 @@ impl Sender {
 
     /// The gateway can respond in place of the backend, and can change or replace its response. For a subrequest, a
     /// default backend, a page or a redirect could pass for an approval, and the body is discarded.
-    pub fn takes_substitutes(self) -> bool {
+    pub fn accepts_local_response(self) -> bool {
         self != Self::Subrequest
     }
 }

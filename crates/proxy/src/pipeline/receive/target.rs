@@ -26,6 +26,7 @@ pub fn authority(request: &Request<RequestBody>) -> Result<Option<Value<'_>>, Bo
     if fields.next().is_some() {
         return Err(Refusal::bad_request("the request has more than one Host"));
     }
+
     let Some(target) = request.uri().authority() else {
         // Required by RFC 9113, section 8.3.1.
         return match field {
@@ -35,6 +36,7 @@ pub fn authority(request: &Request<RequestBody>) -> Result<Option<Value<'_>>, Bo
             field => Ok(field),
         };
     };
+
     // The authority of the target takes precedence (RFC 9112, section 3.2.2). Contradictions are rejected.
     if let Some(field) = field
         && field
@@ -47,6 +49,7 @@ pub fn authority(request: &Request<RequestBody>) -> Result<Option<Value<'_>>, Bo
             "the Host header and the request target contain different hosts",
         ));
     }
+
     let value = Value::new(target.as_str().as_bytes());
     value
         .map(Some)
@@ -85,14 +88,16 @@ pub fn authority_text(value: Value<'_>) -> &str {
 pub fn port(authority: impl AsValue) -> Option<u16> {
     let bytes = authority.as_value().as_bytes();
     // Avoids the search for most hosts, which do not end with a digit.
-    let colon = bytes
-        .last()
-        .filter(|last| last.is_ascii_digit())
-        .and_then(|_| memrchr(b':', bytes))?;
+    if !bytes.last()?.is_ascii_digit() {
+        return None;
+    }
+
+    let colon = memrchr(b':', bytes)?;
     let port = bytes.get(colon + 1..)?;
     std::str::from_utf8(port).ok()?.parse().ok()
 }
 
+/// The path that routes and guards match, which can differ from the one that the backend gets.
 #[derive(Default)]
 pub struct CanonicalPath {
     /// `None` if the path of the request is already canonical.
@@ -112,6 +117,8 @@ impl CanonicalPath {
         if !sent.starts_with('/') {
             return Err(Refusal::bad_request("the request target is not a path"));
         }
+
+        // Most paths can be forwarded as they were sent.
         let canonical = match canonical_path(sent) {
             Ok(Cow::Borrowed(_)) => return Ok(Self::default()),
             Ok(Cow::Owned(path)) if forwarded_path(sent, &path) == sent => {
@@ -122,6 +129,7 @@ impl CanonicalPath {
             }
             unusual => unusual,
         };
+
         let tolerated = tolerated_path(sent);
         if tolerated.is_some() && takes_any_path() {
             return Ok(Self {
@@ -129,14 +137,14 @@ impl CanonicalPath {
                 is_tolerated: true,
             });
         }
+
         let canonical = canonical
             .map_err(|error| refusal(error, tolerated.is_some()))?
             .into_owned();
         let target = with_query(forwarded_path(sent, &canonical), uri.query());
-        set_target(
-            request,
-            Uri::try_from(target).map_err(|_| Refusal::bad_request("invalid request path"))?,
-        );
+        let target =
+            Uri::try_from(target).map_err(|_| Refusal::bad_request("invalid request path"))?;
+        set_target(request, target);
         Ok(Self {
             path: Some(canonical),
             is_tolerated: false,
@@ -184,7 +192,7 @@ mod tests {
     use crate::client::http1::head::{HeadLimits, take_head};
 
     /// Returns the canonical path and the target that the backend gets.
-    fn settled(target: &str) -> Option<(String, String)> {
+    fn resolve(target: &str) -> Option<(String, String)> {
         let mut input = BytesMut::from(&*format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"));
         let head = take_head(
             &mut input,
@@ -218,7 +226,7 @@ mod tests {
             ("/a/../<b>?c", "/%3Cb%3E", "/%3Cb%3E?c"),
         ] {
             assert_eq!(
-                settled(target),
+                resolve(target),
                 Some((path.into(), forwarded.into())),
                 "{target}"
             );
@@ -244,7 +252,7 @@ mod tests {
         fn backends_get_the_matched_path(
             target in "/{1,3}([a./]|%2[eEfF]|%6[1-3]|[|\"<>`;]|\u{e9}){0,16}(\\?[a\"/.]{0,4})?",
         ) {
-            if let Some((path, forwarded)) = settled(&target) {
+            if let Some((path, forwarded)) = resolve(&target) {
                 let forwarded = forwarded.split('?').next().unwrap_or_default();
                 let canonical = canonical_path(forwarded);
                 prop_assert_eq!(canonical.as_deref(), Ok(&*path), "{} from {}", forwarded, target);

@@ -20,6 +20,16 @@ use crate::exchange::headers::{X_FORWARDED_HOST, X_REQUEST_ID, request_id, strip
 use crate::pipeline::connection::ClientConnection;
 use crate::pipeline::settings::RequestSettings;
 
+/// Whether fields with an underscore in their name are forwarded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Underscores {
+    /// `enable-underscores-in-headers` decides.
+    BySetting,
+    /// The metadata of a call to a gRPC backend may have them.
+    Allowed,
+}
+
+/// The client of one request: its connection, and what proxies in between report about it.
 pub struct Visitor<'a> {
     pub connection: &'a ClientConnection,
     pub sender: Sender,
@@ -74,47 +84,38 @@ impl<'a> Visitor<'a> {
     /// no host name, or if it has guards that a request for `host` does not pass: CDNs forward what a client writes.
     #[inline(never)]
     pub fn check_forwarded_host(&mut self, host: Option<&str>) {
-        let connection = self.connection;
         if !self.settings.settings.is_nginx() || !self.sender.is_peer() {
             return;
         }
-        let is_unsafe = |forwarded: &mut HeaderValue| {
-            let Ok(name) = canonical_host(authority_text(forwarded.as_value())) else {
-                return true;
-            };
-            connection.pipeline.worker.with_snapshot(|snapshot| {
-                let is_own = |other| {
-                    snapshot
-                        .hosts_for(connection.site, host)
-                        .any(|own| Arc::ptr_eq(own, other))
-                };
-                snapshot
-                    .hosts_for(connection.site, Some(&name))
-                    .any(|it| it.guard_index.has_guards && !is_own(it))
-            })
-        };
-        self.forwarded
-            .iter_mut()
-            .for_each(|forwarded| drop(forwarded.host.take_if(is_unsafe)));
+        if let Some(forwarded) = &mut self.forwarded {
+            forwarded
+                .host
+                .take_if(|forwarded| is_unsafe_host(forwarded, host, self.connection));
+        }
     }
 
     /// Turns the header of the client into that for another server: removes hop-by-hop fields and the claims of the
-    /// client about itself, and adds those of the gateway. Passes the request ID to `identified`. The metadata of
-    /// a call to a gRPC backend may have underscores.
+    /// client about itself, and adds those of the gateway. Passes the request ID to `identified`.
     #[inline]
-    pub fn introduce(
+    pub fn write_forwarding_fields(
         &self,
         fields: &mut Fields,
         version: Version,
-        is_grpc: bool,
+        underscores: Underscores,
         identified: impl FnOnce(Option<Value<'_>>),
     ) -> Rc<ClientFields> {
         let connection = self.connection;
         let settings = &self.settings.settings;
-        let upgrade = strip_request(fields, settings.enable_underscores_in_headers || is_grpc);
-        if let Some(protocol) = upgrade.filter(|_| version >= Version::HTTP_11) {
+
+        let keeps_underscores =
+            settings.enable_underscores_in_headers || underscores == Underscores::Allowed;
+        if let Some(protocol) = strip_request(fields, keeps_underscores)
+            && version >= Version::HTTP_11
+        {
             fields.insert(UPGRADE, protocol);
         }
+
+        // A subrequest or a variable may have generated the ID already.
         if let Some(id) = self.request_id.get()
             && settings.generate_request_id
             && request_id::sent(fields).is_none()
@@ -122,22 +123,12 @@ impl<'a> Visitor<'a> {
             fields.insert(X_REQUEST_ID, id);
         }
         identified(request_id::ensure(fields, settings.generate_request_id));
-        let trusted = is_trusted(connection.peer.ip(), &settings.forward_client_cert_cidr)
-            && self.sender.is_peer();
-        let client = connection.mesh_client();
-        let own_identity = |snapshot: &Snapshot| snapshot.hbone.as_ref()?.identity.clone();
-        let by = client.and_then(|_| connection.pipeline.worker.with_snapshot(own_identity));
-        let client = client.map(|client| &**client);
-        client_cert_header::set(
-            fields,
-            settings.forward_client_cert,
-            client,
-            by.as_ref(),
-            trusted,
-        );
+
+        self.set_client_cert_header(fields);
         if let Some(via) = &self.settings.via {
             via.append_to(fields, version);
         }
+
         if let Some(host) = self.forwarded_host().or(self.authority) {
             fields.insert(&X_FORWARDED_HOST, host);
         }
@@ -146,10 +137,52 @@ impl<'a> Visitor<'a> {
         {
             fields.insert(HOST, authority);
         }
+
         connection.client_fields(
             self.authority,
             self.forwarded.as_deref(),
             settings.compute_full_forwarded_for,
         )
     }
+
+    #[inline]
+    fn set_client_cert_header(&self, fields: &mut Fields) {
+        let connection = self.connection;
+        let settings = &self.settings.settings;
+        let trusted = is_trusted(connection.peer.ip(), &settings.forward_client_cert_cidr)
+            && self.sender.is_peer();
+
+        let client = connection.mesh_client().map(|client| &**client);
+        let own_identity = |snapshot: &Snapshot| snapshot.hbone.as_ref()?.identity.clone();
+        let by = match client {
+            Some(_) => connection.pipeline.worker.with_snapshot(own_identity),
+            None => None,
+        };
+
+        let mode = settings.forward_client_cert;
+        client_cert_header::set(fields, mode, client, by.as_ref(), trusted);
+    }
+}
+
+/// Whether `forwarded` is no host name, or has guards that a request for `host` does not meet.
+#[inline]
+fn is_unsafe_host(
+    forwarded: &HeaderValue,
+    host: Option<&str>,
+    connection: &ClientConnection,
+) -> bool {
+    let Ok(name) = canonical_host(authority_text(forwarded.as_value())) else {
+        return true;
+    };
+
+    connection.pipeline.worker.with_snapshot(|snapshot| {
+        let is_own = |other| {
+            snapshot
+                .hosts_for(connection.site, host)
+                .any(|own| Arc::ptr_eq(own, other))
+        };
+        snapshot
+            .hosts_for(connection.site, Some(&name))
+            .any(|other| other.guard_index.has_guards && !is_own(other))
+    })
 }

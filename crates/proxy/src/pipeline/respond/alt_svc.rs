@@ -8,6 +8,7 @@ use http::header::ALT_SVC;
 use portcullis_base::fields::Fields;
 use portcullis_settings::Settings;
 
+/// Writes the `Alt-Svc` field for the settings of a worker.
 pub struct AltSvc {
     port: Option<u16>,
     seconds: u64,
@@ -34,15 +35,15 @@ impl AltSvc {
     pub fn insert_into(&self, headers: &mut Fields, port: NonZeroU16) {
         let mut last = self.last.borrow_mut();
         last.take_if(|(known, _)| *known != port);
-        let (_, value) = last.get_or_insert_with(|| {
-            let value = HeaderValue::try_from(format!("h3=\":{port}\"; ma={}", self.seconds)).ok();
-            (
-                port,
-                value
-                    .filter(|_| self.seconds > 0)
-                    .unwrap_or(HeaderValue::from_static("clear")),
-            )
-        });
+        let (_, value) = last.get_or_insert_with(|| (port, self.value(port)));
         headers.insert(ALT_SVC, value.clone());
+    }
+
+    fn value(&self, port: NonZeroU16) -> HeaderValue {
+        match HeaderValue::try_from(format!("h3=\":{port}\"; ma={}", self.seconds)) {
+            Ok(value) if self.seconds > 0 => value,
+            // This makes clients forget earlier advertisements (RFC 7838, section 3).
+            _ => HeaderValue::from_static("clear"),
+        }
     }
 }

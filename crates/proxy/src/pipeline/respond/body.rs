@@ -1,4 +1,4 @@
-//! Converts request bodies of clients and response bodies of backends.
+//! The body that the client gets: it is compressed, counted for the log, and ended by policy changes.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -29,6 +29,7 @@ pub enum RecordedBody {
     Tunnel(Option<Box<UpgradeTunnel>>),
 }
 
+/// An ordinary response body, with the record that is logged when it is dropped.
 pub struct Recorded {
     body: ResponseBody<RequestBody>,
     /// Set if the response is compressed.
@@ -84,26 +85,22 @@ impl Recorded {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, UpstreamError>>> {
-        if self
-            .record
-            .guard
-            .as_ref()
-            .is_some_and(|guard| guard.poll_denied(cx).is_ready())
+        if let Some(guard) = &self.record.guard
+            && guard.poll_denied(cx).is_ready()
         {
             self.body = ResponseBody::Empty;
             return Poll::Ready(Some(Err(self.broken(FailureReason::PolicyChanged.into()))));
         }
+
         let frame = match &mut self.encoder {
             None => Pin::new(&mut self.body).poll_frame(cx),
             Some(encoder) => encoder.poll_in_turns(cx, &mut self.body),
         };
-        if let Some(length) = self
-            .body
-            .substituted_bytes()
-            .or_else(|| Some(self.encoder.as_ref()?.consumed()))
-        {
+        let substituted = self.body.substituted_bytes();
+        if let Some(length) = substituted.or_else(|| Some(self.encoder.as_ref()?.consumed())) {
             self.record.set_original_length(length);
         }
+
         match ready!(frame) {
             Some(Ok(frame)) => {
                 self.record.sent += frame.data_ref().map_or(0, Bytes::len) as u64;
@@ -119,15 +116,17 @@ impl Recorded {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.encoder.as_ref().map_or_else(
-            || self.body.is_end_stream(),
-            |encoder| encoder.is_end_stream(),
-        )
+        match &self.encoder {
+            Some(encoder) => encoder.is_end_stream(),
+            None => self.body.is_end_stream(),
+        }
     }
 
+    /// Records that the response ends with `error`, and returns that.
     fn broken(&mut self, error: UpstreamError) -> UpstreamError {
         self.ended = true;
         self.record.set_broken(error.reason.name());
+
         if error.reason == FailureReason::UncertainEnd {
             // The client only sees its connection break.
             let route = self
@@ -137,10 +136,10 @@ impl Recorded {
                 .map(|route| route.owner.to_string());
             tracing::warn!(route, %error, "response aborted");
         }
-        self.record.count_error(HostError::new(
-            Cause::Exchange(error.reason.name()),
-            Some(self.record.status),
-        ));
+
+        let cause = Cause::Exchange(error.reason.name());
+        self.record
+            .count_error(HostError::new(cause, Some(self.record.status)));
         error
     }
 }
@@ -171,7 +170,9 @@ impl DownloadBody for RecordedBody {
 
     fn set_queued(&mut self) {
         if let Self::Response(recorded) = self {
-            (recorded.body, recorded.encoder, recorded.ended) = (ResponseBody::Empty, None, true);
+            recorded.body = ResponseBody::Empty;
+            recorded.encoder = None;
+            recorded.ended = true;
             recorded.record.finish();
         }
     }

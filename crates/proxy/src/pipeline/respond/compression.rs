@@ -23,6 +23,7 @@ use crate::exchange::budgets::shares::Share;
 /// Always compressed, like in nginx.
 const ALWAYS: &str = "text/html";
 
+/// A content coding that the gateway can produce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coding {
     Zstd,
@@ -68,6 +69,7 @@ impl CodingChoice {
     }
 }
 
+/// The enabled codings in order of preference, with the responses that each applies to.
 pub struct Compression {
     codings: Vec<EnabledCoding>,
     without_gzip: Option<UserAgents>,
@@ -80,42 +82,50 @@ struct EnabledCoding {
     types: Vec<String>,
 }
 
+impl EnabledCoding {
+    /// What `gzip on` means in a snippet if the settings do not enable gzip.
+    const NGINX_GZIP: Self = Self {
+        coding: Coding::Gzip,
+        level: 1,
+        min_length: 20,
+        types: Vec::new(),
+    };
+
+    fn new(coding: Coding, settings: &Settings) -> Option<Self> {
+        let level = match coding {
+            Coding::Zstd if settings.enable_zstd => settings.zstd_level,
+            Coding::Brotli if settings.enable_brotli => settings.brotli_level,
+            Coding::Gzip if settings.use_gzip => settings.gzip_level,
+            _ => return None,
+        };
+        let (min_length, types) = match coding {
+            Coding::Brotli => (settings.brotli_min_length, &settings.brotli_types),
+            Coding::Zstd | Coding::Gzip => (settings.gzip_min_length, &settings.gzip_types),
+        };
+
+        Some(Self {
+            coding,
+            level,
+            min_length,
+            types: types.clone(),
+        })
+    }
+}
+
 impl Compression {
     /// Returns `None` if no coding is enabled.
     pub fn new(settings: &Settings) -> Option<Self> {
-        let s = settings;
-        let enabled = |coding| match coding {
-            Coding::Zstd => (
-                s.enable_zstd,
-                s.zstd_level,
-                s.gzip_min_length,
-                &s.gzip_types,
-            ),
-            Coding::Brotli => (
-                s.enable_brotli,
-                s.brotli_level,
-                s.brotli_min_length,
-                &s.brotli_types,
-            ),
-            Coding::Gzip => (s.use_gzip, s.gzip_level, s.gzip_min_length, &s.gzip_types),
-        };
-        let codings = Coding::ALL.into_iter().filter_map(|coding| {
-            let (is_on, level, min_length, types) = enabled(coding);
-            is_on.then(|| EnabledCoding {
-                coding,
-                level,
-                min_length,
-                types: types.clone(),
-            })
-        });
-        let codings: Vec<_> = codings.collect();
+        let codings: Vec<_> = Coding::ALL
+            .into_iter()
+            .filter_map(|coding| EnabledCoding::new(coding, settings))
+            .collect();
         (!codings.is_empty()).then_some(Self {
             codings,
             without_gzip: settings.gzip_disable.clone(),
         })
     }
 
-    /// With the `gzip` directives of `blocks`, which start with the outermost one. `None` if they have none.
+    /// Applies the `gzip` directives of `blocks`, the outermost first. `None` if they have none.
     pub fn of_snippets<'a>(
         settings: &Settings,
         blocks: impl Iterator<Item = &'a BodyRules> + Clone,
@@ -133,23 +143,20 @@ impl Compression {
         if (is_on, types, min_length, level) == (None, None, None, None) {
             return None;
         }
+
         let mut codings = Self::new(settings).map_or_else(Vec::new, |all| all.codings);
-        // Without the setting, the defaults of nginx apply.
-        let usual = EnabledCoding {
-            coding: Coding::Gzip,
-            level: 1,
-            min_length: 20,
-            types: Vec::new(),
-        };
         let usual = codings
             .pop_if(|enabled| enabled.coding == Coding::Gzip)
-            .unwrap_or(usual);
-        codings.extend(is_on.unwrap_or(settings.use_gzip).then(|| EnabledCoding {
-            coding: Coding::Gzip,
-            level: level.unwrap_or(usual.level),
-            min_length: min_length.unwrap_or(usual.min_length),
-            types: types.map_or(usual.types, <[String]>::to_vec),
-        }));
+            .unwrap_or(EnabledCoding::NGINX_GZIP);
+        if is_on.unwrap_or(settings.use_gzip) {
+            codings.push(EnabledCoding {
+                coding: Coding::Gzip,
+                level: level.unwrap_or(usual.level),
+                min_length: min_length.unwrap_or(usual.min_length),
+                types: types.map_or(usual.types, <[String]>::to_vec),
+            });
+        }
+
         Some(Self {
             codings,
             without_gzip: settings.gzip_disable.clone(),
@@ -162,16 +169,17 @@ impl Compression {
         if request.version() < Version::HTTP_11 {
             return None;
         }
+
         let agent = || request.headers().get(USER_AGENT);
-        let is_excluded = self
-            .without_gzip
-            .as_ref()
-            .is_some_and(|it| agent().is_some_and(|agent| it.include(agent.as_bytes())));
+        let is_gzip_disabled = self.without_gzip.as_ref().is_some_and(|excluded| {
+            agent().is_some_and(|agent| excluded.include(agent.as_bytes()))
+        });
         let codings = self.codings.iter().map(|enabled| enabled.coding);
-        let offered = codings.filter(|coding| !is_excluded || *coding != Coding::Gzip);
+        let offered = codings.filter(|coding| !is_gzip_disabled || *coding != Coding::Gzip);
         let best = accepted::best(request.headers(), offered)?;
 
-        let accepts_gzip = || !is_excluded && accepted::weight(request.headers(), Coding::Gzip) > 0;
+        let accepts_gzip =
+            || !is_gzip_disabled && accepted::weight(request.headers(), Coding::Gzip) > 0;
         Some(match best {
             Coding::Zstd if accepts_gzip() => CodingChoice::ZstdOrGzip,
             Coding::Brotli if accepts_gzip() => CodingChoice::BrotliOrGzip,
@@ -195,6 +203,7 @@ impl Compression {
         ) {
             return None;
         }
+
         let headers = response.headers_mut();
         let is_fixed = headers.contains(CONTENT_ENCODING) || is_no_transform(headers);
         let media_type = media_type(headers)?;
@@ -205,7 +214,7 @@ impl Compression {
         if is_fixed || !self.codings.iter().any(|enabled| suits(&enabled)) {
             return None;
         }
-        vary(headers);
+        add_vary(headers);
 
         let choice = choice?;
         let find = |coding| {
@@ -218,6 +227,8 @@ impl Compression {
             let size = BodyEncoder::size(enabled.coding, enabled.level, length);
             BodyEncoder::new(enabled.coding, enabled.level, reserve(size, fallback)?)
         };
+
+        // If there is no memory for the best coding, gzip needs less.
         let best = find(choice.best())?;
         let encoder = match choice.fallback().and_then(find) {
             Some(gzip) => start(best, EncoderFallback::Gzip)
@@ -243,7 +254,7 @@ pub(super) fn covers(types: &[String], media_type: &str) -> bool {
             .any(|listed| listed == "*" || listed == media_type)
 }
 
-/// In lower case and without parameters.
+/// The type of the content, in lower case and without parameters.
 pub(super) fn media_type(headers: &Fields) -> Option<Cow<'static, str>> {
     let value = headers.get(CONTENT_TYPE)?.to_str().ok()?;
     let media_type = value.split(';').next().unwrap_or_default().trim();
@@ -253,32 +264,33 @@ pub(super) fn media_type(headers: &Fields) -> Option<Cow<'static, str>> {
     Some(media_type.to_ascii_lowercase().into())
 }
 
-/// RFC 9111, section 5.2.2.6.
+/// Whether the response forbids changes to its content (RFC 9111, section 5.2.2.6).
 fn is_no_transform(headers: &Fields) -> bool {
     let directives = headers
         .get_all(CACHE_CONTROL)
         .filter_map(|value| value.to_str().ok());
     directives
         .flat_map(|value| value.split(','))
-        .any(|it| it.trim().eq_ignore_ascii_case("no-transform"))
+        .any(|directive| directive.trim().eq_ignore_ascii_case("no-transform"))
 }
 
-fn vary(headers: &mut Fields) {
+fn add_vary(headers: &mut Fields) {
     let values = headers
         .get_all(VARY)
         .filter_map(|value| value.to_str().ok());
-    let names =
-        |it: &str| matches!(it.trim(), "*") || it.trim().eq_ignore_ascii_case("accept-encoding");
-    if !values.flat_map(|value| value.split(',')).any(names) {
+    let is_listed = values
+        .flat_map(|value| value.split(','))
+        .map(str::trim)
+        .any(|name| name == "*" || name.eq_ignore_ascii_case("accept-encoding"));
+    if !is_listed {
         headers.append(VARY, HeaderValue::from_static("Accept-Encoding"));
     }
 }
 
 /// A strong entity tag would identify the uncompressed body (RFC 9110, section 8.8.1).
 pub(super) fn weaken_tag(headers: &mut Fields) {
-    if let Some(tag) = headers
-        .get(ETAG)
-        .filter(|tag| tag.as_bytes().starts_with(b"\""))
+    if let Some(tag) = headers.get(ETAG)
+        && tag.as_bytes().starts_with(b"\"")
         && let Ok(weak) = HeaderValue::from_bytes(&[b"W/", tag.as_bytes()].concat())
     {
         headers.insert(ETAG, weak);

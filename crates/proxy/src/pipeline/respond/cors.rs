@@ -25,12 +25,13 @@ impl CrossOrigin {
     /// Answers preflight requests (Fetch standard, section 3.2.2). Other `OPTIONS` requests go to the backend.
     #[inline]
     pub fn check(request: &ClientRequest<'_>, route: &Route) -> Result<Option<Self>, Box<Refusal>> {
-        let cors = route
-            .policy
-            .cors
-            .as_ref()
-            .filter(|_| !matches!(route.action, RouteAction::Refuse(_)));
-        let Some(cors) = cors else { return Ok(None) };
+        let Some(cors) = &route.policy.cors else {
+            return Ok(None);
+        };
+        if matches!(route.action, RouteAction::Refuse(_)) {
+            return Ok(None);
+        }
+
         let headers = request.headers();
         let origin = headers.get(ORIGIN).map(Value::owned);
         let is_preflight = *request.method() == Method::OPTIONS
@@ -42,6 +43,7 @@ impl CrossOrigin {
             *response.headers_mut() = cors.preflight(headers);
             return Err(Refusal::ready(response, Reason::Preflight));
         }
+
         Ok(Some(Self {
             cors: cors.clone(),
             origin,
@@ -49,6 +51,7 @@ impl CrossOrigin {
         }))
     }
 
+    /// Sets the `Access-Control-*` fields of a response.
     pub fn mark(&self, headers: &mut Fields) {
         self.cors
             .mark(headers, self.origin.as_ref().map(AsValue::as_value));

@@ -12,7 +12,7 @@ use crate::pipeline::connection::ClientConnection;
 use crate::pipeline::refusal::Refusal;
 use crate::upstream::error::UpstreamError;
 
-/// For a response of the gateway itself. Redirects are no errors.
+/// Counts a response of the gateway itself. Redirects are no errors.
 #[cold]
 pub fn count_refusal(record: &Record, client: IpAddr, refusal: &Refusal) {
     let status = refusal.status();
@@ -23,7 +23,7 @@ pub fn count_refusal(record: &Record, client: IpAddr, refusal: &Refusal) {
     }
 }
 
-/// For a request without a response from the backend, or with a 5xx response.
+/// Counts a request without a response from the backend, or with a 5xx response.
 #[cold]
 pub fn count_failure<B>(
     connection: &ClientConnection,
@@ -35,6 +35,7 @@ pub fn count_failure<B>(
         Ok(response) => HostError::new(Cause::Backend, Some(response.status())),
         Err(error) => HostError::new(error.cause(), Some(error.status())),
     };
+
     let authorization = guard.authorization();
     if error.is_denial() {
         error.policy = authorization.policy;

@@ -26,7 +26,6 @@ use crate::pipeline::route::readings;
 use crate::pipeline::scripted::{self, Scripted};
 use crate::upstream::SelectedBackend;
 use crate::upstream::body::ResponseBody;
-use crate::upstream::error::UpstreamError;
 use crate::upstream::retries::Retries;
 
 /// Request headers that do not apply to the error page.
@@ -43,15 +42,16 @@ const OF_ORIGINAL: [HeaderName; 10] = [
     X_FORWARDED_CLIENT_CERT,
 ];
 
+/// The request for an error page, prepared before it is known whether an error occurs.
 pub struct ErrorPage {
     pages: Arc<ErrorPages>,
     route: Arc<Route>,
     /// The request has passed the guards of the route and its host.
     is_admitted: bool,
-    /// Those for the name of the request whose guards could hide the default backend.
+    /// The hosts for the name of the request whose guards could protect the default backend.
     hosts: Vec<Arc<Host>>,
     method: Method,
-    /// Of the client.
+    /// The request target that the client sent.
     target: HeaderValue,
     fields: OutgoingFields,
 }
@@ -65,43 +65,23 @@ impl ErrorPage {
         is_admitted: bool,
     ) -> Option<Box<Self>> {
         let pages = route.policy.error_pages.clone()?;
+        let settings = &request.visitor().settings.settings;
+
         // With a page from its own Service, a guest would serve the clients that the host denies.
         let service = pages.default_backend.as_ref().map(|key| &key.service);
-        let of_settings = request
-            .visitor()
-            .settings
-            .settings
-            .default_backend_service
-            .as_ref();
-        if scripted.is_some_and(|scripted| scripted.is_barred) && service != of_settings {
+        let is_global = service == settings.default_backend_service.as_ref();
+        if scripted.is_some_and(|scripted| scripted.is_denied_by_host) && !is_global {
             return None;
         }
+
         let rules = scripted::header_rules(scripted, route.policy.headers.as_deref());
         let mut fields = request.copy_fields();
-        fields.writer().remove_vouched(&fields::vouched(
-            &route.policy,
-            rules,
-            &request.visitor().settings.settings,
-        ));
+        let vouched = fields::vouched(&route.policy, rules, settings);
+        fields.writer().remove_vouched(&vouched);
+
         let target =
             HeaderValue::from_str(request.values().target).unwrap_or(HeaderValue::from_static("/"));
-        let connection = request.visitor().connection;
-        let hosts = connection.pipeline.worker.with_snapshot(|snapshot| {
-            let hosts = snapshot.hosts_for(connection.site, request.host());
-            // The rules for addresses and the snippets of `/` can only be evaluated with the request.
-            let is_open = |host: &Host| {
-                let root = service.and_then(|service| start_page(host, service));
-                (is_admitted || host.client_auth.is_none())
-                    && root.is_some_and(|root| {
-                        !Arc::ptr_eq(&root.policy, &route.policy) || !is_admitted
-                    })
-                    && readings::is_root_open(request, snapshot, host, route)
-            };
-            hosts
-                .filter(|host| host.guard_index.has_guards && !is_open(host))
-                .cloned()
-                .collect()
-        });
+        let hosts = guarded_hosts(request, route, service, is_admitted);
         let route = route.clone();
         let method = request.method().clone();
         Some(Box::new(Self {
@@ -120,7 +100,7 @@ impl ErrorPage {
         self.pages.statuses.contains(&status) && (self.pages.replaces_backend || !is_from_backend)
     }
 
-    /// Returns `None` if there is no default backend or it does not respond.
+    /// Fetches the page. Returns `None` if there is no default backend or it does not respond.
     pub async fn request(
         mut self: Box<Self>,
         status: StatusCode,
@@ -131,15 +111,15 @@ impl ErrorPage {
     ) -> Option<Response<ResponseBody<RequestBody>>> {
         let key = self.pages.default_backend.clone()?;
         // The gateway rejected the request, so its backend must not get it as a request for a page either.
-        if !is_from_backend && self.route.is_in_front_of(&key.service)
-            || self.is_protected(&key.service)
-        {
+        if !is_from_backend && self.route.is_in_front_of(&key.service) {
             return None;
         }
-        let cluster = connection
-            .pipeline
-            .worker
-            .with_snapshot(|snapshot| snapshot.clusters.get(&key).cloned())?;
+        if self.is_protected(&key.service) {
+            return None;
+        }
+        let worker = &connection.pipeline.worker;
+        let cluster = worker.with_snapshot(|snapshot| snapshot.clusters.get(&key).cloned())?;
+
         self.describe(status);
         let Self {
             route,
@@ -151,15 +131,11 @@ impl ErrorPage {
         if let Some(id) = fields.headers.get(X_REQUEST_ID) {
             record.set_request_id(id);
         }
-        let query = target
-            .to_str()
-            .ok()
-            .and_then(|target| target.split_once('?'));
-        let target = query.and_then(|(_, query)| format!("/?{query}").parse().ok());
         let mut request = Request::new(RequestBody::Empty);
         *request.method_mut() = method;
-        *request.uri_mut() = target.unwrap_or(Uri::from_static("/"));
+        *request.uri_mut() = root_with_query(&target).unwrap_or(Uri::from_static("/"));
         *request.headers_mut() = fields.headers;
+
         let policy = RoutePolicy {
             protocol: BackendProtocol::Http1,
             backend_mtls: false,
@@ -171,11 +147,7 @@ impl ErrorPage {
             preference: None,
             stats: None,
         };
-        let guard = connection
-            .pipeline
-            .worker
-            .exchanges
-            .register(connection.policy_peer());
+        let guard = connection.register_exchange();
         let page = send(
             connection,
             &guard,
@@ -186,8 +158,14 @@ impl ErrorPage {
             None,
         )
         .await;
-        let failed = |error: &UpstreamError| tracing::debug!(client = %connection.peer, backend = %key, %error, "no error page");
-        let mut page = page.inspect_err(failed).ok()?;
+        let mut page = match page {
+            Ok(page) => page,
+            Err(error) => {
+                tracing::debug!(client = %connection.peer, backend = %key, %error, "no error page");
+                return None;
+            }
+        };
+
         if policy.follows_accel {
             accel::strip(page.headers_mut(), || policy.headers.as_deref().into_iter());
         }
@@ -198,23 +176,27 @@ impl ErrorPage {
     /// Whether a guard that the request has not passed protects `service`. An application that does not know `X-Code`
     /// would respond with its start page.
     fn is_protected(&self, service: &ObjectName) -> bool {
-        let has_unpassed = |host: &Host, route: &Route| {
-            let is_passed = |guard| self.is_admitted && self.route.has_guard(guard);
-            route
-                .guards()
-                .any(|guard| guard.protects_backend() && !is_passed(guard))
-                || !self.is_admitted && host.guards().next().is_some()
-        };
         self.hosts.iter().any(|host| {
             if let Some(root) = start_page(host, service) {
-                return has_unpassed(host, root);
+                return self.misses_guard(host, root);
             }
+
+            // Any route to the Service could be the one that serves its start page.
             let routes = host.routes.iter().flat_map(Route::with_alternatives);
-            let of_host = routes.filter(|route| route.is_in_front_of(service));
-            of_host
-                .chain(self.pages.is_own_backend.then_some(&self.route))
-                .any(|it| has_unpassed(host, it))
+            let mut to_service = routes.filter(|route| route.is_in_front_of(service));
+            to_service.any(|route| self.misses_guard(host, route))
+                || (self.pages.is_own_backend && self.misses_guard(host, &self.route))
         })
+    }
+
+    /// Whether `route` or its `host` has a guard that the request has not passed.
+    fn misses_guard(&self, host: &Host, route: &Route) -> bool {
+        let mut guards = route.guards().filter(|guard| guard.protects_backend());
+        if self.is_admitted {
+            guards.any(|guard| !self.route.has_guard(guard))
+        } else {
+            guards.next().is_some() || host.guards().next().is_some()
+        }
     }
 
     /// Sets the fields of ingress-nginx about the error.
@@ -231,6 +213,45 @@ impl ErrorPage {
     }
 }
 
+/// The hosts of the request that have guards, except those on which this client could get the start
+/// page of `service` anyway. That is decided now, because the address rules and the snippets of `/`
+/// can only be evaluated with the request.
+#[inline]
+fn guarded_hosts(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    service: Option<&ObjectName>,
+    is_admitted: bool,
+) -> Vec<Arc<Host>> {
+    let connection = request.visitor().connection;
+    connection.pipeline.worker.with_snapshot(|snapshot| {
+        let is_open = |host: &Host| {
+            let Some(root) = service.and_then(|service| start_page(host, service)) else {
+                return false;
+            };
+            let needs_rehearsal = if is_admitted {
+                // With the same policy, `is_protected` finds that the request has passed its guards.
+                !Arc::ptr_eq(&root.policy, &route.policy)
+            } else {
+                // A rehearsal does not check client certificates.
+                host.client_auth.is_none()
+            };
+            needs_rehearsal && readings::is_root_open(request, snapshot, host, route)
+        };
+
+        snapshot
+            .hosts_for(connection.site, request.host())
+            .filter(|host| host.guard_index.has_guards && !is_open(host))
+            .cloned()
+            .collect()
+    })
+}
+
+/// The path `/` with the query of `target`, if that has one.
+fn root_with_query(target: &HeaderValue) -> Option<Uri> {
+    let (_, query) = target.to_str().ok()?.split_once('?')?;
+    format!("/?{query}").parse().ok()
+}
 /// The route that serves `/` of `service` as `/` of the host.
 fn start_page<'a>(host: &'a Host, service: &ObjectName) -> Option<&'a Arc<Route>> {
     let root = host.routes.find("/")?;

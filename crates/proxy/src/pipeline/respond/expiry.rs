@@ -21,19 +21,15 @@ pub fn apply(expiry: Expiry, headers: &mut Fields) {
         Expiry::After(age) => (now + age, Some(age)),
         Expiry::Past(age) => (now.saturating_sub(age), None),
     };
-    let control = age.map_or_else(
-        || "no-cache".to_owned(),
-        |age| format!("max-age={}", age.as_secs()),
-    );
-    for (name, value) in [
-        (
-            EXPIRES,
-            httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + time),
-        ),
-        (CACHE_CONTROL, control),
-    ] {
-        HeaderValue::try_from(value)
-            .into_iter()
-            .for_each(|value| headers.insert(&name, value));
+
+    let control = match age {
+        Some(age) => format!("max-age={}", age.as_secs()),
+        None => "no-cache".to_owned(),
+    };
+    let date = httpdate::fmt_http_date(SystemTime::UNIX_EPOCH + time);
+    for (name, value) in [(EXPIRES, date), (CACHE_CONTROL, control)] {
+        if let Ok(value) = HeaderValue::try_from(value) {
+            headers.insert(&name, value);
+        }
     }
 }

@@ -20,11 +20,13 @@ pub fn record(sent: Option<(&Fields, Option<u64>)>, context: &mut RequestContext
         record,
         ..
     } = context;
+
     let sent = sent.map(|(fields, length)| {
         let mut fields = Cow::Borrowed(fields);
-        // The server of the connection adds it.
-        if let Some(length) =
-            length.filter(|_| !record.is_without_body() && !fields.contains(CONTENT_LENGTH))
+        // The server of the connection adds the length later, but the log should have it.
+        if let Some(length) = length
+            && !record.is_without_body()
+            && !fields.contains(CONTENT_LENGTH)
         {
             fields
                 .to_mut()
@@ -32,7 +34,8 @@ pub fn record(sent: Option<(&Fields, Option<u64>)>, context: &mut RequestContext
         }
         fields
     });
-    let of_backends = rules
+
+    let upstream_values = rules
         .as_ref()
         .map(|rules| rules.upstreams.values())
         .unwrap_or_default();
@@ -42,8 +45,9 @@ pub fn record(sent: Option<(&Fields, Option<u64>)>, context: &mut RequestContext
         status,
         sent: sent.as_deref(),
         duration,
-        ..of_backends
+        ..upstream_values
     };
+
     let late = settings.logged.iter().filter(|(_, text)| text.is_late());
     record.add_variables(late.map(|(name, text)| (name.clone(), text.fill_response(&response))));
 }

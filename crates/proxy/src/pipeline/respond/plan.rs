@@ -16,7 +16,7 @@ use crate::pipeline::route::snippets::error_rules::ErrorReply;
 /// The facts of a request that determine the form of its response.
 pub struct Recipient {
     pub sender: Sender,
-    /// From the connection or a trusted proxy.
+    /// The client address, from the connection or a trusted proxy.
     pub address: IpAddr,
     pub version: Version,
     pub is_extended_connect: bool,
@@ -33,13 +33,14 @@ pub struct Recipient {
 impl Recipient {
     /// gRPC clients need each message at once, and cannot read a page.
     pub fn reads_pages(&self) -> bool {
-        self.grpc.is_none() && self.sender.takes_substitutes()
+        self.grpc.is_none() && self.sender.accepts_local_response()
     }
 }
 
+/// The changes that the response will get, computed while the request was still readable.
 #[derive(Default)]
 pub struct ResponsePlan {
-    /// What the stages up to `prepare` have left of it.
+    /// The work that the stages up to `prepare` have not used.
     pub allowance: Allowance,
     pub cors: Option<CrossOrigin>,
     pub rules: Option<Box<ResponseRules>>,
@@ -57,9 +58,10 @@ impl ResponsePlan {
         self.error_page.is_some() || self.error_replies.is_some()
     }
 
-    /// For a request that has exhausted its allowance, so that their variables may be wrong.
+    /// Drops what may have wrong variables, because the request has exhausted its allowance.
     pub fn drop_rules(&mut self) {
-        (self.rules, self.error_page) = (None, None);
+        self.rules = None;
+        self.error_page = None;
     }
 }
 
@@ -69,9 +71,9 @@ pub enum LoginRole {
     /// No object has a login, or the request is one at a waypoint.
     #[default]
     None,
-    /// The response must not set its cookies.
+    /// The response must not set the cookies of a login.
     Guards,
-    /// Likewise, and the response is for one browser only.
+    /// In addition, the response is for one browser only, and must not be cached.
     Responds,
 }
 

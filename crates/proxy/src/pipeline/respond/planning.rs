@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use portcullis_snapshot::routing::hosts::Route;
+use portcullis_snippets::header_rules::HeaderRules;
 use portcullis_snippets::request_text::RequestText;
 
 use super::error_page::ErrorPage;
@@ -36,57 +37,81 @@ impl RequestContext<'_> {
     ) {
         let scripted = self.scripted.as_deref();
         let matched = self.record.route.as_ref();
-        let is_answered_by_host = scripted.is_some_and(|it| it.is_answered_by_host || it.is_barred);
-        let rules = match forwarding.or(matched).filter(|_| !is_answered_by_host) {
-            Some(route) => route.policy.headers.clone(),
-            None if self.connection.tunnel.is_some() => None,
-            None => self
-                .connection
-                .pipeline
-                .worker
-                .with_snapshot(|it| it.hosts.default_headers.clone()),
-        };
         let route = forwarding.or(matched).map(|route| &**route);
+
+        let rules = self.header_rules_for(route);
         self.plan.rules = ResponseRules::new(rules.as_deref(), scripted, request, route);
-        let values = scripted::values_for_response(scripted, request, route);
-        let logged = self
-            .settings
-            .logged
-            .iter()
-            .filter(|(_, text)| !text.is_late());
-        let of_owner = scripted
-            .and_then(|it| it.of_owner.as_ref())
-            .map(|(variables, _)| variables);
-        let value = |text: &RequestText| match text.fill_bytes(&values) {
-            own if own.is_empty() && of_owner.is_some() => {
-                text.fill_bytes(&values.for_host(of_owner))
-            }
-            own => own,
-        };
-        let logged: Vec<_> = logged
-            .map(|(name, text)| (name.clone(), value(text)))
-            .collect();
-        if let Some(compression) = self
-            .plan
-            .rules
-            .as_ref()
-            .and_then(|rules| rules.compression.as_ref())
+        let logged = self.logged_variables(request, route);
+
+        // The `gzip` directives of snippets replace the settings that the coding was chosen by.
+        if let Some(rules) = &self.plan.rules
+            && let Some(compression) = &rules.compression
         {
-            self.recipient.coding = compression
-                .choose(request.head())
-                .filter(|_| self.recipient.sender.takes_substitutes());
+            let coding = compression.choose(request.head());
+            let is_for_client = self.recipient.sender.accepts_local_response();
+            self.recipient.coding = if is_for_client { coding } else { None };
         }
+
         let gets_page =
             self.recipient.reads_pages() && scripted.is_none_or(|scripted| !scripted.has_own_body);
-        let page_for = |route| ErrorPage::new(request, route, scripted, forwarding.is_some());
-        self.plan.error_page = matched.filter(|_| gets_page).and_then(page_for);
-        let replies = scripted
-            .filter(|_| gets_page)
-            .map(|it| error_rules::prepare(request, route, it));
-        self.plan.error_replies = replies.filter(|it| !it.is_empty()).map(Box::new);
+        let is_admitted = forwarding.is_some();
+        self.plan.error_page = match matched {
+            Some(matched) if gets_page => ErrorPage::new(request, matched, scripted, is_admitted),
+            _ => None,
+        };
+        let replies = match scripted {
+            Some(scripted) if gets_page => error_rules::prepare(request, route, scripted),
+            _ => Vec::new(),
+        };
+        self.plan.error_replies = (!replies.is_empty()).then(|| Box::new(replies));
+
         self.record.add_variables(logged);
         if let Some(id) = request.subrequest_id() {
             self.record.set_request_id(id);
         }
+    }
+
+    /// The header rules of `route` if the request has reached it, or else those of the settings.
+    #[inline]
+    fn header_rules_for(&self, route: Option<&Route>) -> Option<Arc<HeaderRules>> {
+        let is_answered_by_host = self
+            .scripted
+            .as_ref()
+            .is_some_and(|scripted| scripted.is_answered_by_host || scripted.is_denied_by_host);
+        let worker = &self.connection.pipeline.worker;
+
+        match route {
+            Some(route) if !is_answered_by_host => route.policy.headers.clone(),
+            _ if self.connection.tunnel.is_some() => None,
+            _ => worker.with_snapshot(|snapshot| snapshot.hosts.default_headers.clone()),
+        }
+    }
+
+    /// The variables in the format of the access log, except those that need the response.
+    #[inline]
+    fn logged_variables(
+        &self,
+        request: &ClientRequest<'_>,
+        route: Option<&Route>,
+    ) -> Vec<(Box<str>, Vec<u8>)> {
+        let scripted = self.scripted.as_deref();
+        let values = scripted::values_for_response(scripted, request, route);
+        let owner_variables = scripted
+            .and_then(|scripted| scripted.of_owner.as_ref())
+            .map(|(variables, _)| variables);
+
+        // On the route of a guest, the variable can be one that the owner of the host has set.
+        let value = |text: &RequestText| match text.fill_bytes(&values) {
+            own if own.is_empty() && owner_variables.is_some() => {
+                text.fill_bytes(&values.for_host(owner_variables))
+            }
+            own => own,
+        };
+        self.settings
+            .logged
+            .iter()
+            .filter(|(_, text)| !text.is_late())
+            .map(|(name, text)| (name.clone(), value(text)))
+            .collect()
     }
 }

@@ -11,9 +11,12 @@ use crate::exchange::headers::{names_protocol, stays_here};
 pub fn make_legal(status: StatusCode, headers: &mut Fields, version: Version) {
     let names_protocols = version < Version::HTTP_2 && names_protocol(status);
     headers.remove_if(|name| stays_here(name.as_str()) && !(names_protocols && name == UPGRADE));
+
     headers.edit(|_, value| {
-        let trimmed =
-            Some(value.as_bytes().trim_ascii()).filter(|trimmed| trimmed.len() < value.len())?;
+        let trimmed = value.as_bytes().trim_ascii();
+        if trimmed.len() == value.len() {
+            return None;
+        }
         HeaderValue::from_bytes(trimmed).ok()
     });
 }

@@ -13,7 +13,7 @@ use portcullis_snippets::cookie_flags::CookieFlags;
 use portcullis_snippets::facts::{ResponseValues, Upstream, Upstreams};
 use portcullis_snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_snippets::replacements::{Replacement, ResponsePart};
-use portcullis_snippets::request_text::RequestText;
+use portcullis_snippets::request_text::{RequestText, RequestValues};
 use portcullis_snippets::variables::OwnerVariables;
 use portcullis_snippets::{cookie_flags, replacements};
 
@@ -23,16 +23,16 @@ use super::substitutions::Substitutions;
 use crate::client::body::RequestBody;
 use crate::exchange::guards::ExchangeGuard;
 use crate::exchange::record::Record;
-use crate::pipeline::fields::{RULE_COST, afford, field_value, filled, is_configurable};
+use crate::pipeline::fields::{RULE_COST, charge_rules, field_value, filled, is_configurable};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::scripted::{self, Scripted};
 use crate::upstream::body::ResponseBody;
 use crate::upstream::error::UpstreamError;
 
-/// What a response can bring, for the estimate of the work.
+/// The number of fields in a response that the estimate of the work assumes.
 const MAX_BACKEND_FIELDS: usize = 256;
 
-/// With the variables replaced for one request.
+/// The rules for the response to one request, with the variables of that request filled in.
 pub struct ResponseRules {
     rules: Vec<(ResponseRule, Value)>,
     /// Fields of the backend that are removed.
@@ -43,7 +43,7 @@ pub struct ResponseRules {
     has_new_location: bool,
     cookie_flags: Option<Arc<Vec<CookieFlags>>>,
     substitutions: Option<Substitutions>,
-    /// Replaces that of the settings.
+    /// Replaces the compression of the settings.
     pub compression: Option<Compression>,
     /// A rule or the access log has a variable of the response.
     reads_response: bool,
@@ -53,8 +53,18 @@ pub struct ResponseRules {
 
 enum Value {
     Known(Option<HeaderValue>),
-    /// It has variables of the response.
+    /// The text has variables of the response, so it is filled in later.
     Late(RequestText),
+}
+
+impl Value {
+    #[inline]
+    fn new(text: &RequestText, values: &RequestValues<'_>) -> Self {
+        match text.until_response(values) {
+            Some(late) => Self::Late(late),
+            None => Self::Known(filled(text, values)),
+        }
+    }
 }
 
 impl ResponseRules {
@@ -70,112 +80,69 @@ impl ResponseRules {
         }
         let layers = scripted::header_rules(scripted, of_route);
         let values = scripted::values_for_response(scripted, request, route);
-        let fill = |(rule, of_owner): (&ResponseRule, _)| match rule {
-            ResponseRule::Set(name, text)
-            | ResponseRule::Append(name, text)
-            | ResponseRule::Add {
-                name, value: text, ..
-            } => {
-                let value = || {
-                    let values = values.for_host(of_owner);
-                    text.until_response(&values)
-                        .map_or_else(|| Value::Known(filled(text, &values)), Value::Late)
-                };
-                is_configurable(name).then(|| (rule.clone(), value()))
-            }
-            ResponseRule::Remove(_) | ResponseRule::RemovePrefix(_) | ResponseRule::Expires(_) => {
-                Some((rule.clone(), Value::Known(None)))
-            }
-        };
-        let rules = in_force(layers.clone(), scripted).take_while(|_| work::spend(RULE_COST));
-        let mut rules: Vec<_> = rules.filter_map(fill).collect();
-        let searches = rules
-            .iter()
-            .filter(|(rule, _)| matches!(rule, ResponseRule::RemovePrefix(_)))
-            .count();
-        afford(searches, MAX_BACKEND_FIELDS + rules.len());
-        rules.sort_by_key(|(rule, _)| (rule.is_added(), matches!(rule, ResponseRule::Expires(_))));
-        rules.dedup_by(|later, earlier| {
-            let both = matches!(
-                (&later.0, &earlier.0),
-                (ResponseRule::Expires(_), ResponseRule::Expires(_))
-            );
-            both.then(|| std::mem::swap(later, earlier)).is_some()
-        });
-        let values_in = |layer| scripted::values_in(scripted, layer, values);
-        // As in nginx, the replacements of a block override those of their kind around it.
-        let mut replacements = Vec::new();
-        for part in ResponsePart::ALL {
-            let has_part =
-                |layer: &&HeaderRules| layer.replacements.iter().any(|it| it.part == part);
-            let Some(layer) = layers.clone().filter(has_part).last() else {
-                continue;
-            };
-            let own = layer
-                .replacements
-                .iter()
-                .filter(|it| it.part == part)
-                .take_while(|_| work::spend(RULE_COST));
-            replacements.extend(own.map(|it| it.for_request(&values_in(layer))));
-        }
-        let sets_location = replacements
-            .iter()
-            .any(|it| it.part == ResponsePart::Redirect)
-            || rules
-                .iter()
-                .any(|(rule, _)| matches!(rule, ResponseRule::Set(name, _) if name == LOCATION));
-        let completes_location =
-            sets_location && route.is_some_and(|route| route.policy.completes_location);
-        let hidden = layers
+        let settings = request.visitor().settings;
+
+        let rules = fill_rules(layers.clone(), scripted, &values);
+        let replacements = fill_replacements(layers.clone(), scripted, &values);
+        let hidden = hidden_fields(layers.clone());
+        let completes_location = sets_location(&rules, &replacements)
+            && route.is_some_and(|route| route.policy.completes_location);
+
+        // Of these directives, only those of the innermost layer that has any apply.
+        let cookie_flags = layers
             .clone()
-            .flat_map(|layer| &layer.hidden)
-            .take_while(|_| work::spend(RULE_COST));
-        let is_passed = |name| {
-            layers
-                .clone()
-                .any(|layer| layer.passed_accel.contains(name))
-        };
-        let bodies = layers.clone().map(|layer| &layer.body);
+            .filter_map(|layer| layer.cookie_flags.as_ref())
+            .last();
         let substituting = layers
             .clone()
             .filter(|layer| !layer.body.substitutions.is_empty())
             .last();
+        let bodies = layers.map(|layer| &layer.body);
+
         let mut all = Self {
             rules,
-            hidden: hidden.filter(|name| !is_passed(name)).cloned().collect(),
+            hidden,
             replacements,
             origin: completes_location.then(|| request.origin_url()),
             has_new_location: false,
-            cookie_flags: layers
-                .clone()
-                .filter_map(|layer| layer.cookie_flags.as_ref())
-                .last()
-                .cloned(),
-            substitutions: substituting
-                .and_then(|layer| Substitutions::new(bodies.clone(), &values_in(layer))),
-            compression: Compression::of_snippets(&request.visitor().settings.settings, bodies),
+            cookie_flags: cookie_flags.cloned(),
+            substitutions: substituting.and_then(|layer| {
+                let values = scripted::values_in(scripted, layer, values);
+                Substitutions::new(bodies.clone(), &values)
+            }),
+            compression: Compression::of_snippets(&settings.settings, bodies),
             reads_response: false,
             upstreams: Upstreams::default(),
         };
-        all.reads_response = request.visitor().settings.logs_response
-            || all
-                .rules
-                .iter()
-                .any(|(_, value)| matches!(value, Value::Late(_)))
-            || all.replacements.iter().any(Replacement::is_late)
-            || all
-                .substitutions
-                .as_ref()
-                .is_some_and(Substitutions::is_late);
-        if let Some(inherited) = values.inherited.filter(|_| all.reads_response) {
+
+        all.reads_response = settings.logs_response || all.has_late_text();
+        if all.reads_response
+            && let Some(inherited) = values.inherited
+        {
             all.upstreams = inherited.upstreams.clone();
         }
-        let changes_head = !all.rules.is_empty()
-            || !all.hidden.is_empty()
-            || !all.replacements.is_empty()
-            || all.cookie_flags.is_some();
-        let changes_body = all.substitutions.is_some() || all.compression.is_some();
-        (changes_head || changes_body || all.reads_response).then(|| Box::new(all))
+        (all.changes_response() || all.reads_response).then(|| Box::new(all))
+    }
+
+    /// Whether a rule has a variable of the response.
+    #[inline]
+    fn has_late_text(&self) -> bool {
+        let mut values = self.rules.iter().map(|(_, value)| value);
+        values.any(|value| matches!(value, Value::Late(_)))
+            || self.replacements.iter().any(Replacement::is_late)
+            || self
+                .substitutions
+                .as_ref()
+                .is_some_and(Substitutions::is_late)
+    }
+
+    #[inline]
+    fn changes_response(&self) -> bool {
+        let changes_head = !self.rules.is_empty()
+            || !self.hidden.is_empty()
+            || !self.replacements.is_empty()
+            || self.cookie_flags.is_some();
+        changes_head || self.substitutions.is_some() || self.compression.is_some()
     }
 
     /// Keeps the head of the backend before any of its fields is removed. The request was `sent` at that time.
@@ -186,39 +153,42 @@ impl ResponseRules {
         guard: &ExchangeGuard,
         sent: Instant,
     ) {
-        if self.reads_response && head.map_or_else(UpstreamError::is_of_backend, |_| true) {
-            let (status, fields) = head.map_or_else(
-                |error| (error.status(), Fields::new()),
-                |(status, it)| (status, it.clone()),
-            );
-            let address = guard.authorization().endpoint;
-            let duration = Some(sent.elapsed());
-            self.upstreams.push(
-                Upstream {
-                    status,
-                    address,
-                    duration,
-                },
-                fields,
-            );
+        if !self.reads_response {
+            return;
         }
+        let (status, fields) = match head {
+            Ok((status, fields)) => (status, fields.clone()),
+            Err(error) if error.is_of_backend() => (error.status(), Fields::new()),
+            Err(_) => return,
+        };
+
+        let upstream = Upstream {
+            status,
+            address: guard.authorization().endpoint,
+            duration: Some(sent.elapsed()),
+        };
+        self.upstreams.push(upstream, fields);
     }
 
-    /// The same for an error page.
+    /// Like [`Self::keep_upstream`], for an error page.
     pub fn keep_page(&mut self, upstream: Upstream, fields: &Fields) {
         if self.reads_response {
             self.upstreams.push(upstream, fields.clone());
         }
     }
 
+    /// Hides and rewrites the fields of a backend, before the gateway adds its own.
     pub fn apply_to_backend_response(&mut self, headers: &mut Fields, record: &Record) {
         if self.reads_response {
             let response = response_values(&self.upstreams, None, record);
-            self.replacements
-                .iter_mut()
-                .for_each(|it| it.set_response(&response));
+            for replacement in &mut self.replacements {
+                replacement.set_response(&response);
+            }
         }
-        self.hidden.iter().for_each(|name| headers.remove(name));
+
+        for name in &self.hidden {
+            headers.remove(name);
+        }
         self.has_new_location =
             !self.replacements.is_empty() && replacements::apply(&self.replacements, headers);
         if let Some(flags) = &self.cookie_flags {
@@ -226,40 +196,42 @@ impl ResponseRules {
         }
     }
 
+    /// Applies the header rules and the substitutions, which any response gets.
     #[inline(never)]
     pub fn apply(&mut self, response: &mut Response<ResponseBody<RequestBody>>, record: &Record) {
         let status = response.status();
         let headers = response.headers_mut();
+
         for (rule, value) in &self.rules {
             let value = match value {
                 Value::Known(value) => value.clone(),
                 Value::Late(text) => {
-                    let value = text.fill_response(&response_values(
-                        &self.upstreams,
-                        Some((status, headers)),
-                        record,
-                    ));
-                    field_value(&value).filter(|_| !work::is_exhausted())
+                    let response =
+                        response_values(&self.upstreams, Some((status, headers)), record);
+                    let value = field_value(&text.fill_response(&response));
+                    if work::is_exhausted() { None } else { value }
                 }
             };
+
             match (rule, value) {
                 (ResponseRule::Set(name, _), Some(value)) => {
                     self.has_new_location |= name == LOCATION;
                     headers.insert(name, value);
                 }
                 (ResponseRule::Add { name, always, .. }, Some(value))
-                    if *always || is_usual(status) =>
+                    if *always || gets_added_headers(status) =>
                 {
                     headers.append(name, value);
                 }
                 (ResponseRule::Append(name, _), Some(value)) => headers.append(name, value),
-                (ResponseRule::Expires(time), _) if is_usual(status) => {
+                (ResponseRule::Expires(time), _) if gets_added_headers(status) => {
                     expiry::apply(*time, headers)
                 }
                 (
                     ResponseRule::Add { .. } | ResponseRule::Append(..) | ResponseRule::Expires(_),
                     _,
                 ) => {}
+                // Setting a field to an empty value removes it.
                 (ResponseRule::Set(name, _) | ResponseRule::Remove(name), _) => {
                     headers.remove(name)
                 }
@@ -268,7 +240,10 @@ impl ResponseRules {
                 }
             }
         }
-        if let Some(origin) = self.origin.as_ref().filter(|_| self.has_new_location) {
+
+        if self.has_new_location
+            && let Some(origin) = &self.origin
+        {
             replacements::edit(headers, LOCATION, |url| {
                 url.starts_with('/').then(|| format!("{origin}{url}"))
             });
@@ -277,6 +252,114 @@ impl ResponseRules {
             substitutions.apply(response, response_values(&self.upstreams, None, record));
         }
     }
+}
+
+/// The header rules with their values, in the order in which they apply.
+#[inline]
+fn fill_rules<'a>(
+    layers: impl Iterator<Item = &'a HeaderRules> + Clone,
+    scripted: Option<&'a Scripted>,
+    values: &RequestValues<'a>,
+) -> Vec<(ResponseRule, Value)> {
+    let mut rules: Vec<_> = in_force(layers, scripted)
+        .take_while(|_| work::spend(RULE_COST))
+        .filter_map(|(rule, of_owner)| fill_rule(rule, of_owner, values))
+        .collect();
+
+    // A removal by prefix searches all fields. That is charged now, before the request is sent.
+    let searches = rules
+        .iter()
+        .filter(|(rule, _)| matches!(rule, ResponseRule::RemovePrefix(_)))
+        .count();
+    charge_rules(searches, MAX_BACKEND_FIELDS + rules.len());
+
+    // `add_header` comes last, and `expires` before it. Of several `expires`, the innermost stays.
+    let is_expires = |rule: &ResponseRule| matches!(rule, ResponseRule::Expires(_));
+    rules.sort_by_key(|(rule, _)| (rule.is_added(), is_expires(rule)));
+    rules.dedup_by(|later, earlier| {
+        let is_duplicate = is_expires(&later.0) && is_expires(&earlier.0);
+        if is_duplicate {
+            std::mem::swap(later, earlier);
+        }
+        is_duplicate
+    });
+    rules
+}
+
+/// Returns `None` for a field that the configuration may not set.
+#[inline]
+fn fill_rule<'a>(
+    rule: &ResponseRule,
+    of_owner: Option<&'a OwnerVariables>,
+    values: &RequestValues<'a>,
+) -> Option<(ResponseRule, Value)> {
+    let value = match rule {
+        ResponseRule::Set(name, value)
+        | ResponseRule::Append(name, value)
+        | ResponseRule::Add { name, value, .. } => {
+            if !is_configurable(name) {
+                return None;
+            }
+            Value::new(value, &values.for_host(of_owner))
+        }
+        ResponseRule::Remove(_) | ResponseRule::RemovePrefix(_) | ResponseRule::Expires(_) => {
+            Value::Known(None)
+        }
+    };
+    Some((rule.clone(), value))
+}
+
+/// As in nginx, the replacements of a block override those of their kind around it.
+#[inline]
+fn fill_replacements<'a>(
+    layers: impl Iterator<Item = &'a HeaderRules> + Clone,
+    scripted: Option<&'a Scripted>,
+    values: &RequestValues<'a>,
+) -> Vec<Replacement> {
+    let mut filled = Vec::new();
+
+    for part in ResponsePart::ALL {
+        let has_part =
+            |layer: &&HeaderRules| layer.replacements.iter().any(|rule| rule.part == part);
+        let Some(layer) = layers.clone().filter(has_part).last() else {
+            continue;
+        };
+
+        let values = scripted::values_in(scripted, layer, *values);
+        for rule in layer.replacements.iter().filter(|rule| rule.part == part) {
+            if !work::spend(RULE_COST) {
+                break;
+            }
+            filled.push(rule.for_request(&values));
+        }
+    }
+    filled
+}
+
+/// The fields of the backend that a layer hides, and none passes on.
+#[inline]
+fn hidden_fields<'a>(layers: impl Iterator<Item = &'a HeaderRules> + Clone) -> Vec<HeaderName> {
+    let is_passed = |name| {
+        layers
+            .clone()
+            .any(|layer| layer.passed_accel.contains(name))
+    };
+    layers
+        .clone()
+        .flat_map(|layer| &layer.hidden)
+        .take_while(|_| work::spend(RULE_COST))
+        .filter(|name| !is_passed(name))
+        .cloned()
+        .collect()
+}
+
+#[inline]
+fn sets_location(rules: &[(ResponseRule, Value)], replacements: &[Replacement]) -> bool {
+    let mut parts = replacements.iter().map(|replacement| replacement.part);
+    parts.any(|part| part == ResponsePart::Redirect)
+        || rules
+            .iter()
+            .any(|(rule, _)| matches!(rule, ResponseRule::Set(name, _) if name == LOCATION))
 }
 
 /// `sent` is the head for the client, as far as the rules have changed it.
@@ -294,30 +377,39 @@ fn response_values<'a>(
     }
 }
 
+/// The rules of all layers, then those of the `if` blocks that the owner and the route entered.
+///
 /// As in nginx, `add_header` in a `location` or `if` replaces those around it. On the route of a guest, the rules of the
 /// host come with the variables of the owner.
 fn in_force<'a>(
     layers: impl Iterator<Item = &'a HeaderRules> + Clone,
     scripted: Option<&'a Scripted>,
 ) -> impl Iterator<Item = (&'a ResponseRule, Option<&'a OwnerVariables>)> {
-    let (locations, entered) =
-        scripted.map_or((&[][..], &[][..]), |it| (&it.locations, &it.fields));
-    let adds = |rules: &[ResponseRule]| rules.iter().any(ResponseRule::is_added);
-    let (of_owner, entered_by_owner) = match scripted.and_then(|it| it.of_owner.as_ref()) {
-        Some((variables, fields)) => (Some(variables), &fields[..]),
-        None => (None, &[][..]),
+    let (locations, entered) = match scripted {
+        Some(scripted) => (&scripted.locations[..], &scripted.fields[..]),
+        None => (&[][..], &[][..]),
     };
+    let (of_owner, entered_by_owner) =
+        match scripted.and_then(|scripted| scripted.of_owner.as_ref()) {
+            Some((variables, fields)) => (Some(variables), &fields[..]),
+            None => (None, &[][..]),
+        };
+
+    // The `add_header` rules of the layers before `first_adding` are replaced. The locations are
+    // the last layers.
+    let adds = |rules: &[ResponseRule]| rules.iter().any(ResponseRule::is_added);
     let is_replaced = adds(entered);
-    let first_adding = match locations
+    let innermost_adding = locations
         .iter()
-        .rposition(|block| adds(&block.headers.response))
-    {
+        .rposition(|block| adds(&block.headers.response));
+    let first_adding = match innermost_adding {
         _ if is_replaced || adds(entered_by_owner) => usize::MAX,
         Some(at) => layers.clone().count() - locations.len() + at,
         None => 0,
     };
-    let of_layer = move |(at, layer): (usize, &'a HeaderRules)| {
-        let of_owner = scripted.and_then(|it| it.owner_of(layer));
+
+    let rules_of = move |(at, layer): (usize, &'a HeaderRules)| {
+        let of_owner = scripted.and_then(|scripted| scripted.owner_of(layer));
         let rules = layer
             .response
             .iter()
@@ -327,13 +419,15 @@ fn in_force<'a>(
     let entered_by_owner = entered_by_owner
         .iter()
         .filter(move |rule| !is_replaced || !rule.is_added());
-    (layers.enumerate().flat_map(of_layer))
+    layers
+        .enumerate()
+        .flat_map(rules_of)
         .chain(entered_by_owner.map(move |rule| (rule, of_owner)))
         .chain(entered.iter().map(|rule| (rule, None)))
 }
 
 /// Statuses for which nginx adds headers without `always`.
-pub fn is_usual(status: StatusCode) -> bool {
+pub fn gets_added_headers(status: StatusCode) -> bool {
     matches!(
         status.as_u16(),
         200 | 201 | 204 | 206 | 301..=304 | 307 | 308

@@ -14,7 +14,7 @@ use crate::client::body::RequestBody;
 use crate::upstream::body::ResponseBody;
 use crate::upstream::substitution::Substitution;
 
-/// With the variables replaced for one request.
+/// The `sub_filter` rules for one response, with the variables of its request filled in.
 pub struct Substitutions {
     pairs: Vec<(Text, Text)>,
     types: MediaTypes,
@@ -30,8 +30,10 @@ enum Text {
 
 impl Text {
     fn new(text: &RequestText, values: &RequestValues<'_>) -> Self {
-        text.until_response(values)
-            .map_or_else(|| Self::Known(kept(text.fill_bytes(values))), Self::Late)
+        match text.until_response(values) {
+            Some(late) => Self::Late(late),
+            None => Self::Known(charged(text.fill_bytes(values))),
+        }
     }
 
     /// `None` if it exceeds the allowance.
@@ -39,13 +41,15 @@ impl Text {
         match self {
             Self::Known(text) => Some(text),
             Self::Late(text) => {
-                Some(kept(text.fill_response(response))).filter(|_| !work::is_exhausted())
+                let text = charged(text.fill_response(response));
+                (!work::is_exhausted()).then_some(text)
             }
         }
     }
 }
 
-fn kept(text: Vec<u8>) -> Vec<u8> {
+/// Charges the allowance for keeping `text` in memory.
+fn charged(text: Vec<u8>) -> Vec<u8> {
     work::spend(KEPT_BYTE_COST * text.len());
     text
 }
@@ -56,11 +60,13 @@ impl Substitutions {
         blocks: impl Iterator<Item = &'a BodyRules> + Clone,
         values: &RequestValues<'_>,
     ) -> Option<Self> {
+        // Each directive is inherited on its own, so the innermost block that has it counts.
         let pairs = &blocks
             .clone()
             .filter(|block| !block.substitutions.is_empty())
             .last()?
             .substitutions;
+
         Some(Self {
             pairs: pairs
                 .iter()
@@ -68,7 +74,7 @@ impl Substitutions {
                 .collect(),
             types: blocks
                 .clone()
-                .filter_map(|it| it.substituted_types.as_ref())
+                .filter_map(|block| block.substituted_types.as_ref())
                 .last()
                 .cloned()
                 .unwrap_or_default(),
@@ -112,6 +118,7 @@ impl Substitutions {
         if is_fixed || !covers(&self.types, &media_type) {
             return;
         }
+
         headers.remove(CONTENT_LENGTH);
         // Ranges would refer to the body of the backend.
         headers.remove(ACCEPT_RANGES);
@@ -121,6 +128,7 @@ impl Substitutions {
             headers.remove(LAST_MODIFIED);
             headers.remove(ETAG);
         }
+
         let values = ResponseValues {
             status: Some(status),
             sent: Some(headers),

@@ -1,6 +1,10 @@
-//! Restrictions of a host's owner for the routes of other namespaces. In nginx, the options of a route replace them.
+//! Applies the restrictions of a host's owner to its guests: the routes of other namespaces on that
+//! host. In nginx, the options of a route would replace them.
+
+use std::sync::Arc;
 
 use portcullis_snapshot::routing::hosts::{Host, Route};
+use portcullis_snippets::Snippet;
 use portcullis_snippets::script::Statement;
 
 use super::view::RouteView;
@@ -11,28 +15,33 @@ use crate::pipeline::scripted::Scripted;
 #[inline(never)]
 pub fn enter(view: &RouteView<'_>, host: &Host, route: &Route, scripted: &mut Scripted) {
     if scripted.is_answered_by_host {
-        scripted.is_barred = host.binds(route);
+        scripted.is_denied_by_host = host.binds(route);
         return;
     }
-    scripted.is_barred = is_denied(view, host, route);
+
+    scripted.is_denied_by_host = is_denied(view, host, route);
+
+    // A guest must not read the owner's variables, except those of snippets that both have.
     if host.is_guest(route) && scripted.host.is_some() && scripted.of_owner.is_none() {
-        let settings = view.settings();
-        let of_settings = [
-            settings.server_snippet.snippet(),
-            settings.location_snippet.snippet(),
-        ];
-        let of_both = host
-            .owner
-            .as_ref()
-            .and_then(|it| it.common_snippets.get(&route.owner.namespace));
-        scripted.enter_guest(
-            of_settings
-                .into_iter()
-                .flatten()
-                .chain(of_both.into_iter().flatten().cloned())
-                .collect(),
-        );
+        scripted.enter_guest(common_snippets(view, host, route));
     }
+}
+
+/// The snippets of the settings, and those that the owner and the guest `route` have in common.
+#[inline]
+fn common_snippets(view: &RouteView<'_>, host: &Host, route: &Route) -> Vec<Arc<Snippet>> {
+    let settings = view.settings();
+    let global = [
+        settings.server_snippet.snippet(),
+        settings.location_snippet.snippet(),
+    ];
+    let shared = host
+        .owner
+        .as_ref()
+        .and_then(|owner| owner.common_snippets.get(&route.owner.namespace));
+
+    let shared = shared.into_iter().flatten().cloned();
+    global.into_iter().flatten().chain(shared).collect()
 }
 
 /// Whether `route` may respond before the stage `access`. A guest may not if the host refuses the request.
@@ -42,7 +51,8 @@ pub fn may_answer(
     route: &Route,
     scripted: Option<&Scripted>,
 ) -> bool {
-    !scripted.is_some_and(|scripted| scripted.is_barred) && !lacks_certificate(view, host, route)
+    !scripted.is_some_and(|scripted| scripted.is_denied_by_host)
+        && !lacks_certificate(view, host, route)
 }
 
 /// Whether `route` is a guest, and the request came over plain HTTP to a host that requires client certificates.
@@ -52,30 +62,26 @@ pub fn lacks_certificate(view: &RouteView<'_>, host: &Host, route: &Route) -> bo
 
 /// Whether `route` is a guest, and `allow` and `deny` of the host deny the client.
 fn is_denied(view: &RouteView<'_>, host: &Host, route: &Route) -> bool {
-    let snippet = host.snippet.as_ref().filter(|_| host.binds(route));
-    snippet.is_some_and(|it| {
-        !view
-            .request
-            .visitor()
-            .address
-            .all(|address| it.access.admit(address))
-    })
+    let Some(snippet) = &host.snippet else {
+        return false;
+    };
+    let addresses = &view.request.visitor().address;
+    host.binds(route) && !addresses.all(|address| snippet.access.admit(address))
 }
 
 /// Whether a rewrite by `route` to a path of the owner would evade the statements of the host, which saw the first path.
 pub fn evades_statements(host: &Host, route: &Route) -> bool {
-    let snippet = host.snippet.as_ref().filter(|_| host.binds(route));
-    snippet.is_some_and(|it| {
-        it.statements
-            .iter()
-            .any(|statement| !matches!(statement, Statement::Set(..)))
-    })
+    let Some(snippet) = &host.snippet else {
+        return false;
+    };
+    let is_assignment = |statement: &Statement| matches!(statement, Statement::Set(..));
+    host.binds(route) && !snippet.statements.iter().all(is_assignment)
 }
 
-/// Notes that the host refused a request for `route`.
+/// Records that the host has refused a request, so that no option of a guest responds instead.
 #[cold]
-pub fn bar(host: &Host, route: &Route, scripted: &mut Option<Box<Scripted>>) {
+pub fn mark_denied(host: &Host, route: &Route, scripted: &mut Option<Box<Scripted>>) {
     if host.is_guest(route) {
-        scripted.get_or_insert_default().is_barred = true;
+        scripted.get_or_insert_default().is_denied_by_host = true;
     }
 }

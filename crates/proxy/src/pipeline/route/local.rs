@@ -30,15 +30,13 @@ pub fn answer_health_check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
 /// Answers a pending HTTP-01 challenge, before the redirects and the access control of the host.
 #[inline]
 pub fn answer_acme_challenge(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
-    match view
-        .snapshot
-        .challenges
-        .as_ref()
-        .and_then(|acme| acme.http_response(view.request.host()?, view.request.path()))
+    if let Some(challenges) = &view.snapshot.challenges
+        && let Some(host) = view.request.host()
+        && let Some(body) = challenges.http_response(host, view.request.path())
     {
-        Some(body) => Err(Refusal::ready(Response::new(body), Reason::AcmeChallenge)),
-        None => Ok(()),
+        return Err(Refusal::ready(Response::new(body), Reason::AcmeChallenge));
     }
+    Ok(())
 }
 
 fn names_health_check(host: &Host) -> bool {

@@ -7,6 +7,7 @@ use portcullis_snapshot::routing::hosts::Route;
 
 use crate::pipeline::access::certificate::CertificateFields;
 
+/// The route of a request, before its access rules have run.
 pub struct Matched {
     pub route: Arc<Route>,
     /// Set if the host requests client certificates.

@@ -11,29 +11,24 @@ use super::view::RouteView;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::scripted::Scripted;
 
+/// Looks up the host and the route. Those of a subrequest were chosen when it was created.
 #[inline]
 pub fn find<'a>(
     request: &'a ClientRequest<'a>,
     snapshot: &'a Snapshot,
 ) -> (RouteView<'a>, Option<&'a Arc<Route>>) {
-    match &request.visitor().connection.subrequest {
-        Some(subrequest) => {
-            let rules = Some(&subrequest.rules);
-            let listener = subrequest.listener.as_ref();
-            let has_variants = !subrequest.rules.guard_index.with_variants.is_empty();
-            (
-                RouteView {
-                    request,
-                    snapshot,
-                    rules,
-                    listener,
-                    has_variants,
-                },
-                Some(&subrequest.route),
-            )
-        }
-        None => find_path(request, snapshot, request.path()),
-    }
+    let Some(subrequest) = &request.visitor().connection.subrequest else {
+        return find_path(request, snapshot, request.path());
+    };
+
+    let view = RouteView {
+        request,
+        snapshot,
+        rules: Some(&subrequest.rules),
+        listener: subrequest.listener.as_ref(),
+        has_variants: !subrequest.rules.guard_index.with_variants.is_empty(),
+    };
+    (view, Some(&subrequest.route))
 }
 
 /// The rule for a visitor who sends `request` with the canonical `path`.
@@ -45,35 +40,45 @@ pub fn find_path<'a>(
 ) -> (RouteView<'a>, Option<&'a Arc<Route>>) {
     let site = request.visitor().connection.site;
     let host = request.host();
-    let view = |rules, listener, has_variants| RouteView {
+    let without_host = RouteView {
         request,
         snapshot,
-        rules,
-        listener,
-        has_variants,
+        rules: None,
+        listener: None,
+        has_variants: false,
     };
+
+    // The listener of a Gateway takes precedence over Ingresses.
     if !snapshot.gateways.0.is_empty() {
         if let Some(listener) = snapshot.listener(site, host) {
-            return match listener.find(host, path, request.head()) {
-                Some(found) => (
-                    view(Some(found.host), Some(listener), found.has_variants),
-                    found.route,
-                ),
-                None => (view(None, Some(listener), false), None),
+            let mut view = RouteView {
+                listener: Some(listener),
+                ..without_host
             };
+            let Some(found) = listener.find(host, path, request.head()) else {
+                return (view, None);
+            };
+            view.rules = Some(found.host);
+            view.has_variants = found.has_variants;
+            return (view, found.route);
         }
+        // Ingresses are not served on a Gateway's own address.
         if matches!(site, SiteKey::Own(_)) {
-            return (view(None, None, false), None);
+            return (without_host, None);
         }
     }
-    let rules = host.map_or(snapshot.hosts.any.as_ref(), |host| {
-        snapshot.hosts.find(host)
-    });
+
+    let rules = match host {
+        Some(host) => snapshot.hosts.find(host),
+        None => snapshot.hosts.any.as_ref(),
+    };
     let has_variants = rules.is_some_and(|host| !host.guard_index.with_variants.is_empty());
-    (
-        view(rules, None, has_variants),
-        rules.and_then(|host| host.routes.find(path)),
-    )
+    let view = RouteView {
+        rules,
+        has_variants,
+        ..without_host
+    };
+    (view, rules.and_then(|host| host.routes.find(path)))
 }
 
 /// Selects the route for the path that a snippet wrote. A subrequest stays in the namespace that received it.
@@ -87,6 +92,7 @@ pub fn rewritten<'a>(
     let Some(subrequest) = &view.connection().subrequest else {
         return host.route_for(path, view.request.head());
     };
+
     let mut routes = host
         .all_routes_for(path, view.request.head().into())
         .into_iter();
@@ -95,14 +101,16 @@ pub fn rewritten<'a>(
 
 /// The route of an Ingress for the paths of `host` without a rule.
 pub fn covering<'a>(view: &RouteView<'_>, host: &'a Host) -> Option<&'a Arc<Route>> {
-    host.unmatched
-        .as_ref()
-        .filter(|_| view.request.sender().takes_substitutes())
+    let route = host.unmatched.as_ref()?;
+    view.request
+        .sender()
+        .accepts_local_response()
+        .then_some(route)
 }
 
 /// The default backend, for requests that no rule of an Ingress matches.
 pub fn unmatched<'a>(view: &RouteView<'a>) -> Option<(&'a Arc<Host>, &'a Arc<Route>)> {
-    if !is_for_ingresses(view) || !view.request.sender().takes_substitutes() {
+    if !is_for_ingresses(view) || !view.request.sender().accepts_local_response() {
         return None;
     }
     view.snapshot.hosts.find_unmatched(view.rules)
@@ -120,12 +128,17 @@ pub fn is_on_listener(
     identity: &ServedIdentity,
     listener: &Listener,
 ) -> bool {
-    let current = || {
-        view.snapshot
-            .listener(view.connection().site, view.connection().sni())
-    };
-    let has_moved =
-        || identity.port == TlsPort::Https && current().is_some_and(|it| it.id == listener.id);
-    listener.mode == ListenerMode::Http
-        && (identity.listener.as_ref() == Some(&listener.id) || has_moved())
+    if listener.mode != ListenerMode::Http {
+        return false;
+    }
+    if identity.listener.as_ref() == Some(&listener.id) {
+        return true;
+    }
+
+    let connection = view.connection();
+    identity.port == TlsPort::Https
+        && view
+            .snapshot
+            .listener(connection.site, connection.sni())
+            .is_some_and(|current| current.id == listener.id)
 }

@@ -14,6 +14,7 @@ pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
     let Some(identity) = &view.connection().tls else {
         return Ok(());
     };
+
     if view
         .listener
         .is_some_and(|listener| !is_on_listener(view, identity, listener))
@@ -21,42 +22,52 @@ pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
         return Err(Refusal::misdirected());
     }
     if view.listener.is_none() && matches!(view.connection().site, SiteKey::Own(_)) {
-        // No listener has the host: 404.
+        // No listener has the host, so the response will be 404.
         return Ok(());
     }
-    let sni = view.connection().sni();
-    let host = view.request.host();
-    let covered = match host {
-        Some(host) if sni == Some(host) || view.listener.is_some() => true,
-        Some(host) => {
-            let any = sni.is_none()
-                && identity.default
-                && view.snapshot.settings.default_certificate_any_host;
-            any || identity.certificate.pair.matches(host) || is_interchangeable(view, identity)
-        }
-        None => true,
-    };
-    let required = view
-        .snapshot
-        .tls_policy(identity.port, view.rules)
-        .is_some_and(|policy| {
-            let renewed = || {
-                policy
-                    .authorities()
-                    .and(identity.policy.authorities())
-                    .is_some()
-                    && sni == host
-            };
-            identity.policy.admits(policy) || renewed()
-        });
-    // The backend terminates TLS for this host.
-    let passed_through = identity.port == TlsPort::Https
+
+    let is_covered = covers_host(view, identity);
+    let meets_policy = meets_tls_policy(view, identity);
+    // The backend terminates TLS for such a host.
+    let is_passed_through = identity.port == TlsPort::Https
         && view.rules.is_some_and(|host| host.passthrough.is_some());
-    if covered && required && !passed_through {
+    if is_covered && meets_policy && !is_passed_through {
         Ok(())
     } else {
         Err(Refusal::misdirected())
     }
+}
+
+/// Whether the server name or the certificate of the connection covers the host of the request.
+#[inline]
+fn covers_host(view: &RouteView<'_>, identity: &ServedIdentity) -> bool {
+    let Some(host) = view.request.host() else {
+        return true;
+    };
+    let sni = view.connection().sni();
+    if sni == Some(host) || view.listener.is_some() {
+        return true;
+    }
+
+    let covers_any_host =
+        sni.is_none() && identity.default && view.snapshot.settings.default_certificate_any_host;
+    covers_any_host || identity.certificate.pair.matches(host) || is_interchangeable(view, identity)
+}
+
+/// Whether the handshake has required all that the TLS policy of the host requires now.
+#[inline]
+fn meets_tls_policy(view: &RouteView<'_>, identity: &ServedIdentity) -> bool {
+    let Some(policy) = view.snapshot.tls_policy(identity.port, view.rules) else {
+        return false;
+    };
+    if identity.policy.admits(policy) {
+        return true;
+    }
+
+    // The CA of this very host has changed. `certificate::check` verifies with the new one.
+    policy.authorities().is_some()
+        && identity.policy.authorities().is_some()
+        && view.connection().sni() == view.request.host()
 }
 
 /// With the controller class of ingress-nginx, a CDN or tunnel may send one server name for all hosts of Ingresses, if

@@ -1,5 +1,8 @@
 //! Refuses a request if its backend could take the path for one whose guards the request does not pass
 //! (`docs/adr/0067-guards-and-readings.md`).
+//!
+//! A *reading* is a path as some backend understands it, such as `/admin` for `/admin;x`. A
+//! *variant* differs in case or in the final slash, and only counts with `guard-path-variants`.
 
 use std::ptr;
 use std::sync::Arc;
@@ -29,7 +32,7 @@ pub fn check(
     route: &Route,
     scripted: Option<&Scripted>,
 ) -> Result<(), Box<Refusal>> {
-    let is_rewritten = scripted.is_some_and(|it| it.selected_by.is_some());
+    let is_rewritten = scripted.is_some_and(|scripted| scripted.selected_by.is_some());
     if !view.has_variants && !is_rewritten && !may_have_readings(view.request.path()) {
         return Ok(());
     }
@@ -49,7 +52,10 @@ fn check_all(
     if !route.action.forwards() || !has_guards(request, snapshot) {
         return Ok(());
     }
-    let rule = scripted.and_then(|it| it.base.as_deref()).unwrap_or(route);
+
+    let rule = scripted
+        .and_then(|scripted| scripted.base.as_deref())
+        .unwrap_or(route);
     let served = Served {
         request,
         snapshot,
@@ -58,25 +64,21 @@ fn check_all(
     };
     let requirement = addresses::requirement(request, route, scripted);
     let others = readings_of(request.path())?;
-    let is_stricter = |path: &String| match served.rehearse(path) {
-        Rehearsal::Unrouted => false,
-        Rehearsal::Answered(_) => true,
-        Rehearsal::Routed(other_host, other, needed) => {
-            needed > requirement
-                || served.misses_host(other_host)
-                || other.guard_missing_from(route).is_some()
-        }
-    };
-    let mut is_hidden =
-        others.iter().any(is_stricter) || served.hides_variant(request.path(), &others);
+    let mut is_hidden = others
+        .iter()
+        .any(|reading| served.is_stricter(reading, route, requirement))
+        || served.hides_variant(request.path(), &others);
 
     // The snippet of the host must not run again for a path that it may have written.
-    if let Some(target) = scripted.and_then(|it| it.selected_by.as_deref()) {
+    if let Some(target) = scripted.and_then(|scripted| scripted.selected_by.as_deref()) {
         let path = target.split('?').next().unwrap_or(target);
         let others = readings_of(path)?;
-        is_hidden |= others.iter().any(|it| served.is_elsewhere(it, path))
+        is_hidden |= others
+            .iter()
+            .any(|reading| served.is_elsewhere(reading, path))
             || served.hides_variant(path, &others);
     }
+
     if is_hidden {
         Err(ambiguous(
             "an escape such as %2F, a ';' or the case hides a path with access rules",
@@ -96,30 +98,37 @@ pub fn check_rewritten(
     path: &str,
     written: impl FnOnce() -> Option<String>,
 ) -> Result<(), Box<Refusal>> {
-    let written = has_guards(request, snapshot).then(written).flatten();
-    let Some(written) = written.filter(|written| written != path) else {
+    if !has_guards(request, snapshot) {
+        return Ok(());
+    }
+    let Some(written) = written().filter(|written| written != path) else {
         return Ok(());
     };
-    let Some(host) = matching::find(request, snapshot).0.rules else {
+    let (view, _) = matching::find(request, snapshot);
+    let Some(host) = view.rules else {
         return Ok(());
     };
+
     let served = Served {
         request,
         snapshot,
         host,
         rule: route,
     };
+
     let path =
         canonical_path(path).map_err(|error| ambiguous(format!("after a rewrite, {error}")))?;
-    let mut all = readings_of(&path)?;
-    all.push(path.into_owned());
-    all.extend(Vec::from_iter(
-        all.iter().flat_map(|path| served.guarded_variants(path)),
-    ));
+    let mut candidates = readings_of(&path)?;
+    candidates.push(path.into_owned());
+    let variants: Vec<_> = candidates
+        .iter()
+        .flat_map(|path| served.guarded_variants(path))
+        .collect();
+    candidates.extend(variants);
 
     let is_reached =
         |path: &String| served.belongs_to(path, service) && served.is_beyond(path, &written);
-    if all.iter().any(is_reached) {
+    if candidates.iter().any(is_reached) {
         return Err(ambiguous(
             "the path is rewritten to one with access rules: request that path",
         ));
@@ -134,13 +143,14 @@ pub fn is_root_open(
     host: &Host,
     route: &Route,
 ) -> bool {
-    let root = Served {
+    let served = Served {
         request,
         snapshot,
         host,
         rule: route,
-    }
-    .rehearse("/");
+    };
+    let root = served.rehearse("/");
+
     let has_filter = root.guards().any(|guard| matches!(guard, Guard::Filter(_)));
     matches!(root, Rehearsal::Routed(.., Requirement::Nothing)) && !root.is_blocked() && !has_filter
 }
@@ -170,7 +180,7 @@ struct Served<'a> {
 /// What the stage `route` does with a path.
 enum Rehearsal<'a> {
     Unrouted,
-    /// By a snippet. A redirect within the host has its path.
+    /// A snippet responds. If it redirects within the host, this is the path of the location.
     Answered(Option<String>),
     Routed(&'a Host, Arc<Route>, Requirement),
 }
@@ -181,16 +191,33 @@ impl<'a> Served<'a> {
         (view.rules, route)
     }
 
+    /// Whether `reading` meets a guard that the request does not pass on `route`, where the client's
+    /// address results in `requirement`.
+    #[inline]
+    fn is_stricter(&self, reading: &str, route: &Route, requirement: Requirement) -> bool {
+        match self.rehearse(reading) {
+            Rehearsal::Unrouted => false,
+            Rehearsal::Answered(_) => true,
+            Rehearsal::Routed(other_host, other_route, other_requirement) => {
+                other_requirement > requirement
+                    || self.misses_host(other_host)
+                    || other_route.guard_missing_from(route).is_some()
+            }
+        }
+    }
+
     /// Routes the request as if the client had sent `path`. Snippets run too, because they can guard a path.
     fn rehearse(&self, path: &str) -> Rehearsal<'a> {
         let rehearsal = self.run_snippets(path);
         let Rehearsal::Answered(Some(location)) = &rehearsal else {
             return rehearsal;
         };
-        // A redirect to the usual address of a page keeps no client from it.
-        let toggled = path
-            .strip_suffix('/')
-            .map_or_else(|| format!("{path}/"), str::to_owned);
+
+        // A redirect from `/`, or one that only adds or removes the final slash, is no guard.
+        let toggled = match path.strip_suffix('/') {
+            Some(without_slash) => without_slash.to_owned(),
+            None => format!("{path}/"),
+        };
         match self.find(path) {
             (Some(host), Some(route)) if path == "/" => Rehearsal::Routed(
                 host,
@@ -207,18 +234,20 @@ impl<'a> Served<'a> {
         let Some(host) = view.rules else {
             return Rehearsal::Unrouted;
         };
+
         let has_snippet =
             host.snippet.is_some() || route.is_some_and(|route| route.policy.snippet.is_some());
         let mut scripted = has_snippet.then(|| Scripted::for_path(self.request, path));
-        let route = match snippets::at_host(&view, route, &mut scripted) {
+        let route = match snippets::run_for_host(&view, route, &mut scripted) {
             (_, Some(answer)) => return self.answered(*answer),
             (None, None) => return Rehearsal::Unrouted,
             (Some(route), None) => route,
         };
-        scripted
-            .iter_mut()
-            .for_each(|scripted| guests::enter(&view, host, route, scripted));
-        match snippets::at_route(&view, host, route, &mut scripted, &mut None) {
+
+        if let Some(scripted) = &mut scripted {
+            guests::enter(&view, host, route, scripted);
+        }
+        match snippets::run_for_route(&view, host, route, &mut scripted, &mut None) {
             Ok(route) => {
                 let requirement = addresses::requirement(self.request, &route, scripted.as_deref());
                 Rehearsal::Routed(host, route, requirement)
@@ -234,7 +263,8 @@ impl<'a> Served<'a> {
         Rehearsal::Answered(own.map(|url| url.path().to_owned()))
     }
 
-    /// On a listener, a request can fall through to a wider host.
+    /// Whether `other` has a guard that the serving host lacks. On a listener, a request can fall
+    /// through to a wider host.
     fn misses_host(&self, other: &Host) -> bool {
         !ptr::eq(other, self.host)
             && other
@@ -252,13 +282,13 @@ impl<'a> Served<'a> {
         }
     }
 
+    /// Whether a variant of `path` or of its `readings` has a guard that the serving rule lacks.
     fn hides_variant(&self, path: &str, readings: &[String]) -> bool {
         let all = readings.iter().map(String::as_str).chain([path]);
         all.flat_map(|path| self.guarded_variants(path))
             .any(|variant| {
-                self.find(&variant)
-                    .1
-                    .is_some_and(|route| route.guard_missing_from(self.rule).is_some())
+                let (_, route) = self.find(&variant);
+                route.is_some_and(|route| route.guard_missing_from(self.rule).is_some())
             })
     }
 
@@ -271,6 +301,7 @@ impl<'a> Served<'a> {
         let configured = hosts
             .map(|host| &host.guard_index.with_variants)
             .filter(|paths| !paths.is_empty());
+
         let is_guarded = |variant: &String| match self.find(variant) {
             (Some(host), Some(route)) if route.guards_variants() => {
                 let matching = host.all_routes_for(path, self.request.head().into());
@@ -278,6 +309,7 @@ impl<'a> Served<'a> {
             }
             _ => false,
         };
+
         configured
             .flat_map(|paths| variants(path, paths))
             .filter(is_guarded)
@@ -300,29 +332,30 @@ impl<'a> Served<'a> {
         let unpassed = || {
             reached
                 .guards()
-                .filter(|it| it.requires_identity() && !self.rule.has_guard(*it))
+                .filter(|guard| guard.requires_identity() && !self.rule.has_guard(*guard))
         };
         if !reached.is_blocked() && unpassed().next().is_none() {
             return false;
         }
-        let written = format!(
-            "/{}",
-            written
-                .split('?')
-                .next()
-                .unwrap_or(written)
-                .trim_start_matches('/')
-        );
+
+        // The path without the client's parts shows where the author of the rewrite meant to lead.
+        let written = written.split('?').next().unwrap_or(written);
+        let written = format!("/{}", written.trim_start_matches('/'));
         let intended = self.rehearse(&canonical_path(&written).unwrap_or("/".into()));
-        if self.rule.is_entrance_beside(
-            reached
-                .guards()
-                .chain(intended.guards().filter(|_| !intended.is_of(self.rule))),
-        ) {
+
+        let intends_other_rule = !intended.is_of(self.rule);
+        let intended_guards = intended.guards().filter(|_| intends_other_rule);
+        if self
+            .rule
+            .is_entrance_beside(reached.guards().chain(intended_guards))
+        {
             return false;
         }
-        reached.is_blocked() && !intended.is_blocked()
-            || unpassed().any(|guard| intended.guards().all(|it| it != guard))
+
+        if reached.is_blocked() && !intended.is_blocked() {
+            return true;
+        }
+        unpassed().any(|guard| intended.guards().all(|other| other != guard))
     }
 }
 
@@ -336,17 +369,18 @@ impl Rehearsal<'_> {
         route.into_iter().flat_map(|route| route.guards())
     }
 
+    /// Whether the path selects `rule`, or a route that is derived from it and shares its counters.
     fn is_of(&self, rule: &Route) -> bool {
         matches!(self, Self::Routed(_, route, _) if Arc::ptr_eq(&route.stats, &rule.stats))
     }
 
     /// Whether no credential would get the request to a backend.
     fn is_blocked(&self) -> bool {
-        matches!(
-            self,
-            Self::Answered(_) | Self::Routed(.., Requirement::Denied)
-        ) || self
-            .guards()
-            .any(|guard| matches!(guard, Guard::Answer(_) | Guard::Closed(_)))
+        match self {
+            Self::Answered(_) | Self::Routed(.., Requirement::Denied) => true,
+            _ => self
+                .guards()
+                .any(|guard| matches!(guard, Guard::Answer(_) | Guard::Closed(_))),
+        }
     }
 }

@@ -28,6 +28,7 @@ pub fn follow(
         .rewrite
         .as_ref()
         .and_then(|rewrite| Some((rewrite, rewrite.redirect.as_ref()?)));
+
     let (status, location) = match (&route.action, rewrite) {
         (RouteAction::Redirect(redirect), _) => (
             redirect.status,
@@ -44,11 +45,14 @@ pub fn follow(
         }
         _ => return Ok(()),
     };
-    if scripted.is_some_and(|scripted| scripted.is_barred) {
+
+    // A guest must not respond to a client that the host denies.
+    if scripted.is_some_and(|scripted| scripted.is_denied_by_host) {
         return Err(Refusal::address_denied());
     }
+    let location = location.map_err(Refusal::bad_request)?;
     Err(Refusal::ready(
-        responses::redirect(status, location.map_err(Refusal::bad_request)?),
+        responses::redirect(status, location),
         Reason::Redirect,
     ))
 }
@@ -61,11 +65,17 @@ pub fn to_error_page(
 ) -> Option<Box<Refusal>> {
     let location = fill(request, redirect, &request.values())?;
     let target: Uri = location.to_str().ok()?.parse().ok()?;
+
     let is_ours = target
         .host()
         .is_none_or(|host| canonical_host(host).ok().as_deref() == request.origin().0.as_deref());
-    let is_same = is_ours && target.path() == request.uri().path();
-    (!is_same).then(|| Refusal::ready(responses::redirect(redirect.status, location), reason))
+    if is_ours && target.path() == request.uri().path() {
+        return None;
+    }
+    Some(Refusal::ready(
+        responses::redirect(redirect.status, location),
+        reason,
+    ))
 }
 
 fn fill(
@@ -88,32 +98,25 @@ fn fill(
 /// Redirects plain HTTP requests to HTTPS. Precedes redirects of the route within the same host, so that browsers
 /// learn HSTS for that host.
 pub fn to_https(view: &RouteView<'_>, rules: &Host, route: &Route) -> Result<(), Box<Refusal>> {
-    match https_location(view, rules, route) {
-        Some(location) => {
-            report_untrusted(view);
-            let status = Redirect::status(view.settings().http_redirect_code);
-            Err(Refusal::ready(
-                responses::redirect(status, location),
-                Reason::HttpsRedirect,
-            ))
-        }
-        None => Ok(()),
-    }
+    let Some(location) = https_location(view, rules, route) else {
+        return Ok(());
+    };
+
+    report_untrusted(view);
+    let status = Redirect::status(view.settings().http_redirect_code);
+    Err(Refusal::ready(
+        responses::redirect(status, location),
+        Reason::HttpsRedirect,
+    ))
 }
 
 /// The response to each request on `redirect-port`.
 #[cold]
 pub fn of_redirect_port(view: &RouteView<'_>) -> Box<Refusal> {
-    let target = view
-        .request
-        .uri()
-        .path_and_query()
-        .map_or("/", PathAndQuery::as_str);
-    let location = view
-        .request
-        .origin()
-        .0
-        .map(|host| format!("https://{host}{target}"));
+    let target = path_and_query(view.request);
+    let (host, _) = view.request.origin();
+    let location = host.map(|host| format!("https://{host}{target}"));
+
     match location.and_then(|location| HeaderValue::try_from(location).ok()) {
         Some(location) => {
             let status = Redirect::status(view.settings().redirect_port_code);
@@ -142,46 +145,63 @@ fn is_behind_balancer(view: &RouteView<'_>) -> bool {
         && forwarded_https(view.request.headers()) == Some(true)
 }
 
-fn https_location(view: &RouteView<'_>, rules: &Host, route: &Route) -> Option<HeaderValue> {
-    let wanted = match (route.policy.redirect, rules.client_auth.as_deref()) {
+#[inline]
+fn wants_https(rules: &Host, route: &Route) -> bool {
+    match (route.policy.redirect, rules.client_auth.as_deref()) {
         (_, Some(ClientAuth::Refused)) => false,
         (HttpsRedirect::Never | HttpsRedirect::Exempt, _) => false,
         // Client certificates require TLS.
         (HttpsRedirect::IfTls, Some(auth)) if auth.requires_tls() => true,
         (HttpsRedirect::IfTls, _) => rules.has_tls,
         (HttpsRedirect::Always, _) => true,
-    };
-    if view.request.visitor().is_https()
-        || !wanted
-        || route.policy.is_nginx && is_behind_balancer(view)
-    {
-        return None;
     }
-    let (host, requested_port) = view.request.origin();
-    let host = host?;
-    if let RouteAction::Redirect(redirect) = &route.action {
-        let comes_second = match redirect.location.scope() {
-            RedirectScope::Host => true,
-            // Without a certificate for this host, browsers would show a warning instead of following the redirect.
-            RedirectScope::Scheme => {
-                view.listener.is_some() || view.snapshot.certificates.find(&host).is_some()
-            }
-            RedirectScope::Anywhere => false,
-        };
-        if !comes_second {
-            return None;
+}
+
+/// Whether the redirect to HTTPS comes before the route's own `redirect`.
+#[inline]
+fn https_precedes(redirect: &Redirect, view: &RouteView<'_>, host: &str) -> bool {
+    match redirect.location.scope() {
+        RedirectScope::Host => true,
+        // Without a certificate for this host, browsers would show a warning instead of following
+        // the redirect.
+        RedirectScope::Scheme => {
+            view.listener.is_some() || view.snapshot.certificates.find(host).is_some()
         }
+        RedirectScope::Anywhere => false,
     }
-    // `https://host` and `https://host/` are equivalent (RFC 3986, section 6.2.3); ingress-nginx sends the former.
-    let target = match view
-        .request
+}
+
+#[inline]
+fn path_and_query<'a>(request: &'a ClientRequest<'_>) -> &'a str {
+    request
         .uri()
         .path_and_query()
         .map_or("/", PathAndQuery::as_str)
+}
+
+/// The HTTPS URL for the request, or `None` if it is not to be redirected.
+fn https_location(view: &RouteView<'_>, rules: &Host, route: &Route) -> Option<HeaderValue> {
+    if view.request.visitor().is_https() || !wants_https(rules, route) {
+        return None;
+    }
+    if route.policy.is_nginx && is_behind_balancer(view) {
+        return None;
+    }
+
+    let (host, requested_port) = view.request.origin();
+    let host = host?;
+    if let RouteAction::Redirect(redirect) = &route.action
+        && !https_precedes(redirect, view, &host)
     {
+        return None;
+    }
+
+    // `https://host` and `https://host/` are equivalent (RFC 3986, section 6.2.3); ingress-nginx sends the former.
+    let target = match path_and_query(view.request) {
         "/" if !route.policy.preserve_trailing_slash => "",
         target => target,
     };
+
     // A client that names the HTTP port reaches the gateway directly, without a load balancer that maps ports.
     let is_direct = requested_port == Some(view.settings().http_port);
     let port = match view.settings().https_port {

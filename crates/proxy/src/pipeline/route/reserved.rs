@@ -24,7 +24,7 @@ use crate::pipeline::refusal::Refusal;
 /// Work units for looking up one field in one reservation.
 const LOOKUP_COST: usize = 20;
 
-/// `None` if the host of the request has none.
+/// The reservations on the host of the request, or `None` if it has none.
 #[inline]
 pub fn of_host(
     request: &ClientRequest<'_>,
@@ -37,7 +37,8 @@ pub fn of_host(
     connection.reservations.of(request.host(), snapshot)
 }
 
-/// Precedes routing, which [`finish`] follows.
+/// Removes forged identity fields, and keeps them and credentials out of the log. This precedes
+/// routing, and [`finish`] follows it.
 #[inline(never)]
 pub fn remove(
     request: &mut ClientRequest<'_>,
@@ -45,45 +46,39 @@ pub fn remove(
     all: &[Reservation],
     context: &mut RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
-    let is_secret = |it: &Reservation, name: &HeaderName| {
-        it.identity.contains(name) || it.credentials.contains(name)
-    };
     let mut due: Vec<_> = all
         .iter()
-        .filter(|it| {
-            is_forged(it, request, context) || context.record.logs_field(|name| is_secret(it, name))
+        .filter(|reservation| {
+            is_forged(reservation, request, context)
+                || context
+                    .record
+                    .logs_field(|name| is_secret(reservation, name))
         })
         .collect();
     let mut applied: Vec<&Arc<str>> = Vec::new();
-    // Without a field, another route can match.
+
+    // Without a field, another route can match, so the request is matched again after each removal.
     while !due.is_empty() || !applied.is_empty() {
-        let Parties {
-            owner,
-            serving,
-            is_bound,
-        } = Parties::of(request, snapshot);
+        let parties = Parties::of(request, snapshot);
         Refusal::check_work()?;
-        let is_party = |namespace: &Arc<str>| {
-            [&owner, &serving]
-                .iter()
-                .any(|it| it.as_ref() == Some(namespace))
-        };
-        if serving.is_some() && !applied.iter().all(|namespace| is_party(namespace)) {
+
+        // A namespace must not change a request that ends up with another one.
+        if parties.serving.is_some() && !applied.iter().all(|namespace| parties.include(namespace))
+        {
             return Err(refusal());
         }
-        let position = |namespace: &Option<Arc<str>>| {
-            due.iter()
-                .position(|it| Some(&it.namespace) == namespace.as_ref())
-        };
-        let Some(next) = position(&owner).or_else(|| position(&serving)) else {
+
+        let Some(next) = parties.first_of(&due) else {
             break;
         };
         let reservation = due.swap_remove(next);
         context
             .record
             .withhold_fields(|name| is_secret(reservation, name));
+
         // The snippet of the owner runs first, and a guest must not change what it reads.
-        let may_remove = !is_bound || owner.as_ref() == Some(&reservation.namespace);
+        let may_remove =
+            !parties.is_bound || parties.owner.as_ref() == Some(&reservation.namespace);
         if may_remove && is_forged(reservation, request, context) {
             request.remove_from_header(|name| {
                 reservation.identity.contains(name) && !context.is_vouched(name)
@@ -94,7 +89,8 @@ pub fn remove(
     Ok(())
 }
 
-/// For a request that is rejected before [`remove`]. Its route is not known, so any field and the query could have a credential.
+/// Keeps the query and most fields out of the log, for a request that is rejected before
+/// [`remove`]. Its route is not known, so any of them could contain a credential.
 #[cold]
 pub fn withhold_unrouted(context: &mut RequestContext<'_>) {
     let connection = context.connection;
@@ -111,7 +107,8 @@ pub fn withhold_unrouted(context: &mut RequestContext<'_>) {
     }
 }
 
-/// Covers the trailers, and a route that a snippet has chosen.
+/// Refuses a forged field of `route`, which is left if a snippet has chosen that route, and
+/// removes the reserved names from the trailers.
 #[inline(never)]
 pub fn finish(
     request: &mut ClientRequest<'_>,
@@ -120,23 +117,26 @@ pub fn finish(
     route: &Route,
     context: &RequestContext<'_>,
 ) -> Result<(), Box<Refusal>> {
-    let is_own = |it: &Reservation| it.namespace == route.owner.namespace;
+    let is_own = |reservation: &Reservation| reservation.namespace == route.owner.namespace;
     if reservations
         .iter()
-        .any(|it| is_own(it) && is_forged(it, request, context))
+        .any(|reservation| is_own(reservation) && is_forged(reservation, request, context))
     {
         return Err(refusal());
     }
+
     if !request.head().body().is_end_stream() {
-        let owner = reservations
-            .iter()
-            .any(|it| !is_own(it))
-            .then(|| Parties::of(request, snapshot).owner)
-            .flatten();
-        let applying = reservations
-            .iter()
-            .filter(|it| is_own(it) || Some(&it.namespace) == owner.as_ref());
-        let names: Vec<_> = applying.map(|it| it.identity.clone()).collect();
+        let owner = if reservations.iter().all(is_own) {
+            None
+        } else {
+            Parties::of(request, snapshot).owner
+        };
+        let applying = reservations.iter().filter(|reservation| {
+            is_own(reservation) || Some(&reservation.namespace) == owner.as_ref()
+        });
+        let names: Vec<_> = applying
+            .map(|reservation| reservation.identity.clone())
+            .collect();
         request.remove_from_trailers(move |name| names.iter().any(|names| names.contains(name)));
     }
     Ok(())
@@ -144,8 +144,9 @@ pub fn finish(
 
 /// The namespaces whose reservations apply to a request.
 struct Parties {
+    /// The namespace that owns the host.
     owner: Option<Arc<str>>,
-    /// That of the route.
+    /// The namespace of the matching route.
     serving: Option<Arc<str>>,
     /// The route is a guest below a snippet of the owner.
     is_bound: bool,
@@ -159,14 +160,34 @@ impl Parties {
                 .rules
                 .and_then(|host| Some(host.owner.as_ref()?.namespace.clone())),
             serving: route.map(|route| route.owner.namespace.clone()),
-            is_bound: view
-                .rules
-                .zip(route)
-                .is_some_and(|(host, route)| host.binds(route)),
+            is_bound: matches!((view.rules, route), (Some(host), Some(route)) if host.binds(route)),
         }
+    }
+
+    #[inline]
+    fn include(&self, namespace: &Arc<str>) -> bool {
+        self.owner.as_ref() == Some(namespace) || self.serving.as_ref() == Some(namespace)
+    }
+
+    /// The position of the owner's reservation, or else of the serving namespace's.
+    #[inline]
+    fn first_of(&self, reservations: &[&Reservation]) -> Option<usize> {
+        let position = |namespace: &Option<Arc<str>>| {
+            reservations
+                .iter()
+                .position(|reservation| Some(&reservation.namespace) == namespace.as_ref())
+        };
+        position(&self.owner).or_else(|| position(&self.serving))
     }
 }
 
+/// Whether the client's value of the field must stay out of the log.
+#[inline]
+fn is_secret(reservation: &Reservation, name: &HeaderName) -> bool {
+    reservation.identity.contains(name) || reservation.credentials.contains(name)
+}
+
+/// Whether the request has a reserved identity field that no guard or filter has set.
 fn is_forged(
     reservation: &Reservation,
     request: &ClientRequest<'_>,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use portcullis_snapshot::routing::hosts::{Host, Route};
+use portcullis_snippets::Snippet;
 use portcullis_telemetry::reasons::Reason;
 
 use self::statements::Step;
@@ -17,7 +18,7 @@ use super::matching::{self, is_for_ingresses};
 use super::view::RouteView;
 use crate::pipeline::access::closed;
 use crate::pipeline::refusal::Refusal;
-use crate::pipeline::scripted::Scripted;
+use crate::pipeline::scripted::{Checkpoint, Scripted};
 use crate::pipeline::weighted;
 
 /// Limit for internal redirects by `rewrite … last`.
@@ -26,43 +27,42 @@ const MAX_REWRITES: usize = 10;
 /// Runs the snippet of the host. `route` is the one for the path that was requested. Returns the route after a rewrite,
 /// and the response of the snippet.
 #[inline]
-pub fn at_host<'a>(
+pub fn run_for_host<'a>(
     view: &RouteView<'a>,
     mut route: Option<&'a Arc<Route>>,
     scripted: &mut Option<Box<Scripted>>,
 ) -> (Option<&'a Arc<Route>>, Option<Box<Refusal>>) {
-    let unmatched = || {
-        view.snapshot
-            .hosts
-            .unmatched
-            .as_ref()
-            .filter(|_| is_for_ingresses(view))
+    let host = match (view.rules, &view.snapshot.hosts.unmatched) {
+        (None, Some(default_host)) if is_for_ingresses(view) => Some(default_host),
+        (host, _) => host,
     };
-    let host = view.rules.or_else(unmatched);
     let Some((host, snippet)) = host.and_then(|host| Some((host, host.snippet.as_ref()?))) else {
         return (route, None);
     };
+    // No snippet may keep an ACME server from its challenge.
     if route.is_some_and(|route| route.policy.is_challenge) {
         return (route, None);
     }
+
     let scripted = scripted.get_or_insert_default();
     scripted.host = Some(snippet.clone());
     scripted.owner = host.owner.as_ref().map(|owner| owner.namespace.clone());
     let outcome = statements::run(view.request, None, snippet, snippet.script(false), scripted);
-    if scripted.path.is_some() && scripted.course.is_rewritten {
+    if scripted.path.is_some() && scripted.effects.is_rewritten {
         route = matching::rewritten(view, host, scripted);
     }
+
     // `break` only ends the statements of the server.
     scripted.is_final = false;
     let answer = outcome
-        .and_then(|_| in_locations_of_host(view, host, &mut route, scripted))
+        .and_then(|_| enter_host_location(view, host, &mut route, scripted))
         .err();
     scripted.is_answered_by_host = answer.is_some();
     (view.rules.and(route), answer)
 }
 
 /// Enters the location of the host's snippet that takes precedence over `route`, and replaces that.
-fn in_locations_of_host<'a>(
+fn enter_host_location<'a>(
     view: &RouteView<'_>,
     host: &'a Host,
     route: &mut Option<&'a Arc<Route>>,
@@ -75,11 +75,13 @@ fn in_locations_of_host<'a>(
     else {
         return Ok(());
     };
+
     for _ in 0..MAX_REWRITES {
         scripted.leave_route();
         if route.is_none_or(|route| *route.path != *scripted.path(view.request)) {
             locations::add_slash(view.request, snippet, scripted)?;
         }
+
         let Some(location) = host.location_for(scripted.path(view.request), *route) else {
             return Ok(());
         };
@@ -87,36 +89,44 @@ fn in_locations_of_host<'a>(
             *route = matching::rewritten(view, host, scripted);
             continue;
         }
-        let rules = &scripted.innermost_rules().unwrap_or(snippet).access;
-        if !view
-            .request
-            .visitor()
-            .address
-            .all(|address| rules.admit(address))
-        {
-            return Err(Refusal::address_denied());
-        }
-        // A subrequest stays in the namespace that received it.
-        let subrequest = view.connection().subrequest.as_ref();
-        let may_forward = |own: &&Arc<Route>| {
-            scripted.pass().is_some()
-                && subrequest.is_none_or(|it| it.route.owner.namespace == own.owner.namespace)
-        };
-        *route = Some(
-            host.location_route
-                .as_ref()
-                .filter(may_forward)
-                .ok_or_else(Refusal::no_route)?,
-        );
+
+        *route = Some(route_of_location(view, host, snippet, scripted)?);
         return Ok(());
     }
     Err(rewrite_loop())
 }
 
+/// Applies `allow` and `deny` to a request that stays in a location of the host's `snippet`, and
+/// returns the route that forwards it.
+#[inline]
+fn route_of_location<'a>(
+    view: &RouteView<'_>,
+    host: &'a Host,
+    snippet: &Arc<Snippet>,
+    scripted: &Scripted,
+) -> Result<&'a Arc<Route>, Box<Refusal>> {
+    let rules = &scripted.innermost_rules().unwrap_or(snippet).access;
+    let addresses = &view.request.visitor().address;
+    if !addresses.all(|address| rules.admit(address)) {
+        return Err(Refusal::address_denied());
+    }
+
+    let (Some(route), Some(_)) = (&host.location_route, scripted.pass()) else {
+        return Err(Refusal::no_route());
+    };
+    // A subrequest stays in the namespace that received it.
+    if let Some(subrequest) = &view.connection().subrequest
+        && subrequest.route.owner.namespace != route.owner.namespace
+    {
+        return Err(Refusal::no_route());
+    }
+    Ok(route)
+}
+
 /// Runs the snippet of `route`, and those of the routes that it sends the request to. Returns the last one.
 /// `recorded` follows the request, for the case that a snippet responds.
 #[inline]
-pub fn at_route(
+pub fn run_for_route(
     view: &RouteView<'_>,
     host: &Host,
     route: &Arc<Route>,
@@ -126,7 +136,7 @@ pub fn at_route(
     if route.policy.snippet.is_none() {
         return Ok(route.clone());
     }
-    in_routes(
+    run_until_stable(
         view,
         host,
         route,
@@ -136,7 +146,7 @@ pub fn at_route(
 }
 
 #[inline(never)]
-fn in_routes<'a>(
+fn run_until_stable<'a>(
     view: &RouteView<'_>,
     host: &'a Host,
     mut route: &'a Arc<Route>,
@@ -144,53 +154,29 @@ fn in_routes<'a>(
     recorded: &mut Option<Arc<Route>>,
 ) -> Result<Arc<Route>, Box<Refusal>> {
     let request = view.request;
-    let of_host = scripted.checkpoint();
+    let after_host = scripted.checkpoint();
+
     for _ in 0..MAX_REWRITES {
         let Some(snippet) = &route.policy.snippet else {
             return Ok(route.clone());
         };
+
         closed::check_settings(request.visitor().settings, route)?;
         // The statements could respond before the stage `access`.
-        if scripted.is_barred {
+        if scripted.is_denied_by_host {
             return Err(Refusal::address_denied());
         }
         // The caller redirects or refuses the request.
         if guests::lacks_certificate(view, host, route) {
             return Ok(route.clone());
         }
+
         if locations::run_route(request, route, snippet, scripted)? == Step::Stays {
-            let is_of_host = host
-                .location_route
-                .as_ref()
-                .is_some_and(|it| Arc::ptr_eq(it, route));
-            let route = forwarding::route_for(request, route, is_of_host, scripted)?;
+            let route = forwarding::route_for(request, host, route, scripted)?;
             return Ok(recorded.insert(route).clone());
         }
-        scripted.leave_route();
-        let mut next = matching::rewritten(view, host, scripted);
-        let leaves_namespace = match host.location_for(scripted.path(request), next) {
-            Some(_) => host.is_guest(route),
-            None => next
-                .or_else(|| matching::covering(view, host))
-                .is_some_and(|it| it.owner.namespace != route.owner.namespace),
-        };
-        if leaves_namespace {
-            if guests::evades_statements(host, route) {
-                return Err(Refusal::no_route());
-            }
-            scripted.leave_namespace(of_host.clone());
-            if host.is_guest(route) {
-                scripted.handed_over.clone_from(&scripted.selected_by);
-            }
-        }
-        in_locations_of_host(view, host, &mut next, scripted).inspect_err(|_| {
-            (scripted.is_answered_by_host, scripted.is_barred) = (true, host.binds(route))
-        })?;
-        let Some(next) = next.or_else(|| matching::covering(view, host)) else {
-            // The rules of the last route would read the variables of another namespace.
-            scripted.is_answered_by_host = leaves_namespace;
-            return Err(Refusal::no_route());
-        };
+
+        let next = follow_rewrite(view, host, route, &after_host, scripted)?;
         route = weighted::choose_early(next, view.request.headers(), &view.snapshot.clusters);
         guests::enter(view, host, route, scripted);
         *recorded = Some(route.clone());
@@ -198,6 +184,49 @@ fn in_routes<'a>(
     Err(rewrite_loop())
 }
 
+/// Selects the next route after the snippet of `route` has rewritten the path. If that belongs to
+/// another namespace, the variables are reset to `after_host`.
+#[inline]
+fn follow_rewrite<'a>(
+    view: &RouteView<'_>,
+    host: &'a Host,
+    route: &Route,
+    after_host: &Checkpoint,
+    scripted: &mut Scripted,
+) -> Result<&'a Arc<Route>, Box<Refusal>> {
+    scripted.leave_route();
+    let mut next = matching::rewritten(view, host, scripted);
+
+    let leaves_namespace = match host.location_for(scripted.path(view.request), next) {
+        // The locations of the host's snippet belong to its owner.
+        Some(_) => host.is_guest(route),
+        None => next
+            .or_else(|| matching::covering(view, host))
+            .is_some_and(|next| next.owner.namespace != route.owner.namespace),
+    };
+    if leaves_namespace {
+        if guests::evades_statements(host, route) {
+            return Err(Refusal::no_route());
+        }
+        scripted.leave_namespace(after_host.clone());
+        if host.is_guest(route) {
+            scripted.handed_over.clone_from(&scripted.selected_by);
+        }
+    }
+
+    if let Err(response) = enter_host_location(view, host, &mut next, scripted) {
+        scripted.is_answered_by_host = true;
+        scripted.is_denied_by_host = host.binds(route);
+        return Err(response);
+    }
+
+    let Some(next) = next.or_else(|| matching::covering(view, host)) else {
+        // The rules of the last route would read the variables of another namespace.
+        scripted.is_answered_by_host = leaves_namespace;
+        return Err(Refusal::no_route());
+    };
+    Ok(next)
+}
 fn rewrite_loop() -> Box<Refusal> {
     Refusal::with_status(
         StatusCode::INTERNAL_SERVER_ERROR,

@@ -12,33 +12,31 @@ use super::view::RouteView;
 use crate::exchange::trace::{Recording, TRACEPARENT, TRACESTATE, Trace};
 use crate::pipeline::scripted;
 
+/// Returns `None` if the route is not traced. An unsampled request still gets a trace context.
 #[cold]
 pub fn start(view: &RouteView<'_>, route: Option<&Route>) -> Option<Box<Trace>> {
     let settings = view.settings();
     let traces = &view.snapshot.traces;
     let headers = view.request.headers();
-    let queue = view
-        .connection()
-        .pipeline
-        .worker
-        .journal
-        .stats
-        .spans
-        .get()?;
-    // A route of the Gateway API can have the name of an Ingress.
-    let options = route
-        .filter(|_| view.listener.is_none())
-        .and_then(|route| traces.get(&route.owner));
-    if !options
-        .and_then(|options| options.is_enabled)
-        .unwrap_or(settings.enable_opentelemetry)
-    {
+    let worker = &view.connection().pipeline.worker;
+    let queue = worker.journal.stats.spans.get()?;
+
+    // Only Ingresses have options, and a route of the Gateway API can have the name of one.
+    let options = match route {
+        Some(route) if view.listener.is_none() => traces.get(&route.owner),
+        _ => None,
+    };
+    let is_enabled = options.and_then(|options| options.is_enabled);
+    if !is_enabled.unwrap_or(settings.enable_opentelemetry) {
         return None;
     }
-    let trusts = options.and_then(|options| options.trusts_incoming);
-    let parent =
-        parent(headers).filter(|_| trusts.unwrap_or(settings.opentelemetry_trust_incoming_span));
+
+    let trusts_client = options
+        .and_then(|options| options.trusts_incoming)
+        .unwrap_or(settings.opentelemetry_trust_incoming_span);
+    let parent = if trusts_client { parent(headers) } else { None };
     let context = TraceContext::start(parent, settings);
+
     let recording = context.is_sampled.then(|| {
         let name = options.and_then(|options| options.name.as_deref());
         let span = Span {
@@ -60,6 +58,7 @@ pub fn start(view: &RouteView<'_>, route: Option<&Route>) -> Option<Box<Trace>> 
             settings: view.request.visitor().settings.settings.clone(),
         }
     });
+
     Some(Box::new(Trace {
         context,
         has_parent: parent.is_some(),
@@ -69,10 +68,13 @@ pub fn start(view: &RouteView<'_>, route: Option<&Route>) -> Option<Box<Trace>> 
     }))
 }
 
-/// A repeated header is invalid.
+/// Parses `traceparent`. A repeated header is invalid.
 fn parent(headers: &Fields) -> Option<TraceContext> {
     let mut values = headers.get_all(TRACEPARENT);
-    TraceContext::parse(values.next()?.as_bytes()).filter(|_| values.next().is_none())
+    match (values.next(), values.next()) {
+        (Some(only), None) => TraceContext::parse(only.as_bytes()),
+        _ => None,
+    }
 }
 
 fn state(headers: &Fields) -> Option<String> {
@@ -83,7 +85,7 @@ fn state(headers: &Fields) -> Option<String> {
     Some(values.join(",")).filter(|state| state.len() <= MAX_TEXT)
 }
 
-/// Without the query, which often contains tokens.
+/// Names the span and sets its attributes. The query is left out: it often contains tokens.
 fn describe(view: &RouteView<'_>, route: Option<&Route>, name: Option<&SpanName>) -> Span {
     let request = view.request.head();
     let [namespace, ingress, service, rule] = route.map(route_names).unwrap_or_default();
@@ -91,6 +93,7 @@ fn describe(view: &RouteView<'_>, route: Option<&Route>, name: Option<&SpanName>
         Some(name) => name.fill(&scripted::values(None, view.request, route)),
         None => format!("{} {rule}", request.method()),
     };
+
     let version = match request.version() {
         Version::HTTP_10 => "1.0",
         Version::HTTP_2 => "2",
@@ -101,29 +104,22 @@ fn describe(view: &RouteView<'_>, route: Option<&Route>, name: Option<&SpanName>
         .headers()
         .get(USER_AGENT)
         .and_then(|value| value.to_str().ok());
+    let visitor = view.request.visitor();
+    let scheme = if visitor.is_https() { "https" } else { "http" };
     let attributes = [
         ("http.request.method", request.method().as_str()),
         ("http.route", rule),
-        (
-            "url.scheme",
-            if view.request.visitor().is_https() {
-                "https"
-            } else {
-                "http"
-            },
-        ),
+        ("url.scheme", scheme),
         ("url.path", request.uri().path()),
         ("server.address", view.request.host().unwrap_or_default()),
-        (
-            "client.address",
-            &view.request.visitor().address.client.to_string(),
-        ),
+        ("client.address", &visitor.address.client.to_string()),
         ("network.protocol.version", version),
         ("user_agent.original", user_agent.unwrap_or_default()),
         ("portcullis.namespace", namespace),
         ("portcullis.ingress", ingress),
         ("portcullis.service", service),
     ];
+
     let present = attributes
         .into_iter()
         .filter(|(_, value)| !value.is_empty());

@@ -10,6 +10,7 @@ use portcullis_snapshot::routing::hosts::Host;
 use crate::pipeline::connection::ClientConnection;
 use crate::pipeline::receive::request::ClientRequest;
 
+/// The inputs of every phase of routing, borrowed for one pass through the stage.
 #[derive(Clone, Copy)]
 pub struct RouteView<'a> {
     pub request: &'a ClientRequest<'a>,

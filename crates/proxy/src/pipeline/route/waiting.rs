@@ -6,8 +6,12 @@ use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 
-/// Continues after the `first` result of [`select`].
-pub async fn settle(
+/// Limits how often the stage starts again while the guards and filters keep being replaced.
+const MAX_ROUNDS: usize = 4;
+
+/// Continues after a `first` result of [`select`] that is not an open route: runs the pending guards
+/// and filters, and keeps the credentials of a refused request out of the log.
+pub async fn finish_selection(
     first: Result<Selection, Box<Refusal>>,
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
@@ -18,18 +22,20 @@ pub async fn settle(
         Ok(due) => Box::pin(select_after_guards(due, request, context)).await,
         Err(refusal) => Err(refusal),
     };
+
     // Only the rules of a served route say where a token can be.
     let is_served = selected
         .as_ref()
-        .is_ok_and(|it| it.route.action.closure().is_none());
+        .is_ok_and(|matched| matched.route.action.closure().is_none());
     if context.connection.tunnel.is_some() && !is_served {
         withhold_unrouted(context);
     }
+
     let Err(refusal) = selected else {
         return selected;
     };
     api_key::conceal(request, context);
-    Err(refusal.settled().await)
+    Err(refusal.resolve().await)
 }
 
 /// Runs the guards of the Gateway and the filters of the listener. The filters run again if they were replaced in the
@@ -39,29 +45,29 @@ async fn select_after_guards(
     request: &mut ClientRequest<'_>,
     context: &mut RequestContext<'_>,
 ) -> Result<Matched, Box<Refusal>> {
-    const MAX_ROUNDS: usize = 4;
-    let of_client = request.headers().clone();
+    let client_fields = request.headers().clone();
     let mut rounds = 0..;
     let mut filters = None;
+
     let matched = loop {
         match selection {
             Selection::Matched(matched) => break matched,
-            _ if rounds.next() == Some(MAX_ROUNDS) => return Err(listener::keep_changing()),
+            _ if rounds.next() == Some(MAX_ROUNDS) => return Err(listener::unstable_filters()),
             Selection::NeedsGateway(guards) => gateway::admit(&guards, request, context).await?,
             Selection::NeedsFilters(due) => filters.insert(due).run(request, context).await?,
         }
         selection = select(request, context)?;
     };
-    if let Some(due) = filters.filter(|_| {
-        context
-            .scripted
-            .as_ref()
-            .is_some_and(|it| it.selected_by.is_some())
-    }) {
+
+    let scripted = context.scripted.as_ref();
+    let is_rewritten = scripted.is_some_and(|scripted| scripted.selected_by.is_some());
+    if is_rewritten && let Some(due) = filters {
         due.run(request, context).await?;
     }
+
+    // The copy that `select` has made includes the fields that the guards have set.
     if matched.route.policy.follows_accel {
-        context.accel.get_or_insert_default().client_fields = Some(of_client);
+        context.accel.get_or_insert_default().client_fields = Some(client_fields);
     }
     Ok(matched)
 }

@@ -15,6 +15,7 @@ use crate::exchange::guards::ServiceTunnel;
 use crate::exchange::headers::websocket::ExtendedConnect;
 use crate::pipeline::refusal::Refusal;
 
+/// The route and the endpoints for the Service port that `tunnel` was opened to.
 #[inline(never)]
 pub fn destination(
     snapshot: &Snapshot,
@@ -22,29 +23,25 @@ pub fn destination(
     request: &Request<RequestBody>,
 ) -> Result<(Arc<Route>, Arc<Cluster>), Box<Refusal>> {
     // Some backends ignore the case, so `delete` would bypass a DENY policy for `DELETE`.
-    if request
-        .method()
-        .as_str()
-        .bytes()
-        .any(|byte| byte.is_ascii_lowercase())
-    {
+    let method = request.method().as_str();
+    if method.bytes().any(|byte| byte.is_ascii_lowercase()) {
         return Err(Refusal::bad_request("the method must be in upper case"));
     }
+
     let services = &snapshot.mesh_services;
-    let own = snapshot
+    let waypoint_routes = snapshot
         .workloads
         .waypoints
         .get(&tunnel.service)
         .and_then(|waypoint| waypoint.routes());
-    let Some((port, routes)) = services
-        .port(&tunnel.service, tunnel.address.port())
-        .zip(own.or(services.routes.as_ref()))
-    else {
+    let port = services.port(&tunnel.service, tunnel.address.port());
+    let (Some(port), Some(routes)) = (port, waypoint_routes.or(services.routes.as_ref())) else {
         return Err(Refusal::new(
             Reason::NoBackend,
             "the port of the Service no longer exists",
         ));
     };
+
     let keeps_http2 = request.version() == Version::HTTP_2 && !ExtendedConnect::marks(request);
     let is_http2 = port.protocol == AppProtocol::Http2 || keeps_http2;
     let route = if is_http2 {

@@ -21,12 +21,13 @@ use crate::pipeline::refusal::Refusal;
 /// The body for the Service. It shares its bytes with that of the request, which counts them.
 pub struct ForwardedBody {
     pub bytes: Bytes,
-    /// For a message that contains a copy.
+    /// Accounts for the copy in a gRPC message.
     memory: Share,
 }
 
 impl ForwardedBody {
-    /// Empty if `limit` is 0. No kind of request is exempt, because a client could pose as one to hide its body.
+    /// Reads the whole body, or nothing if `limit` is 0. No kind of request is exempt, because a
+    /// client could pose as one to hide its body.
     pub async fn read(
         request: &mut ClientRequest<'_>,
         limit: u64,
@@ -38,17 +39,20 @@ impl ForwardedBody {
             bytes: Bytes::new(),
             memory: budgets.take_buffer(namespace),
         };
+
         if limit == 0 || request.head().body().is_end_stream() {
             return Ok(forwarded);
         }
         if request.head().body().size_hint().lower() > limit {
             return Err(refusal(&RequestBodyError::TooLarge));
         }
+
         let mut kept = Vec::new();
         let mut memory = budgets.take_buffer(namespace);
         let (mut body, counted) = request.take_body().limited(Some(limit));
         record.counted = Some(counted);
         while let Some(frame) = body.frame().await {
+            // Trailers are dropped.
             let Ok(data) = frame.map_err(|error| refusal(&error))?.into_data() else {
                 continue;
             };
@@ -57,6 +61,7 @@ impl ForwardedBody {
             }
             kept.extend_from_slice(&data);
         }
+
         forwarded.bytes = kept.into_boxed_slice().into();
         request.set_complete_body(buffered(forwarded.bytes.clone(), memory));
         Ok(forwarded)
@@ -93,13 +98,8 @@ fn refusal(error: &RequestBodyError) -> Box<Refusal> {
 }
 
 pub fn buffer_full(request: &ClientRequest<'_>) -> Box<Refusal> {
-    request
-        .visitor()
-        .connection
-        .pipeline
-        .worker
-        .budgets
-        .count(Shedding::RequestBuffer);
+    let worker = &request.visitor().connection.pipeline.worker;
+    worker.budgets.count(Shedding::RequestBuffer);
     Refusal::new(
         Reason::AuthFilterBufferFull,
         "too many request bodies wait for authentication",

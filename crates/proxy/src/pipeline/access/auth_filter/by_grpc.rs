@@ -20,7 +20,7 @@ use super::messages::{
     Address, Attributes, CheckRequest, CheckResponse, DeniedResponse, HeaderOption, HttpRequest,
     OkResponse, Peer, SocketAddress, TimedRequest, Timestamp, TlsSession,
 };
-use super::verdict::{Consent, Denial, Failure, MAX_PAGE, Verdict};
+use super::verdict::{Approval, Denial, Failure, MAX_PAGE, Verdict};
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{GRPC_STATUS, X_REQUEST_ID, joined};
 use crate::pipeline::fields::OutgoingFields;
@@ -31,7 +31,7 @@ use crate::upstream::body::ResponseBody;
 const CHECK: &str = "/envoy.service.auth.v3.Authorization/Check";
 /// Bytes of a response: a page, and as much for header fields.
 const MAX_MESSAGE: usize = 2 * MAX_PAGE;
-/// For each list of header fields in a response.
+/// The limit for each list of header fields in a response.
 const MAX_FIELDS: usize = 100;
 /// The flag for compression and the length, before each message.
 const FRAME_HEAD: usize = 5;
@@ -50,6 +50,7 @@ pub(super) fn request(
     about_client.insert_into(&mut headers);
     // Envoy sets it for a body that it has cut. The gateway cuts none.
     headers.remove(HeaderName::from_static("x-envoy-auth-partial-body"));
+
     let mut check = describe(request, target, &headers, &service.filter.request_fields);
     let body = body.encoded(|bytes| {
         let http = &mut check.attributes.request.http;
@@ -61,9 +62,10 @@ pub(super) fn request(
         *field = bytes;
         frame(&check)
     })?;
+
     let name = &service.cluster.service;
     let authority = HeaderValue::try_from(format!("{}.{}.svc", name.name, name.namespace));
-    let of_call = Fields::from_iter([
+    let call_headers = Fields::from_iter([
         (
             HOST,
             authority.map_err(|_| Failure::Invalid("the name of the Service is invalid"))?,
@@ -72,37 +74,58 @@ pub(super) fn request(
         (TE, HeaderValue::from_static("trailers")),
     ]);
     let fields = OutgoingFields {
-        headers: of_call,
+        headers: call_headers,
         about_client,
     };
-    Ok((
-        Outgoing {
-            method: Method::POST,
-            target: Uri::from_static(CHECK),
-            fields,
-            body,
-        },
-        headers,
-    ))
+    let call = Outgoing {
+        method: Method::POST,
+        target: Uri::from_static(CHECK),
+        fields,
+        body,
+    };
+    Ok((call, headers))
 }
 
-/// Without `allowed`, the Service gets all fields.
+/// The message about the request, without its body. If `allowed` is empty, it has all fields.
 fn describe(
     request: &ClientRequest<'_>,
     target: &str,
     headers: &Fields,
     allowed: &[HeaderName],
 ) -> CheckRequest {
-    let visitor = request.visitor();
     let now = clock::since_epoch();
-    let connection = visitor.connection;
-    let client = visitor.address.client;
+    let time = Timestamp {
+        seconds: now.as_secs(),
+        nanos: now.subsec_nanos(),
+    };
+    let http = describe_http(request, target, headers, allowed);
+    let sni = request.visitor().connection.sni();
+
+    CheckRequest {
+        attributes: Attributes {
+            source: describe_client(request),
+            request: TimedRequest { time, http },
+            tls_session: sni.map(|sni| TlsSession { sni: sni.into() }),
+        },
+    }
+}
+
+#[inline]
+fn describe_http(
+    request: &ClientRequest<'_>,
+    target: &str,
+    headers: &Fields,
+    allowed: &[HeaderName],
+) -> HttpRequest {
+    let visitor = request.visitor();
+    let size = request.head().body().size_hint().exact();
     let text = |name: &HeaderName| {
         let value = joined(headers, name, b",");
         value
             .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
             .unwrap_or_default()
     };
+
     let mut http = HttpRequest {
         id: text(&X_REQUEST_ID),
         method: request.method().as_str().into(),
@@ -111,17 +134,12 @@ fn describe(
         // Canonical, so that no spelling of the name and no port evades a policy for it.
         host: request.host().unwrap_or_default().into(),
         scheme: if visitor.is_https() { "https" } else { "http" }.into(),
-        size: request
-            .head()
-            .body()
-            .size_hint()
-            .exact()
-            .and_then(|size| size.try_into().ok())
-            .unwrap_or(-1),
+        size: size.and_then(|size| size.try_into().ok()).unwrap_or(-1),
         protocol: protocol_name(request.head().version()).into(),
         body: Bytes::new(),
         raw_body: Bytes::new(),
     };
+
     let names = headers.names().filter(|name| {
         if allowed.is_empty() {
             *name != HOST
@@ -141,12 +159,21 @@ fn describe(
         http.headers
             .extend(pseudo.map(|(name, value)| (name.into(), value.clone())));
     }
+    http
+}
+
+#[inline]
+fn describe_client(request: &ClientRequest<'_>) -> Peer {
+    let connection = request.visitor().connection;
+    let client = request.visitor().address.client;
+    // The port of a client behind a proxy is unknown.
     let port = if client == connection.peer.ip() {
         connection.peer.port().into()
     } else {
         0
     };
-    let source = Peer {
+
+    Peer {
         address: Address {
             socket: SocketAddress {
                 address: client.to_string(),
@@ -157,18 +184,6 @@ fn describe(
             .mesh_client()
             .map(|client| client.id.to_string())
             .unwrap_or_default(),
-    };
-    let time = Timestamp {
-        seconds: now.as_secs(),
-        nanos: now.subsec_nanos(),
-    };
-    let tls_session = connection.sni().map(|sni| TlsSession { sni: sni.into() });
-    CheckRequest {
-        attributes: Attributes {
-            source,
-            request: TimedRequest { time, http },
-            tls_session,
-        },
     }
 }
 
@@ -199,12 +214,15 @@ pub(super) async fn message(
     if head.status != StatusCode::OK {
         return Err(Failure::Status(head.status));
     }
+
     let body = Limited::new(body, FRAME_HEAD + MAX_MESSAGE).collect().await;
     let body = body.map_err(|_| Failure::Invalid("its response is incomplete or too large"))?;
+    // A gRPC error without a message has its status in the head.
     let status = match body.trailers() {
         Some(trailers) => trailers.get(GRPC_STATUS).map(AsValue::as_value),
         None => head.headers.get(GRPC_STATUS),
     };
+
     match status.and_then(|status| status.to_str().ok()?.parse().ok()) {
         Some(0) => Ok(body.to_bytes()),
         Some(code) => Err(Failure::GrpcStatus(code)),
@@ -220,53 +238,62 @@ pub(super) fn verdict(mut body: &[u8], headers: &Fields) -> Result<Verdict, Fail
         && body
             .try_get_u32()
             .is_ok_and(|length| usize::try_from(length) == Ok(body.len()));
-    let response = CheckResponse::decode(body).ok().filter(|_| is_framed);
+    let response = match CheckResponse::decode(body) {
+        Ok(response) if is_framed => response,
+        _ => return Err(Failure::Invalid("its response is not a CheckResponse")),
+    };
     let CheckResponse {
         status,
         denied,
         ok,
         error,
-    } = response.ok_or(Failure::Invalid("its response is not a CheckResponse"))?;
+    } = response;
+
+    // If the status and the kind of response contradict each other, the request is denied.
     match (status.map(|status| status.code), denied, ok) {
         _ if error.is_some() => Err(Failure::Invalid("it sent an error_response")),
         (None, None, None) => Err(Failure::Invalid("its response has no decision")),
-        (None | Some(0), None, ok) => consent(ok.unwrap_or_default(), headers).map(Verdict::Allow),
+        (None | Some(0), None, ok) => approval(ok.unwrap_or_default(), headers).map(Verdict::Allow),
         (_, denied, _) => denial(denied.unwrap_or_default()).map(Verdict::Deny),
     }
 }
 
 /// Fails if the backend would not get the request that the Service has allowed.
-fn consent(ok: OkResponse, headers: &Fields) -> Result<Consent, Failure> {
+fn approval(ok: OkResponse, headers: &Fields) -> Result<Approval, Failure> {
     if !ok.parameters_to_set.is_empty() || !ok.parameters_to_remove.is_empty() {
         return Err(Failure::Invalid(
             "it changes query parameters, which is not supported",
         ));
     }
-    let mut consent = Consent::default();
+
+    let mut approval = Approval::default();
     for (name, value, appends) in fields(&ok.headers)? {
         if !appends {
-            consent.fields.remove(&name);
-        } else if !consent.fields.contains(&name) {
-            headers
-                .get_all(&name)
-                .for_each(|line| consent.fields.append(&name, line));
+            approval.fields.remove(&name);
+        } else if !approval.fields.contains(&name) {
+            // The field is replaced as a whole, so the lines of the request are copied first.
+            for line in headers.get_all(&name) {
+                approval.fields.append(&name, line);
+            }
         }
-        consent.fields.append(name, value);
+        approval.fields.append(name, value);
     }
+
     let removed = bounded(&ok.headers_to_remove)?
         .iter()
         .filter_map(|name| HeaderName::try_from(name).ok());
     for name in removed.filter(|name| !is_control_field(name)) {
-        consent.fields.remove(&name);
-        consent.replaced.push(name);
+        approval.fields.remove(&name);
+        approval.replaced.push(name);
     }
-    for name in consent.fields.names() {
-        if !consent.replaced.contains(name) {
-            consent.replaced.push(name.clone());
+
+    for name in approval.fields.names() {
+        if !approval.replaced.contains(name) {
+            approval.replaced.push(name.clone());
         }
     }
-    consent.for_client = fields(&ok.response_headers)?;
-    Ok(consent)
+    approval.for_client = fields(&ok.response_headers)?;
+    Ok(approval)
 }
 
 fn denial(denied: DeniedResponse) -> Result<Denial, Failure> {
@@ -274,6 +301,7 @@ fn denial(denied: DeniedResponse) -> Result<Denial, Failure> {
         .status
         .and_then(|status| u16::try_from(status.code).ok())
         .filter(|code| *code < 600);
+
     Ok(Denial {
         reason: Reason::AuthFilterDenied,
         status: status
@@ -291,30 +319,29 @@ fn denial(denied: DeniedResponse) -> Result<Denial, Failure> {
     })
 }
 
-/// Each with whether it is appended. Those that no Service may set are omitted.
+/// Parses the fields, each with whether it is appended. Those that no Service may set are omitted.
 fn fields(options: &[HeaderOption]) -> Result<Vec<(HeaderName, HeaderValue, bool)>, Failure> {
     let mut fields = Vec::new();
-    for HeaderOption { header, append } in bounded(options)?
-        .iter()
-        .filter(|it| it.header.key != ":authority")
-    {
+    for HeaderOption { header, append } in bounded(options)? {
+        if header.key == ":authority" {
+            continue;
+        }
+
         let value = if header.raw_value.is_empty() {
             &header.value
         } else {
             &header.raw_value
         };
-        let field = HeaderName::try_from(&header.key)
-            .ok()
-            .zip(HeaderValue::from_bytes(value.trim_ascii()).ok());
-        let (name, value) = field.ok_or(Failure::Invalid(
-            "it sets a pseudo-header or an invalid header field",
-        ))?;
-        if !is_control_field(&name) {
-            fields.push((
-                name,
-                value,
-                append.as_ref().is_some_and(|append| append.value),
+        let name = HeaderName::try_from(&header.key);
+        let (Ok(name), Ok(value)) = (name, HeaderValue::from_bytes(value.trim_ascii())) else {
+            return Err(Failure::Invalid(
+                "it sets a pseudo-header or an invalid header field",
             ));
+        };
+
+        if !is_control_field(&name) {
+            let appends = append.as_ref().is_some_and(|append| append.value);
+            fields.push((name, value, appends));
         }
     }
     Ok(fields)
@@ -328,7 +355,7 @@ fn bounded<T>(list: &[T]) -> Result<&[T], Failure> {
     }
 }
 
-/// For any `message`, a denial is no success, and consent replaces what it sets and leaves the framing alone.
+/// For any `message`, a denial is no success, and approval replaces what it sets and leaves the framing alone.
 #[cfg(any(test, feature = "testing"))]
 pub fn check_invariants(message: &[u8]) {
     let length = u32::try_from(message.len())
@@ -339,7 +366,7 @@ pub fn check_invariants(message: &[u8]) {
             Ok(Verdict::Deny(denial)) => {
                 assert!(denial.into_refusal(None).status().as_u16() >= 300)
             }
-            Ok(Verdict::Allow(Consent {
+            Ok(Verdict::Allow(Approval {
                 replaced, fields, ..
             })) => {
                 assert!(fields.names().all(|name| replaced.contains(name)));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::header::{
     AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_LENGTH,
     CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, LOCATION, RETRY_AFTER, SET_COOKIE, VARY,
@@ -15,7 +16,7 @@ use portcullis_net::deadlines::Deadlines;
 use portcullis_telemetry::reasons::Reason;
 
 use super::body::ForwardedBody;
-use super::verdict::{Consent, Denial, Failure, MAX_PAGE, Verdict, resembles_success};
+use super::verdict::{Approval, Denial, Failure, MAX_PAGE, Verdict, resembles_success};
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{X_FORWARDED_HOST, X_REQUEST_ID};
 use crate::pipeline::fields::OutgoingFields;
@@ -56,6 +57,7 @@ pub fn request(
     fields.headers.remove_if(|name| {
         name == CONTENT_LENGTH || !(ALWAYS_SENT.contains(name) || allowed.contains(name))
     });
+
     // A login service returns the browser to this URL.
     let mut writer = fields.writer();
     for (name, value) in [
@@ -67,6 +69,7 @@ pub fn request(
             HeaderValue::from_bytes(value.as_bytes()).ok(),
         );
     }
+
     let target = Uri::builder()
         .path_and_query(format!("{prefix}{target}"))
         .build();
@@ -80,7 +83,7 @@ pub fn request(
     })
 }
 
-/// `copied` are the fields of a 200 for the backend.
+/// Reads the decision from the response. `copied` names the fields of a 200 for the backend.
 pub async fn verdict(
     response: Response<ResponseBody<RequestBody>>,
     copied: &[HeaderName],
@@ -96,16 +99,17 @@ pub async fn verdict(
             .map(|(name, value)| (name.clone(), value.owned()))
             .collect()
     };
+
+    // A redirect or a client error is a denial whose page the client gets, if it arrives in time.
     let status = head.status;
     if !resembles_success(status) && !status.is_server_error() {
         let page = deadlines
             .timeout(PAGE_TIME, Limited::new(body, MAX_PAGE).collect())
             .await;
-        let page = page
-            .ok()
-            .and_then(Result::ok)
-            .map(|page| page.to_bytes())
-            .unwrap_or_default();
+        let page = match page {
+            Ok(Ok(page)) => page.to_bytes(),
+            _ => Bytes::new(),
+        };
         let fields = only(&FOR_CLIENT).into_iter().collect();
         return Ok(Verdict::Deny(Denial {
             reason: Reason::AuthFilterDenied,
@@ -114,27 +118,24 @@ pub async fn verdict(
             page,
         }));
     }
+
     subrequest::drain(subrequest::discard(body), deadlines).await;
     match status {
-        StatusCode::OK => Ok(Verdict::Allow(Consent {
+        StatusCode::OK => Ok(Verdict::Allow(Approval {
             replaced: copied.into(),
             fields: only(copied).into_iter().collect(),
-            // For example a session that was refreshed.
+            // The Service may have refreshed a session.
             for_client: only(&[SET_COOKIE])
                 .into_iter()
                 .map(|(name, line)| (name, line, true))
                 .collect(),
         })),
         _ if status.is_server_error() => Err(Failure::Status(status)),
-        _ => {
-            let fields = Fields::new();
-            let page = Default::default();
-            Ok(Verdict::Deny(Denial {
-                reason: Reason::AuthFilterNot200,
-                status,
-                fields,
-                page,
-            }))
-        }
+        _ => Ok(Verdict::Deny(Denial {
+            reason: Reason::AuthFilterNot200,
+            status,
+            fields: Fields::new(),
+            page: Bytes::new(),
+        })),
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message;
 
+/// The argument of the call `Check`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct CheckRequest {
@@ -13,6 +14,7 @@ pub struct CheckRequest {
     pub attributes: Attributes,
 }
 
+/// Envoy's `AttributeContext`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct Attributes {
@@ -24,6 +26,7 @@ pub struct Attributes {
     pub tls_session: Option<TlsSession>,
 }
 
+/// `AttributeContext.Peer`: the client's address, and its identity in the mesh.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct Peer {
@@ -33,6 +36,7 @@ pub struct Peer {
     pub principal: String,
 }
 
+/// `config.core.v3.Address`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct Address {
@@ -40,6 +44,7 @@ pub struct Address {
     pub socket: SocketAddress,
 }
 
+/// `config.core.v3.SocketAddress`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct SocketAddress {
@@ -49,6 +54,7 @@ pub struct SocketAddress {
     pub port: u32,
 }
 
+/// `AttributeContext.TLSSession`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct TlsSession {
@@ -56,6 +62,7 @@ pub struct TlsSession {
     pub sni: String,
 }
 
+/// `AttributeContext.Request`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct TimedRequest {
@@ -65,6 +72,7 @@ pub struct TimedRequest {
     pub http: HttpRequest,
 }
 
+/// `google.protobuf.Timestamp`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct Timestamp {
@@ -74,6 +82,7 @@ pub struct Timestamp {
     pub nanos: u32,
 }
 
+/// `AttributeContext.HttpRequest`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct HttpRequest {
@@ -83,14 +92,14 @@ pub struct HttpRequest {
     pub method: String,
     #[prost(btree_map = "string, string", tag = 3)]
     pub headers: BTreeMap<String, String>,
-    /// With the query.
+    /// The path includes the query.
     #[prost(string, tag = 4)]
     pub path: String,
     #[prost(string, tag = 5)]
     pub host: String,
     #[prost(string, tag = 6)]
     pub scheme: String,
-    /// Of the body; -1 if it is unknown.
+    /// The length of the body, or -1 if it is unknown.
     #[prost(int64, tag = 9)]
     pub size: i64,
     #[prost(string, tag = 10)]
@@ -124,10 +133,12 @@ pub struct Code {
     pub code: i32,
 }
 
+/// Any message of which only the presence matters.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct Unread {}
 
+/// `DeniedHttpResponse`: the response for the client.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct DeniedResponse {
@@ -139,6 +150,7 @@ pub struct DeniedResponse {
     pub body: Bytes,
 }
 
+/// `OkHttpResponse`: the changes to an allowed request.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct OkResponse {
@@ -154,6 +166,7 @@ pub struct OkResponse {
     pub parameters_to_remove: Vec<String>,
 }
 
+/// `config.core.v3.HeaderValueOption`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct HeaderOption {
@@ -163,6 +176,7 @@ pub struct HeaderOption {
     pub append: Option<Flag>,
 }
 
+/// `config.core.v3.HeaderValue`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct Header {
@@ -174,6 +188,7 @@ pub struct Header {
     pub raw_value: Vec<u8>,
 }
 
+/// `google.protobuf.BoolValue`.
 #[derive(Message)]
 #[prost(skip_debug)]
 pub struct Flag {

@@ -13,21 +13,24 @@ use crate::upstream::error::UpstreamError;
 /// Bytes of the body of a denial. The client gets the text of the gateway in place of a longer one.
 pub const MAX_PAGE: usize = 64 << 10;
 
+/// What a Service has decided about a request.
 pub enum Verdict {
-    Allow(Consent),
+    Allow(Approval),
     Deny(Denial),
 }
 
+/// The header changes with which a Service allows a request.
 #[derive(Default)]
-pub struct Consent {
+pub struct Approval {
     /// Request fields whose earlier values are removed. Includes the names in `fields`.
     pub replaced: Vec<HeaderName>,
-    /// For the backend.
+    /// The fields for the backend.
     pub fields: Fields,
-    /// For the response, each with whether it is appended.
+    /// The fields for the response, each with whether it is appended.
     pub for_client: Vec<(HeaderName, HeaderValue, bool)>,
 }
 
+/// The response with which a Service denies a request.
 pub struct Denial {
     pub reason: Reason,
     pub status: StatusCode,
@@ -66,6 +69,7 @@ impl Denial {
             mut fields,
             page,
         } = self;
+
         let status = match status {
             _ if resembles_success(status) => StatusCode::FORBIDDEN,
             // gRPC clients cannot follow a redirect to a login page, and read most other statuses as an outage.
@@ -76,6 +80,7 @@ impl Denial {
         if grpc.is_some() {
             return Refusal::with_status(status, reason, MESSAGE);
         }
+
         let mut response = responses::plain(status, MESSAGE);
         if page.is_empty() {
             fields.remove(CONTENT_ENCODING);

@@ -10,6 +10,8 @@ use super::form;
 use crate::pipeline::receive::request::ClientRequest;
 
 const OFFLINE_ACCESS: &str = "offline_access";
+/// Google issues a refresh token for these parameters, in place of the scope `offline_access`.
+const GOOGLE_OFFLINE: [(&str, &str); 2] = [("access_type", "offline"), ("prompt", "consent")];
 
 pub fn page(
     request: &ClientRequest<'_>,
@@ -18,46 +20,47 @@ pub fn page(
     flow: &Flow,
 ) -> Option<HeaderValue> {
     let options = &client.options;
-    let issuer = &*client.provider.issuer;
-    // Keycloak issues a refresh token without it. With it, the token would outlast the logout there.
-    let is_offline = options.renewal.is_some()
-        && options.scopes.is_none()
-        && !vendors::is_keycloak(issuer)
-        && metadata
-            .scopes_supported
-            .iter()
-            .any(|it| it == OFFLINE_ACCESS);
-    let scopes: Vec<_> = [options.scopes()]
-        .into_iter()
-        .chain(is_offline.then_some(OFFLINE_ACCESS))
-        .collect();
+    let host = request.host().unwrap_or_default();
     let own = [
         ("response_type", "code"),
         ("client_id", &*client.credentials.client_id),
         ("redirect_uri", &(request.callback_origin() + CALLBACK_PATH)),
-        ("scope", &scopes.join(" ")),
-        (
-            "state",
-            &flow.state(client, request.host().unwrap_or_default())?,
-        ),
+        ("scope", &scopes(client, metadata)),
+        ("state", &flow.state(client, host)?),
         ("nonce", &flow.nonce()),
         ("code_challenge", &flow.challenge()),
         ("code_challenge_method", "S256"),
     ];
-    let stated = options.parameters.as_deref();
-    let of_google = [("access_type", "offline"), ("prompt", "consent")]
-        .into_iter()
-        .filter(|(name, _)| {
-            options.renewal.is_some()
-                && vendors::is_google(issuer)
-                && form::parameter(stated.unwrap_or(""), name).is_none()
-        });
-    let url = form::url(
-        metadata.authorization_endpoint.as_ref()?,
-        &Vec::from_iter(own.into_iter().chain(of_google)),
-    )?;
-    match stated {
-        Some(stated) => HeaderValue::try_from([url.as_bytes(), stated.as_bytes()].join(&b'&')).ok(),
-        None => Some(url),
+
+    let configured = options.parameters.as_deref();
+    let mut parameters = Vec::from(own);
+    if options.renewal.is_some() && vendors::is_google(&client.provider.issuer) {
+        let is_unset = |name| form::parameter(configured.unwrap_or(""), name).is_none();
+        parameters.extend(GOOGLE_OFFLINE.iter().filter(|(name, _)| is_unset(name)));
+    }
+
+    let url = form::url(metadata.authorization_endpoint.as_ref()?, &parameters)?;
+    let Some(configured) = configured else {
+        return Some(url);
+    };
+    HeaderValue::try_from([url.as_bytes(), configured.as_bytes()].join(&b'&')).ok()
+}
+
+/// The scopes to request. The default ones include `offline_access` if sessions are renewed.
+fn scopes(client: &OidcClient, metadata: &Metadata) -> String {
+    let options = &client.options;
+    // Keycloak issues a refresh token without it. With it, the token would outlast a logout there.
+    let is_offline = options.renewal.is_some()
+        && options.scopes.is_none()
+        && !vendors::is_keycloak(&client.provider.issuer)
+        && metadata
+            .scopes_supported
+            .iter()
+            .any(|scope| scope == OFFLINE_ACCESS);
+
+    if is_offline {
+        format!("{} {OFFLINE_ACCESS}", options.scopes())
+    } else {
+        options.scopes().to_owned()
     }
 }

@@ -16,17 +16,18 @@ const CAPACITY: usize = 16 << 20;
 /// Estimate for the allocations of an entry, beyond its texts.
 const OVERHEAD: usize = 2800;
 
+/// The decrypted sessions of a worker, by their sealed text.
 #[derive(Default)]
 pub struct SessionCache {
-    /// By the sealed session.
     entries: RefCell<BoundedMap<Box<[u8]>, Rc<OpenSession>, CAPACITY>>,
 }
 
+/// A decrypted session. It can be expired, or fail the conditions of a route.
 pub struct OpenSession {
     pub(super) session: Session,
     /// The argument and the result of the last [`Self::added_to`].
     fields: Cell<Option<[Rc<ClientFields>; 2]>>,
-    /// With `host`, all that the decryption depended on.
+    /// The entry is only valid for this key and `host`, which the decryption depended on.
     seal: Seal,
     host: Box<str>,
 }
@@ -34,7 +35,7 @@ pub struct OpenSession {
 impl OpenSession {
     /// The claim `sub`.
     pub fn subject(&self) -> &str {
-        &self.session.user[0]
+        self.session.subject()
     }
 
     /// The fields about the user.
@@ -44,16 +45,13 @@ impl OpenSession {
 
     /// The fields of a connection, and those about the user. Further requests of that connection reuse the result.
     pub fn added_to(&self, about_client: &Rc<ClientFields>) -> Rc<ClientFields> {
-        let last = self
-            .fields
-            .take()
-            .filter(|[given, _]| Rc::ptr_eq(given, about_client));
-        let [given, all] = last.unwrap_or_else(|| {
-            [
+        let [given, all] = match self.fields.take() {
+            Some([given, all]) if Rc::ptr_eq(&given, about_client) => [given, all],
+            _ => [
                 about_client.clone(),
                 Rc::new(about_client.and(&self.session.fields())),
-            ]
-        });
+            ],
+        };
         self.fields.set(Some([given, all.clone()]));
         all
     }
@@ -78,30 +76,30 @@ impl SessionCache {
         host: &str,
     ) -> Option<Rc<OpenSession>> {
         let mut entries = self.entries.borrow_mut();
-        if let Some(known) = entries
-            .get(sealed)
-            .filter(|it| it.seal == client.sessions && *it.host == *host)
+        if let Some(known) = entries.get(sealed)
+            && known.seal == client.sessions
+            && *known.host == *host
         {
             return Some(known.clone());
         }
+
         let session = Session::open(sealed, client, host)?;
-        let values = session
-            .claims
-            .values()
-            .map(|values| 1 + values.len())
-            .sum::<usize>();
-        let size = OVERHEAD + 4 * sealed.len() + 64 * values;
-        let fields = Cell::default();
-        let seal = client.sessions.clone();
+        let size = estimated_size(&session, sealed);
         let opened = Rc::new(OpenSession {
             session,
-            fields,
-            seal,
+            fields: Cell::default(),
+            seal: client.sessions.clone(),
             host: host.into(),
         });
         entries.insert(sealed.into(), opened.clone(), size, |_| false);
         Some(opened)
     }
+}
+
+/// The memory of an entry in bytes: copies of its text, and a tree node for each claim and value.
+fn estimated_size(session: &Session, sealed: &[u8]) -> usize {
+    let nodes: usize = session.claims.values().map(|values| 1 + values.len()).sum();
+    OVERHEAD + 4 * sealed.len() + 64 * nodes
 }
 
 #[cfg(test)]

@@ -11,14 +11,15 @@ use portcullis_base::clock;
 use portcullis_snapshot::access::oidc::{CALLBACK_PATH, OidcClient, OidcLogin};
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
+use portcullis_tokens::discovery::Metadata;
 use portcullis_tokens::vendors;
 
-use super::exchange::{Exchange, error_code, invalid, unavailable};
+use super::exchange::{Exchange, TokenResponse, error_code, invalid, unavailable};
 use super::flow::Flow;
 use super::session::{self, Session, Tokens};
 use super::{form, logout, sharing, user};
 use crate::exchange::own_cookies::SetCookies;
-use crate::exchange::renewals::Renewal;
+use crate::exchange::renewals::{Key, Renewal};
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
@@ -27,13 +28,13 @@ use crate::pipeline::{providers, responses};
 
 /// Callbacks of a worker that wait for a provider. Any client can cause them. A namespace gets 64.
 const MAX_WAITING: usize = 80;
-/// In bytes, with tokens.
+/// The bytes that are reserved for remembering a session with tokens.
 const USUAL_SESSION: usize = 8192;
 
 /// A callback from the browser that started its flow.
 struct Callback {
     pipeline: Rc<Pipeline>,
-    /// All that share the session.
+    /// All logins that share the session.
     logins: Vec<Arc<OidcLogin>>,
     flow: Flow,
     host: String,
@@ -50,7 +51,7 @@ pub fn is_for(query: &str, client: &OidcClient) -> bool {
         .is_some_and(|state| state.split('.').next() == Some(&*client.id))
 }
 
-/// `routes` are those of the host with a login.
+/// Answers a callback. `routes` are those of the host with a login.
 #[cold]
 pub fn answer(
     request: &ClientRequest<'_>,
@@ -58,25 +59,25 @@ pub fn answer(
     routes: &[Arc<Route>],
     context: &mut RequestContext<'_>,
 ) -> Box<Refusal> {
-    match Callback::new(request, query, routes, context) {
-        Ok((callback, login)) => Refusal::deferred(Reason::LoginCompleted, async move {
-            without_referrer(*match callback.finish(&login.client).await {
-                Err(refusal) if refusal.reason == Reason::LoginInvalid && callback.is_repeated => {
-                    to_page(
-                        &callback.flow,
-                        &callback.origin,
-                        SetCookies::default(),
-                        Reason::LoginCompleted,
-                    )
-                }
-                Ok(response) | Err(response) => response,
-            })
-        }),
-        Err(refusal) => without_referrer(*refusal),
-    }
+    let (callback, login) = match Callback::new(request, query, routes, context) {
+        Ok(accepted) => accepted,
+        Err(refusal) => return without_referrer(*refusal),
+    };
+
+    Refusal::deferred(Reason::LoginCompleted, async move {
+        let response = match callback.finish(&login.client).await {
+            // The code is spent, but this browser has its session already.
+            Err(refusal) if refusal.reason == Reason::LoginInvalid && callback.is_repeated => {
+                back_to_page(&callback.flow, &callback.origin, Reason::LoginCompleted)
+            }
+            Ok(response) | Err(response) => response,
+        };
+        without_referrer(*response)
+    })
 }
 
 impl Callback {
+    /// Makes the checks that need no request to the provider.
     fn new(
         request: &ClientRequest<'_>,
         query: &str,
@@ -86,30 +87,21 @@ impl Callback {
         let host = request.host().unwrap_or_default();
         let origin = request.callback_origin();
         let state = form::parameter(query, "state").unwrap_or_default();
-        let id = state.split('.').next().unwrap_or_default();
-        let mut all = routes
-            .iter()
-            .filter_map(|route| Some((route, route.policy.authentication.oidc()?)));
-        let unknown = || invalid("this host has not started the login");
-        let (route, login) = all
-            .find(|(_, login)| *login.client.id == *id)
-            .ok_or_else(unknown)?;
-        let flow = Flow::of_state(&state, &login.client, host).ok_or_else(unknown)?;
+        let Some((route, login, flow)) = open_state(&state, routes, host) else {
+            return Err(invalid("this host has not started the login"));
+        };
         context.record.route = Some(route.clone());
+
         if flow.has_expired(clock::seconds()) {
             // The user has left the provider's page open. The next flow is a fresh one, so this happens only once.
-            return Err(to_page(
-                &flow,
-                &origin,
-                SetCookies::default(),
-                Reason::SignIn,
-            ));
+            return Err(back_to_page(&flow, &origin, Reason::SignIn));
         }
         if !flow.is_of_browser(context.own_cookies.as_ref()) {
             return Err(invalid(
                 "the login started in another browser, or this one refuses cookies",
             ));
         }
+
         let code = form::parameter(query, "code");
         let error = form::parameter(query, "error");
         let sessions = &context.connection.pipeline.sessions;
@@ -119,35 +111,21 @@ impl Callback {
             .and_then(|cookies| sessions.open(cookies, &login.client, host));
         let newer = open
             .as_ref()
-            .map(|it| &it.session)
-            .filter(|it| it.started >= flow.started);
-        // A provider that sees a code twice revokes its tokens.
-        let is_redeemed = |it: &Session| {
-            it.tokens
-                .as_ref()
-                .is_some_and(|it| Some(it.code) == code.as_deref().map(mark))
-        };
-        if newer.is_some_and(|it| {
-            is_redeemed(it) || error.as_ref().is_some_and(|it| it != "access_denied")
-        }) {
-            return Err(to_page(
-                &flow,
-                &origin,
-                SetCookies::default(),
-                Reason::LoginCompleted,
-            ));
+            .map(|open| &open.session)
+            .filter(|session| session.started >= flow.started);
+
+        // A browser that has logged in since keeps its session. Its code must not be redeemed again,
+        // because a provider that sees a code twice revokes its tokens.
+        if let Some(session) = newer {
+            let has_failed = error.as_ref().is_some_and(|error| error != "access_denied");
+            if is_redeemed_for(session, code.as_deref()) || has_failed {
+                return Err(back_to_page(&flow, &origin, Reason::LoginCompleted));
+            }
         }
         if let Some(error) = error {
-            return Err(match error_code(&error) {
-                "access_denied" => {
-                    Refusal::new(Reason::LoginDenied, "access denied by the login provider")
-                }
-                error => Refusal::new(
-                    Reason::LoginFailed,
-                    format!("the login provider responded with {error}"),
-                ),
-            });
+            return Err(provider_error(&error));
         }
+
         let callback = Self {
             pipeline: context.connection.pipeline.clone(),
             logins: sharing::logins_of(&login.client, routes),
@@ -163,6 +141,7 @@ impl Callback {
         Ok((callback, login.clone()))
     }
 
+    /// Redeems the code. On success, returns the redirect that sets the session cookie.
     async fn finish(&self, client: &OidcClient) -> Result<Box<Refusal>, Box<Refusal>> {
         let Self {
             pipeline,
@@ -174,36 +153,16 @@ impl Callback {
         let _waiting = pipeline
             .callbacks
             .take(&client.provider.namespace, 1, MAX_WAITING)
-            .ok_or_else(|| {
-                Refusal::new(
-                    Reason::ProviderUnavailable,
-                    "too many logins wait for the provider, try again later",
-                )
-            })?;
+            .ok_or_else(busy)?;
+
         let metadata = providers::metadata(pipeline, &client.provider)
             .await
             .ok_or_else(unavailable)?;
-        // RFC 9207: the code of one provider must not go to another.
-        let is_optional = !metadata.authorization_response_iss_parameter_supported;
-        let is_named = |iss: &String| {
-            iss.split('/')
-                .any(|part| vendors::names(&metadata.issuer, iss, Some(part)))
-        };
-        if !self.issuer.as_ref().map_or(is_optional, is_named) {
-            return Err(invalid(
-                "the callback is not from the provider of the login",
-            ));
-        }
-        let key = digest(
-            &SHA256,
-            [flow.verifier(), self.code.clone()].concat().as_bytes(),
-        );
-        let key = key.as_ref().try_into().unwrap_or_default();
-        let (mut pending, sender) =
-            pipeline
-                .providers
-                .redemptions
-                .join(key, USUAL_SESSION, clock::seconds());
+        self.check_issuer(&metadata)?;
+
+        // Only the first of several callbacks with the same code gets a sender, and redeems it.
+        let redemptions = &pipeline.providers.redemptions;
+        let (mut pending, sender) = redemptions.join(self.key(), USUAL_SESSION, clock::seconds());
         if sender.is_none()
             && let Ok(Some(Renewal::Granted(sealed))) =
                 pending.wait_for(Option::is_some).await.as_deref()
@@ -214,6 +173,7 @@ impl Callback {
             let cookies = session::cookies(sealed, client, sharing::lifetime(logins));
             return Ok(to_page(flow, origin, cookies, Reason::LoginCompleted));
         }
+
         let exchange = Exchange {
             pipeline,
             client,
@@ -225,18 +185,65 @@ impl Callback {
         let (claims, needs_user_info) = exchange
             .claims(&response, Some(&flow.nonce()), logins)
             .await?;
+
         let session = user::session(&claims, client, logins, clock::seconds());
         Refusal::check_work()?;
         let session =
             session.ok_or_else(|| exchange.failed("the ID token has no usable subject"))?;
-        let tokens = exchange.kept(
-            &response,
-            Tokens {
-                code: mark(&self.code),
-                needs_user_info,
-                ..Tokens::default()
-            },
-        );
+
+        let initial = Tokens {
+            code: code_digest(&self.code),
+            needs_user_info,
+            ..Tokens::default()
+        };
+        let sealed = self.seal(session, initial, &exchange, &response)?;
+        if let Some(sender) = sender {
+            sender.send_replace(Some(Renewal::Granted((*sealed).into())));
+        }
+
+        let mut cookies = session::cookies(&sealed, client, sharing::lifetime(logins));
+        if metadata.end_session_endpoint.is_some()
+            && let Some(token) = response.id_token
+        {
+            logout::keep_hint(token, client, &self.host, &mut cookies);
+        }
+        Ok(to_page(flow, origin, cookies, Reason::LoginCompleted))
+    }
+
+    /// Checks the parameter `iss`: the code of one provider must not go to another (RFC 9207).
+    fn check_issuer(&self, metadata: &Metadata) -> Result<(), Box<Refusal>> {
+        let is_expected = match &self.issuer {
+            Some(iss) => iss
+                .split('/')
+                .any(|part| vendors::names(&metadata.issuer, iss, Some(part))),
+            None => !metadata.authorization_response_iss_parameter_supported,
+        };
+        if !is_expected {
+            return Err(invalid(
+                "the callback is not from the provider of the login",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Identifies the redemption of this code in this flow.
+    fn key(&self) -> Key {
+        let text = self.flow.verifier() + &self.code;
+        let key = digest(&SHA256, text.as_bytes());
+        key.as_ref().try_into().unwrap_or_default()
+    }
+
+    /// Adds the tokens that the options of the client need to `session`, and encrypts it.
+    fn seal(
+        &self,
+        session: Session,
+        initial: Tokens,
+        exchange: &Exchange<'_>,
+        response: &TokenResponse,
+    ) -> Result<String, Box<Refusal>> {
+        let client = exchange.client;
+        let tokens = exchange.tokens_to_keep(response, initial);
+
         if let Some(Tokens {
             access, refresh, ..
         }) = &tokens
@@ -252,35 +259,66 @@ impl Callback {
                 );
             }
         }
-        let sealed = Session { tokens, ..session }
-            .seal(client, &self.host)
-            .ok_or_else(|| {
-                Refusal::new(
-                    Reason::SessionTooLarge,
-                    "your account has more groups than a session can hold",
-                )
-            })?;
-        sender
-            .into_iter()
-            .for_each(|it| _ = it.send_replace(Some(Renewal::Granted((*sealed).into()))));
-        let mut cookies = session::cookies(&sealed, client, sharing::lifetime(logins));
-        if let Some(token) = response
-            .id_token
-            .filter(|_| metadata.end_session_endpoint.is_some())
-        {
-            logout::keep_hint(token, client, &self.host, &mut cookies);
-        }
-        Ok(to_page(flow, origin, cookies, Reason::LoginCompleted))
+
+        let sealed = Session { tokens, ..session }.seal(client, &self.host);
+        sealed.ok_or_else(|| {
+            Refusal::new(
+                Reason::SessionTooLarge,
+                "your account has more groups than a session can hold",
+            )
+        })
     }
 }
 
-fn mark(code: &str) -> u32 {
+/// Finds the login whose client `state` names, and decrypts the flow with its key.
+fn open_state<'a>(
+    state: &str,
+    routes: &'a [Arc<Route>],
+    host: &str,
+) -> Option<(&'a Arc<Route>, &'a Arc<OidcLogin>, Flow)> {
+    let id = state.split('.').next().unwrap_or_default();
+    let (route, login) = routes
+        .iter()
+        .filter_map(|route| Some((route, route.policy.authentication.oidc()?)))
+        .find(|(_, login)| *login.client.id == *id)?;
+    Some((route, login, Flow::of_state(state, &login.client, host)?))
+}
+
+fn is_redeemed_for(session: &Session, code: Option<&str>) -> bool {
+    matches!((&session.tokens, code), (Some(tokens), Some(code)) if tokens.code == code_digest(code))
+}
+
+/// The response to a callback with the parameter `error` (RFC 6749, section 4.1.2.1).
+fn provider_error(error: &str) -> Box<Refusal> {
+    match error_code(error) {
+        "access_denied" => Refusal::new(Reason::LoginDenied, "access denied by the login provider"),
+        error => Refusal::new(
+            Reason::LoginFailed,
+            format!("the login provider responded with {error}"),
+        ),
+    }
+}
+
+fn busy() -> Box<Refusal> {
+    Refusal::new(
+        Reason::ProviderUnavailable,
+        "too many logins wait for the provider, try again later",
+    )
+}
+
+fn code_digest(code: &str) -> u32 {
     digest(&SHA256, code.as_bytes())
         .as_ref()
         .first_chunk()
         .map_or(0, |start| u32::from_be_bytes(*start))
 }
 
+/// Like [`to_page`], without a new session.
+fn back_to_page(flow: &Flow, origin: &str, reason: Reason) -> Box<Refusal> {
+    to_page(flow, origin, SetCookies::default(), reason)
+}
+
+/// Redirects to the page that the user requested before the login.
 fn to_page(flow: &Flow, origin: &str, cookies: SetCookies, reason: Reason) -> Box<Refusal> {
     match flow.page(origin) {
         Some(page) => Refusal::ready(

@@ -27,10 +27,11 @@ use crate::pipeline::refusal::Refusal;
 use crate::pipeline::shared::Pipeline;
 
 const JSON: &str = "application/json";
-/// In seconds. With a shorter one, a session would end before the browser has returned to its page.
+/// An `expires_in` below this many seconds is ignored. The session would end before the browser has
+/// returned to its page.
 const MIN_ACCESS_LIFETIME: u64 = 2;
 
-/// RFC 6749, sections 5.1 and 5.2.
+/// The body of a response from the token endpoint (RFC 6749, sections 5.1 and 5.2).
 #[derive(Default, Deserialize)]
 pub struct TokenResponse {
     pub id_token: Option<String>,
@@ -41,11 +42,20 @@ pub struct TokenResponse {
     error: Option<String>,
 }
 
+impl TokenResponse {
+    fn access_lifetime(&self) -> Option<u64> {
+        let stated = self.expires_in.as_ref()?;
+        let seconds = stated.as_u64().or_else(|| stated.as_str()?.parse().ok())?;
+        (seconds >= MIN_ACCESS_LIFETIME).then_some(seconds)
+    }
+}
+
+/// Why the token endpoint has issued no tokens.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenFailure {
     #[error("cannot reach the token endpoint: {0}")]
     Unreachable(#[from] ProviderError),
-    /// With an error code.
+    /// The endpoint sent this OAuth error code.
     #[error("the token endpoint responded with {0}")]
     Refused(String),
     #[error("the token endpoint responded with {0}")]
@@ -60,6 +70,14 @@ enum UserInfoError {
     Unusable(String),
 }
 
+/// How the gateway sends its client secret (RFC 6749, section 2.3.1).
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SecretIn {
+    Header,
+    Body,
+}
+
+/// Calls the endpoints of a provider in the name of one client.
 pub struct Exchange<'a> {
     pub pipeline: &'a Rc<Pipeline>,
     pub client: &'a OidcClient,
@@ -67,6 +85,7 @@ pub struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
+    /// Exchanges an authorization code for tokens (RFC 6749, section 4.1.3).
     pub async fn redeem(
         &self,
         code: &str,
@@ -79,17 +98,20 @@ impl Exchange<'_> {
             ("redirect_uri", redirect_uri),
             ("code_verifier", &flow.verifier()),
         ];
-        self.request_tokens(&parameters).await.map_err(|failure| match failure {
-            TokenFailure::Unreachable(error) => {
-                tracing::warn!(issuer = &*self.client.provider.issuer, %error, "cannot reach the token endpoint");
-                unavailable()
+
+        match self.request_tokens(&parameters).await {
+            Ok(response) => Ok(response),
+            Err(TokenFailure::Unreachable(error)) => {
+                let issuer = &*self.client.provider.issuer;
+                tracing::warn!(issuer, %error, "cannot reach the token endpoint");
+                Err(unavailable())
             }
             // Any client can cause this, so it is no warning.
-            TokenFailure::Refused(error) if error == "invalid_grant" => {
-                invalid("the code has expired or was already used")
+            Err(TokenFailure::Refused(error)) if error == "invalid_grant" => {
+                Err(invalid("the code has expired or was already used"))
             }
-            TokenFailure::Refused(_) | TokenFailure::Status(_) => self.failed(failure),
-        })
+            Err(failure) => Err(self.failed(failure)),
+        }
     }
 
     pub async fn refresh(&self, token: &str) -> Result<TokenResponse, TokenFailure> {
@@ -97,18 +119,15 @@ impl Exchange<'_> {
             .await
     }
 
-    /// RFC 7009. The logout succeeds without it.
+    /// Revokes a refresh token (RFC 7009). The logout succeeds even if this fails.
     pub async fn revoke(&self, token: &str) {
         let Some(endpoint) = &self.metadata.revocation_endpoint else {
             return;
         };
-        let response = self
-            .post(
-                endpoint,
-                &[("token", token), ("token_type_hint", "refresh_token")],
-            )
-            .await;
-        let outcome = response.map(|it| it.status());
+
+        let parameters = [("token", token), ("token_type_hint", "refresh_token")];
+        let response = self.post(endpoint, &parameters).await;
+        let outcome = response.map(|response| response.status());
         if !outcome.as_ref().is_ok_and(StatusCode::is_success) {
             tracing::debug!(
                 issuer = &*self.client.provider.issuer,
@@ -119,32 +138,34 @@ impl Exchange<'_> {
     }
 
     /// What a session keeps of `response`, in place of `before`. `None` if the client needs no tokens.
-    pub fn kept(&self, response: &TokenResponse, before: Tokens) -> Option<Tokens> {
+    pub fn tokens_to_keep(&self, response: &TokenResponse, before: Tokens) -> Option<Tokens> {
         let options = &self.client.options;
-        let access = response
-            .access_token
-            .clone()
-            .filter(|_| options.token_field.is_some());
-        let seconds = response
-            .expires_in
-            .as_ref()
-            .and_then(|it| it.as_u64().or_else(|| it.as_str()?.parse().ok()));
-        (options.renewal.is_some() || options.token_field.is_some()).then(|| Tokens {
+        if options.renewal.is_none() && options.token_field.is_none() {
+            return None;
+        }
+
+        let mut tokens = Tokens {
             issued: clock::seconds(),
             owner: self.pipeline.providers.renewals.replica,
             code: before.code,
             needs_user_info: before.needs_user_info,
-            access_lifetime: seconds
-                .filter(|seconds| access.is_some() && *seconds >= MIN_ACCESS_LIFETIME),
-            access,
-            refresh: response
-                .refresh_token
-                .clone()
-                .or(before.refresh)
-                .filter(|_| options.renewal.is_some()),
-        })
+            ..Tokens::default()
+        };
+        if options.token_field.is_some()
+            && let Some(access) = &response.access_token
+        {
+            tokens.access = Some(access.clone());
+            tokens.access_lifetime = response.access_lifetime();
+        }
+        if options.renewal.is_some() {
+            // The old token stays valid unless the provider replaces it (RFC 6749, section 6).
+            tokens.refresh = response.refresh_token.clone().or(before.refresh);
+        }
+        Some(tokens)
     }
 
+    /// Verifies the ID token, and completes its claims from the UserInfo endpoint if necessary.
+    ///
     /// `logins` determine which claims are needed. A renewal has no `nonce`. Also returns whether the ID token lacks
     /// some of them.
     pub async fn claims(
@@ -158,98 +179,98 @@ impl Exchange<'_> {
             .as_ref()
             .ok_or_else(|| self.failed("the provider sent no ID token"))?;
         let claims = self.verify(token, nonce).await?;
-        let source = self
-            .metadata
-            .userinfo_endpoint
-            .as_ref()
-            .zip(tokens.access_token.as_ref());
-        let is_required = user::lacks_required(&claims, self.client, logins);
-        let Some((endpoint, token)) =
-            source.filter(|_| is_required || user::lacks_address(&claims))
+
+        let lacks_required = user::lacks_required(&claims, self.client, logins);
+        if !lacks_required && !user::lacks_address(&claims) {
+            return Ok((claims, lacks_required));
+        }
+        let (Some(endpoint), Some(token)) =
+            (&self.metadata.userinfo_endpoint, &tokens.access_token)
         else {
-            return Ok((claims, is_required));
+            return Ok((claims, lacks_required));
         };
-        let completed = self.complete(&claims, endpoint, token).await.or_else(|error| {
-            tracing::warn!(issuer = &*self.client.provider.issuer, %error, "cannot read the UserInfo of a login");
-            match error {
-                // The session would deny the user for longer than the outage lasts.
-                UserInfoError::Outage(_) if is_required => Err(unavailable()),
-                // Rules only allow, so a missing claim admits no other user.
-                _ => Ok(claims),
-            }
-        });
-        Ok((completed?, is_required))
+
+        let error = match self.complete(&claims, endpoint, token).await {
+            Ok(completed) => return Ok((completed, lacks_required)),
+            Err(error) => error,
+        };
+        let issuer = &*self.client.provider.issuer;
+        tracing::warn!(issuer, %error, "cannot read the UserInfo of a login");
+        match error {
+            // The session would deny the user for longer than the outage lasts.
+            UserInfoError::Outage(_) if lacks_required => Err(unavailable()),
+            // Rules only allow, so a missing claim admits no other user.
+            _ => Ok((claims, lacks_required)),
+        }
     }
 
     /// What the provider says about the user `subject`, for a renewal without an ID token.
     pub async fn user_info(&self, tokens: &TokenResponse, subject: &str) -> Option<Claims> {
         let known = serde_json::Map::from_iter([("sub".into(), subject.into())]).into();
-        self.complete(
-            &known,
-            self.metadata.userinfo_endpoint.as_ref()?,
-            tokens.access_token.as_ref()?,
-        )
-        .await
-        .ok()
+        let endpoint = self.metadata.userinfo_endpoint.as_ref()?;
+        let token = tokens.access_token.as_ref()?;
+        self.complete(&known, endpoint, token).await.ok()
     }
 
     async fn request_tokens(
         &self,
         parameters: &[(&str, &str)],
     ) -> Result<TokenResponse, TokenFailure> {
-        let response = self
-            .post(
-                self.metadata.token_endpoint.as_deref().unwrap_or_default(),
-                parameters,
-            )
-            .await?;
-        let tokens: Option<TokenResponse> = serde_json::from_slice(response.body()).ok();
-        match (response.status(), tokens) {
-            (
-                _,
-                Some(TokenResponse {
-                    error: Some(error), ..
-                }),
-            ) if !is_outage(response.status()) => {
-                Err(TokenFailure::Refused(error_code(&error).into()))
+        let endpoint = self.metadata.token_endpoint.as_deref().unwrap_or_default();
+        let response = self.post(endpoint, parameters).await?;
+        let status = response.status();
+        let Ok(tokens) = serde_json::from_slice::<TokenResponse>(response.body()) else {
+            return Err(TokenFailure::Status(status));
+        };
+
+        match &tokens.error {
+            Some(error) if !is_outage(status) => {
+                Err(TokenFailure::Refused(error_code(error).into()))
             }
-            (StatusCode::OK, Some(tokens)) => Ok(tokens),
-            (status, _) => Err(TokenFailure::Status(status)),
+            _ if status == StatusCode::OK => Ok(tokens),
+            _ => Err(TokenFailure::Status(status)),
         }
     }
 
-    /// The document lists the ways to authenticate that the provider knows, and not the one registered for this client.
+    /// Posts a form with the client secret, and tries the other way to send that if it is rejected.
+    /// The discovery document lists the ways that the provider knows, but not the one that is
+    /// registered for this client.
     async fn post(
         &self,
         endpoint: &str,
         parameters: &[(&str, &str)],
     ) -> Result<Response<Bytes>, ProviderError> {
         let methods = &self.metadata.token_endpoint_auth_methods_supported;
-        let [has_basic, has_post] = ["client_secret_basic", "client_secret_post"]
-            .map(|method| methods.iter().any(|it| it == method));
-        let is_in_body = has_post && !has_basic;
-        let response = self.post_as(endpoint, parameters, is_in_body).await?;
+        let supports = |name| methods.iter().any(|method| method == name);
+        let (first, second) = if supports("client_secret_post") && !supports("client_secret_basic")
+        {
+            (SecretIn::Body, SecretIn::Header)
+        } else {
+            (SecretIn::Header, SecretIn::Body)
+        };
+
+        let response = self.post_as(endpoint, parameters, first).await?;
         let error = serde_json::from_slice(response.body())
             .ok()
-            .and_then(|it: TokenResponse| it.error);
+            .and_then(|body: TokenResponse| body.error);
         let rejects_client = match error.as_deref() {
             Some("invalid_client" | "unauthorized_client") => true,
             Some("invalid_grant") => false,
             _ => response.status() == StatusCode::UNAUTHORIZED,
         };
+
         if rejects_client {
-            self.post_as(endpoint, parameters, !is_in_body).await
+            self.post_as(endpoint, parameters, second).await
         } else {
             Ok(response)
         }
     }
 
-    /// RFC 6749, section 2.3.1.
     async fn post_as(
         &self,
         endpoint: &str,
         parameters: &[(&str, &str)],
-        is_in_body: bool,
+        secret_in: SecretIn,
     ) -> Result<Response<Bytes>, ProviderError> {
         let credentials = &self.client.credentials;
         let mut parameters = parameters.to_vec();
@@ -258,7 +279,8 @@ impl Exchange<'_> {
         let mut request = Request::post(endpoint)
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
             .header(ACCEPT, JSON);
-        if is_in_body {
+
+        if secret_in == SecretIn::Body {
             parameters.extend([("client_id", id), ("client_secret", secret)]);
         } else {
             let pair = format!("{}:{}", form::escaped(id), form::escaped(secret));
@@ -267,30 +289,28 @@ impl Exchange<'_> {
                 format!("Basic {}", BASE64.encode(pair.as_bytes())),
             );
         }
+
         let request = request
             .body(Bytes::from(form::encode(&parameters)))
             .or(Err(FetchError::Url))?;
         providers::send(&self.pipeline.upstream, &self.client.provider, request).await
     }
 
-    /// OpenID Connect Core, section 3.1.3.7.
+    /// Validates an ID token (OpenID Connect Core, section 3.1.3.7).
     async fn verify(&self, token: &str, nonce: Option<&str>) -> Result<Claims, Box<Refusal>> {
         let id = &self.client.credentials.client_id;
         let audiences = Audiences::OneOf([id.clone()].into());
-        let claims =
-            match providers::verify_for(self.pipeline, &self.client.provider, token, &audiences)
-                .await
-            {
-                Ok(verified) => verified.claims,
-                Err(VerifyError::Unavailable) => return Err(unavailable()),
-                Err(VerifyError::Invalid(error)) => {
-                    return Err(self.failed(format_args!("invalid ID token: {error}")));
-                }
-            };
-        if claims
-            .as_map()
-            .get("azp")
-            .is_some_and(|party| *party != **id)
+        let provider = &self.client.provider;
+        let claims = match providers::verify_for(self.pipeline, provider, token, &audiences).await {
+            Ok(verified) => verified.claims,
+            Err(VerifyError::Unavailable) => return Err(unavailable()),
+            Err(VerifyError::Invalid(error)) => {
+                return Err(self.failed(format_args!("invalid ID token: {error}")));
+            }
+        };
+
+        if let Some(party) = claims.as_map().get("azp")
+            && *party != **id
         {
             return Err(self.failed("the ID token was issued to another client"));
         }
@@ -300,6 +320,7 @@ impl Exchange<'_> {
         Ok(claims)
     }
 
+    /// Adds the claims from the UserInfo `endpoint` to `claims`.
     async fn complete(
         &self,
         claims: &Claims,
@@ -313,22 +334,23 @@ impl Exchange<'_> {
         let request = request
             .body(Bytes::new())
             .map_err(|_| Unusable("the endpoint or the access token is malformed".into()))?;
+
         let response =
             providers::send(&self.pipeline.upstream, &self.client.provider, request).await;
         let response = response.map_err(|error| Outage(error.to_string()))?;
-        let status = response.status();
-        if status != StatusCode::OK {
-            return Err((if is_outage(status) { Outage } else { Unusable })(
-                format!("HTTP status {status}"),
-            ));
+        match response.status() {
+            StatusCode::OK => {}
+            status if is_outage(status) => return Err(Outage(format!("HTTP status {status}"))),
+            status => return Err(Unusable(format!("HTTP status {status}"))),
         }
+
         let info = Claims::from_json(response.body());
         let info = info.ok_or_else(|| Unusable("the response is no JSON object".into()))?;
         user::completed(claims, &info)
             .ok_or_else(|| Unusable("the response is about another user".into()))
     }
 
-    /// For a fault of the provider or of the client's registration.
+    /// Logs a fault of the provider or of the client's registration, and returns the response.
     pub fn failed(&self, error: impl Display) -> Box<Refusal> {
         let issuer = &*self.client.provider.issuer;
         let client_id = &*self.client.credentials.client_id;
@@ -348,7 +370,7 @@ pub fn unavailable() -> Box<Refusal> {
     )
 }
 
-/// For a callback that cannot end a login.
+/// The response to a callback that cannot complete a login.
 pub fn invalid(problem: impl Display) -> Box<Refusal> {
     Refusal::new(
         Reason::LoginInvalid,
@@ -359,6 +381,8 @@ pub fn invalid(problem: impl Display) -> Box<Refusal> {
 /// An error code of OAuth. Other texts of a provider or a client are not repeated.
 pub fn error_code(text: &str) -> &str {
     let is_code = (1..=40).contains(&text.len())
-        && text.bytes().all(|it| it.is_ascii_lowercase() || it == b'_');
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte == b'_');
     if is_code { text } else { "an error" }
 }

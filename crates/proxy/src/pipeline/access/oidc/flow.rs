@@ -20,6 +20,7 @@ const MAX_TARGET: usize = 1024;
 /// Followed by a random suffix: tabs that open at the same time each get a cookie.
 const COOKIE: &str = "flow-";
 
+/// The state of one login attempt, which only the gateway can read.
 pub struct Flow {
     pub started: u64,
     /// The random part of PKCE and `nonce`.
@@ -31,7 +32,7 @@ pub struct Flow {
 }
 
 impl Flow {
-    /// Adds the cookie of the browser to `new_cookies`.
+    /// Starts a login that returns to `page`. Adds the cookie of the browser to `new_cookies`.
     pub fn start(
         page: &Uri,
         cookies: Option<&HeaderValue>,
@@ -46,12 +47,15 @@ impl Flow {
             ),
         };
         new_cookies.add(&name, &value, LIFETIME);
+
+        // A target that is too long loses its query, and then its path.
         let fits = |target: &&str| target.starts_with('/') && target.len() <= MAX_TARGET;
         let targets = [
-            page.path_and_query().map_or("", |it| it.as_str()),
+            page.path_and_query().map_or("", |target| target.as_str()),
             page.path(),
         ];
         let target = targets.into_iter().find(fits).unwrap_or("/").into();
+
         Some(Self {
             started: now,
             secret: random()?,
@@ -78,6 +82,7 @@ impl Flow {
     pub fn of_state(state: &str, client: &OidcClient, host: &str) -> Option<Self> {
         let sealed = state.strip_prefix(&*client.id)?.strip_prefix('.')?;
         let content = client.flows.open(host, sealed.as_bytes())?;
+
         let (started, rest) = content.split_first_chunk()?;
         let (secret, rest) = rest.split_first_chunk()?;
         let (browser, target) = rest.split_first_chunk()?;
@@ -104,7 +109,7 @@ impl Flow {
         HeaderValue::try_from(format!("{origin}{}", self.target)).ok()
     }
 
-    /// RFC 7636, section 4.1.
+    /// The `code_verifier` of PKCE (RFC 7636, section 4.1).
     pub fn verifier(&self) -> String {
         BASE64URL_NOPAD.encode(&self.secret)
     }
@@ -118,14 +123,14 @@ impl Flow {
     }
 }
 
-/// Only those of the form that [`Flow::start`] writes, because it sends them back.
+/// The flow cookies, but only in the form that [`Flow::start`] writes, because it sends them back.
 fn browser_cookies(cookies: Option<&HeaderValue>) -> impl Iterator<Item = (&str, &str)> {
     let is_hex = |text: &str, length| {
         text.len() == length && text.bytes().all(|byte| byte.is_ascii_hexdigit())
     };
     cookies
         .into_iter()
-        .flat_map(|it| own_cookies::of(it.as_value()))
+        .flat_map(|field| own_cookies::of(field.as_value()))
         .filter_map(move |(name, value)| {
             let name = str::from_utf8(name).ok()?;
             let value = str::from_utf8(value).ok()?;

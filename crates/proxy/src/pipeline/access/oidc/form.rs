@@ -33,10 +33,11 @@ pub fn parameter(query: &str, name: &str) -> Option<String> {
         .split('&')
         .filter_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
     let value = values.next()?.replace('+', " ");
-    let value = percent_decode_str(&value)
-        .decode_utf8()
-        .ok()
-        .filter(|_| values.next().is_none());
+    if values.next().is_some() {
+        return Some(String::new());
+    }
+
+    let value = percent_decode_str(&value).decode_utf8();
     Some(value.unwrap_or_default().into_owned())
 }
 

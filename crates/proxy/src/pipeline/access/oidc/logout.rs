@@ -23,11 +23,8 @@ const HINT_LIFETIME: u64 = 365 * 86_400;
 
 /// Keeps the ID token in a cookie that no other request carries. One that is too large is left out.
 pub fn keep_hint(token: String, client: &OidcClient, host: &str, cookies: &mut SetCookies) {
-    match client
-        .hints
-        .close(host, token.into())
-        .filter(|sealed| sealed.len() <= PART_SIZE)
-    {
+    let sealed = client.hints.close(host, token.into());
+    match sealed.filter(|sealed| sealed.len() <= PART_SIZE) {
         Some(sealed) => cookies.add_for(LOGOUT_PATH, &hint_name(client), &sealed, HINT_LIFETIME),
         None => cookies.add_for(LOGOUT_PATH, &hint_name(client), "", 0),
     }
@@ -49,7 +46,7 @@ pub fn is_for(cookies: Option<&HeaderValue>, client: &OidcClient) -> bool {
     cookies.is_some_and(|cookies| session::sealed(cookies, client).is_some())
 }
 
-/// `routes` are those of the host with a login, the oldest first.
+/// Answers a logout. `routes` are those of the host with a login, the oldest first.
 #[cold]
 pub fn answer(
     request: &ClientRequest<'_>,
@@ -59,6 +56,7 @@ pub fn answer(
     let cookies = context.own_cookies.as_ref();
     let host = request.host().unwrap_or_default();
     let mut deletion = session::deletion(cookies);
+
     let mut logins = routes
         .iter()
         .filter_map(|route| route.policy.authentication.oidc());
@@ -67,25 +65,28 @@ pub fn answer(
     let Some(login) = in_use.or_else(|| logins.next()).cloned() else {
         return respond(None, deletion);
     };
+
     let pipeline = request.visitor().connection.pipeline.clone();
     let hint = cookies.and_then(|cookies| hint(cookies, &login.client, host));
     if hint.is_some() {
         deletion.add_for(LOGOUT_PATH, &hint_name(&login.client), "", 0);
     }
+
     let open = cookies.and_then(|cookies| pipeline.sessions.open(cookies, &login.client, host));
-    open.iter()
-        .for_each(|it| renewal::end(&pipeline, &login, host, &it.session));
-    let refresh = open.and_then(|it| it.session.tokens.as_ref()?.refresh.clone());
+    if let Some(open) = &open {
+        renewal::end(&pipeline, &login, host, &open.session);
+    }
+    let refresh = open.and_then(|open| open.session.tokens.as_ref()?.refresh.clone());
+
     Refusal::deferred(Reason::Logout, async move {
         let metadata = providers::metadata(&pipeline, &login.client.provider).await;
-        if let Some((token, metadata)) = refresh.as_ref().zip(metadata.as_ref()) {
-            Exchange {
+        if let (Some(token), Some(metadata)) = (&refresh, &metadata) {
+            let exchange = Exchange {
                 pipeline: &pipeline,
                 client: &login.client,
                 metadata,
-            }
-            .revoke(token)
-            .await;
+            };
+            exchange.revoke(token).await;
         }
         let endpoint = metadata
             .as_ref()
@@ -94,26 +95,25 @@ pub fn answer(
     })
 }
 
+/// The provider's logout page if it has an `endpoint`, or else the configured page after a logout.
 fn next_page(login: &OidcLogin, endpoint: Option<&str>, hint: Option<&str>) -> Option<HeaderValue> {
-    let last = login.after_logout.as_deref();
+    let after_logout = login.after_logout.as_deref();
     let Some(endpoint) = endpoint else {
-        return HeaderValue::from_str(last?).ok();
+        return HeaderValue::from_str(after_logout?).ok();
     };
+
     let parameters = [
         ("client_id", Some(&*login.client.credentials.client_id)),
         ("id_token_hint", hint),
-        ("post_logout_redirect_uri", last),
+        ("post_logout_redirect_uri", after_logout),
         // Cognito knows only this name.
-        ("logout_uri", last),
+        ("logout_uri", after_logout),
     ];
-    form::url(
-        endpoint,
-        &Vec::from_iter(
-            parameters
-                .into_iter()
-                .filter_map(|(name, value)| Some((name, value?))),
-        ),
-    )
+    let present: Vec<_> = parameters
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)))
+        .collect();
+    form::url(endpoint, &present)
 }
 
 fn respond(page: Option<HeaderValue>, deletion: SetCookies) -> Box<Refusal> {

@@ -37,6 +37,7 @@ const MAX_WAITING: usize = 320;
 /// Remembered renewals through which an outdated cookie leads to the current session.
 const MAX_STEPS: usize = 64;
 
+/// The session after an attempt to renew it, and its cookies if they have changed.
 pub struct Renewed {
     /// `None` if the provider has ended it.
     pub session: Option<Rc<OpenSession>>,
@@ -54,11 +55,11 @@ impl Renewed {
         }
     }
 
-    fn ended(may_have_raced: bool) -> Self {
+    fn ended() -> Self {
         Self {
             session: None,
             cookies: None,
-            may_have_raced,
+            may_have_raced: false,
         }
     }
 }
@@ -66,12 +67,18 @@ impl Renewed {
 /// Whether it is the turn of `replica` to renew tokens that are valid for `validity` seconds.
 pub fn is_due(tokens: &Tokens, validity: u64, replica: u32, now: u64) -> bool {
     let start = match u64::from(tokens.owner ^ replica) {
+        // This replica got the tokens.
         0 => validity.div_ceil(2),
+        // The others spread over the last quarter, in another order for each token.
         other => validity - other.wrapping_add(tokens.issued) % (validity / 4 + 1),
     };
     tokens.refresh.is_some() && now.saturating_sub(tokens.issued) >= start
 }
 
+/// Renews `open`, or joins the renewal that another request has started.
+///
+/// Results are remembered, so an outdated cookie can lead to a session that is due itself. The loop
+/// follows these to the current one.
 pub async fn renew(
     pipeline: &Rc<Pipeline>,
     login: &Arc<OidcLogin>,
@@ -86,8 +93,10 @@ pub async fn renew(
         .with_snapshot(|snapshot| sharing::on_all_ports(snapshot, Some(host)));
     let logins = [sharing::logins_of(client, &routes), vec![login.clone()]].concat();
     Refusal::check_work()?;
+
     for _ in 0..MAX_STEPS {
-        let (now, Some(tokens)) = (clock::seconds(), &open.session.tokens) else {
+        let now = clock::seconds();
+        let Some(tokens) = &open.session.tokens else {
             break;
         };
         let validity = tokens.validity(client);
@@ -97,19 +106,18 @@ pub async fn renew(
         if renewals.has_ended(lineage(login, host, &open.session)) {
             break;
         }
+
         let is_overdue = now.saturating_sub(tokens.issued) >= validity;
-        let size = serde_json::to_vec(&open.session).map_or(0, |it| it.len() * 4 / 3);
+        // Only the first request for these tokens gets a sender, and asks the provider.
+        let size = sealed_size(&open.session);
         let (mut pending, sender) = renewals.join(key(login, host, tokens), size, now);
         if let Some(sender) = sender {
-            let Some(slot) = pipeline
-                .renewing
-                .take(&client.provider.namespace, 1, MAX_WAITING)
-            else {
-                return if is_overdue {
-                    Err(busy())
-                } else {
-                    Ok(Renewed::valid(open, cookies))
-                };
+            let namespace = &client.provider.namespace;
+            let Some(slot) = pipeline.renewing.take(namespace, 1, MAX_WAITING) else {
+                if is_overdue {
+                    return Err(busy());
+                }
+                return Ok(Renewed::valid(open, cookies));
             };
             let attempt = attempt(
                 pipeline.clone(),
@@ -119,42 +127,49 @@ pub async fn renew(
             );
             // The provider replaces the token even if the client leaves.
             spawn_local(async move {
-                sender.send_replace(Some(
-                    attempt
-                        .await
-                        .unwrap_or_else(|| Renewal::Unreachable(clock::seconds())),
-                ));
+                let outcome = attempt
+                    .await
+                    .unwrap_or_else(|| Renewal::Unreachable(clock::seconds()));
+                sender.send_replace(Some(outcome));
                 drop(slot);
             });
         }
-        let waits = pending.borrow().is_none();
+
+        let may_have_raced = pending.borrow().is_none();
         let outcome = timeout(MAX_WAIT, pending.wait_for(Option::is_some)).await;
-        let sealed = match outcome.ok().and_then(|it| it.ok()?.clone()) {
+        let sealed = match outcome.ok().and_then(|received| received.ok()?.clone()) {
             Some(Renewal::Granted(sealed)) => sealed,
-            Some(Renewal::Refused) if is_overdue => return Ok(Renewed::ended(waits)),
+            Some(Renewal::Refused) if is_overdue => {
+                return Ok(Renewed {
+                    may_have_raced,
+                    ..Renewed::ended()
+                });
+            }
             // Another replica can have used the token, and the browser is about to get its cookie.
             Some(Renewal::Refused | Renewal::Unreachable(_)) | None => {
                 return Ok(Renewed::valid(open, cookies));
             }
         };
-        let Some(next) = pipeline
-            .sessions
-            .open_sealed(sealed.as_bytes(), client, host)
-        else {
+
+        let sessions = &pipeline.sessions;
+        let Some(next) = sessions.open_sealed(sealed.as_bytes(), client, host) else {
             break;
         };
-        let until = next
-            .session
-            .tokens
-            .as_ref()
-            .map_or(0, |it| it.issued + it.validity(client).div_ceil(2));
+        let until = next.session.tokens.as_ref().map_or(0, |tokens| {
+            tokens.issued + tokens.validity(client).div_ceil(2)
+        });
         cookies = Some(RenewedCookies {
             cookies: session::cookies(&sealed, client, sharing::lifetime(&logins)),
             until,
         });
         open = next;
     }
-    Ok(Renewed::ended(false))
+    Ok(Renewed::ended())
+}
+
+/// Estimates the bytes of a sealed session, which is its JSON in base64.
+fn sealed_size(session: &Session) -> usize {
+    serde_json::to_vec(session).map_or(0, |json| json.len() * 4 / 3)
 }
 
 /// A redirect to the same URL, which arrives after the response of another replica. `None` unless a browser follows it.
@@ -163,11 +178,12 @@ pub async fn repeat(request: &ClientRequest<'_>) -> Option<Box<Refusal>> {
         .headers()
         .get(SEC_FETCH_MODE)
         .is_some_and(|mode| mode != "websocket");
-    let target = request
-        .uri()
-        .path_and_query()
-        .filter(|_| is_of_browser && request.sender().has_chosen_url())?;
+    if !is_of_browser || !request.sender().has_chosen_url() {
+        return None;
+    }
+    let target = request.uri().path_and_query()?;
     let location = HeaderValue::try_from(request.origin_url() + target.as_str()).ok()?;
+
     sleep(HEAD_START).await;
     Some(Refusal::ready(
         responses::redirect(StatusCode::TEMPORARY_REDIRECT, location),
@@ -175,30 +191,28 @@ pub async fn repeat(request: &ClientRequest<'_>) -> Option<Box<Refusal>> {
     ))
 }
 
-/// At a logout: no earlier cookie of the session leads to a current one any more.
+/// Records a logout, after which no earlier cookie of the session leads to a current one.
 pub fn end(pipeline: &Pipeline, login: &OidcLogin, host: &str, session: &Session) {
-    if session
-        .tokens
-        .as_ref()
-        .is_some_and(|it| it.refresh.is_some())
+    if let Some(tokens) = &session.tokens
+        && tokens.refresh.is_some()
     {
-        pipeline
-            .providers
-            .renewals
-            .end(lineage(login, host, session), clock::seconds());
+        let renewals = &pipeline.providers.renewals;
+        renewals.end(lineage(login, host, session), clock::seconds());
     }
 }
 
-/// The same for all renewals of a login.
+/// Identifies a login across all its renewals.
 fn lineage(login: &OidcLogin, host: &str, session: &Session) -> Key {
-    let code = session.tokens.as_ref().map_or(0, |it| it.code);
+    let code = session.tokens.as_ref().map_or(0, |tokens| tokens.code);
     key_of(&format!(
         "login {} {host} {code} {}",
-        login.client.id, session.user[0]
+        login.client.id,
+        session.subject()
     ))
 }
 
-/// A provider that does not rotate its refresh tokens issues the same one again.
+/// Identifies one renewal. The time is included, because a provider that does not rotate its
+/// refresh tokens issues the same one again.
 fn key(login: &OidcLogin, host: &str, tokens: &Tokens) -> Key {
     key_of(&format!(
         "{} {host} {} {}",
@@ -215,7 +229,7 @@ fn key_of(text: &str) -> Key {
         .unwrap_or_default()
 }
 
-/// `None` if the provider gives no decision.
+/// Sends the refresh token, and seals the new session. `None` if the provider gives no decision.
 async fn attempt(
     pipeline: Rc<Pipeline>,
     logins: Vec<Arc<OidcLogin>>,
@@ -231,6 +245,7 @@ async fn attempt(
         client,
         metadata: &metadata,
     };
+
     let response = match exchange.refresh(before.refresh.as_ref()?).await {
         Ok(response) => response,
         Err(TokenFailure::Refused(error))
@@ -244,6 +259,8 @@ async fn attempt(
             return None;
         }
     };
+
+    // Only a new ID token extends the lifetime of the session. UserInfo just updates its claims.
     let stated = match response.id_token {
         Some(_) => match exchange.claims(&response, None, &logins).await {
             Ok((claims, _)) => Some((claims, clock::seconds())),
@@ -251,26 +268,27 @@ async fn attempt(
             Err(_) => return Some(Renewal::Refused),
         },
         None => {
-            let is_complete =
-                |it: &Claims| before.needs_user_info || !user::lacks_required(it, client, &logins);
-            exchange
-                .user_info(&response, &old.user[0])
-                .await
+            let is_complete = |claims: &Claims| {
+                before.needs_user_info || !user::lacks_required(claims, client, &logins)
+            };
+            let claims = exchange.user_info(&response, old.subject()).await;
+            claims
                 .filter(is_complete)
-                .map(|it| (it, old.started))
+                .map(|claims| (claims, old.started))
         }
     };
-    let next = match stated.map(|(claims, time)| user::session(&claims, client, &logins, time)) {
-        Some(Some(next)) if next.user[0] == old.user[0] => next,
-        Some(_) => return Some(Renewal::Refused),
+
+    let next = match stated {
+        Some((claims, time)) => match user::session(&claims, client, &logins, time) {
+            Some(next) if next.subject() == old.subject() => next,
+            _ => return Some(Renewal::Refused),
+        },
         // Claims that are not stated again keep their age.
         None => old,
     };
-    let sealed = Session {
-        tokens: exchange.kept(&response, before),
-        ..next
-    }
-    .seal(client, &host);
+
+    let tokens = exchange.tokens_to_keep(&response, before);
+    let sealed = Session { tokens, ..next }.seal(client, &host);
     Some(sealed.map_or(Renewal::Refused, |sealed| Renewal::Granted(sealed.into())))
 }
 

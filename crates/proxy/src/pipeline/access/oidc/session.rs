@@ -21,15 +21,17 @@ pub const PART_SIZE: usize = 4000;
 const MAX_PARTS: usize = 3;
 /// Seconds after a login in which a denial is final.
 const DENIAL_LIFETIME: u64 = 60;
+/// Browsers keep at most this many cookies for a host.
+const MAX_COOKIES: usize = 180;
 
-/// Browsers keep this across upgrades, so the serialized names stay.
+/// The content of a session cookie. Browsers keep it across upgrades, so the serialized names stay.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Session {
     /// When the provider stated the claims, in seconds since the Unix epoch.
     #[serde(rename = "t")]
     pub started: u64,
-    /// The values for the first [`USER_FIELDS`]. Empty if unknown.
+    /// The values for [`USER_FIELDS`]: subject, e-mail address, name and groups. Empty if unknown.
     #[serde(rename = "u")]
     pub user: [String; 4],
     /// The claims that met a condition on the host, with the values that one names.
@@ -70,7 +72,7 @@ pub struct Tokens {
 impl Tokens {
     /// The seconds for which they admit requests.
     pub fn validity(&self, client: &OidcClient) -> u64 {
-        let interval = client.options.renewal.map(|it| it.as_secs());
+        let interval = client.options.renewal.map(|interval| interval.as_secs());
         interval
             .into_iter()
             .chain(self.access_lifetime)
@@ -79,6 +81,7 @@ impl Tokens {
     }
 }
 
+/// Whether a session gives access to a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Allowed,
@@ -89,37 +92,53 @@ pub enum Verdict {
 }
 
 impl Session {
+    /// The claim `sub`.
+    pub fn subject(&self) -> &str {
+        &self.user[0]
+    }
+
+    fn email(&self) -> &str {
+        &self.user[1]
+    }
+
     pub fn verdict(&self, login: &OidcLogin, now: u64) -> Verdict {
-        match now.saturating_sub(self.started) {
-            age if age >= login.lifetime.as_secs() => Verdict::Expired,
-            _ if self.tokens.as_ref().is_some_and(|it| {
-                it.refresh.is_none() && now.saturating_sub(it.issued) >= it.validity(&login.client)
-            }) =>
-            {
-                Verdict::Expired
-            }
-            _ if login
-                .conditions
-                .iter()
-                .all(|condition| self.meets(condition)) =>
-            {
-                Verdict::Allowed
-            }
-            ..DENIAL_LIFETIME => Verdict::Denied,
-            _ => Verdict::Outdated,
+        let age = now.saturating_sub(self.started);
+        if age >= login.lifetime.as_secs() {
+            return Verdict::Expired;
+        }
+
+        // Tokens that cannot be renewed end the session with them.
+        if let Some(tokens) = &self.tokens
+            && tokens.refresh.is_none()
+            && now.saturating_sub(tokens.issued) >= tokens.validity(&login.client)
+        {
+            return Verdict::Expired;
+        }
+
+        if login
+            .conditions
+            .iter()
+            .all(|condition| self.meets(condition))
+        {
+            Verdict::Allowed
+        } else if age < DENIAL_LIFETIME {
+            Verdict::Denied
+        } else {
+            Verdict::Outdated
         }
     }
 
     /// Names the first claim that does not meet its condition, but not the values that would.
     #[cold]
-    pub fn shortfall(&self, login: &OidcLogin) -> String {
+    pub fn explain_denial(&self, login: &OidcLogin) -> String {
         let name = login
             .conditions
             .iter()
-            .find(|it| !self.meets(it))
-            .map_or("", |it| &it.name);
+            .find(|condition| !self.meets(condition))
+            .map_or("", |condition| &condition.name);
+
         match (name, self.missing.get(name)) {
-            (EMAIL | EMAIL_DOMAIN, _) if self.user[1].is_empty() => {
+            (EMAIL | EMAIL_DOMAIN, _) if self.email().is_empty() => {
                 "the provider has not verified its e-mail address (claims email, and email_verified or xms_edov)".into()
             }
             (_, Some(true)) => format!("it has so many {name} that the provider left out this claim"),
@@ -130,17 +149,16 @@ impl Session {
     }
 
     fn meets(&self, condition: &Condition) -> bool {
-        let values = self.claims.get(&*condition.name);
-        values.is_some_and(|values| match condition.accepts_any() {
-            // The claim can be there because another rule names its value `false`.
-            true => {
-                values.is_empty()
-                    || values
-                        .iter()
-                        .any(|it| it != "0" && !it.eq_ignore_ascii_case("false"))
-            }
-            false => values.iter().any(|value| condition.names(value)),
-        })
+        let Some(values) = self.claims.get(&*condition.name) else {
+            return false;
+        };
+        if !condition.accepts_any() {
+            return values.iter().any(|value| condition.names(value));
+        }
+
+        // The claim can be there because another rule names its value `false`.
+        let is_affirmative = |value: &String| value != "0" && !value.eq_ignore_ascii_case("false");
+        values.is_empty() || values.iter().any(is_affirmative)
     }
 
     pub fn fields(&self) -> Vec<(HeaderName, HeaderValue)> {
@@ -163,7 +181,7 @@ impl Session {
         Some((name.clone(), value))
     }
 
-    /// `None` if it is too large.
+    /// Encrypts the session for `host`. Returns `None` if it is too large for its cookies.
     pub fn seal(&self, client: &OidcClient, host: &str) -> Option<String> {
         let sealed = client
             .sessions
@@ -176,16 +194,14 @@ impl Session {
     }
 }
 
-/// The first part starts with the number of parts, so that those of an earlier session are ignored.
+/// Splits a sealed session into cookies. The first starts with the number of parts, so that the
+/// further ones of an earlier session are ignored.
 pub fn cookies(sealed: &str, client: &OidcClient, seconds: u64) -> SetCookies {
     let mut cookies = SetCookies::default();
     let count = sealed.len().div_ceil(PART_SIZE);
-    for (part, number) in sealed
-        .as_bytes()
-        .chunks(PART_SIZE)
-        .map(String::from_utf8_lossy)
-        .zip(1..)
-    {
+    let parts = sealed.as_bytes().chunks(PART_SIZE);
+
+    for (number, part) in (1..).zip(parts.map(String::from_utf8_lossy)) {
         match number {
             1 => cookies.add(
                 &format!("{COOKIE}{}", client.id),
@@ -202,13 +218,12 @@ pub fn cookies(sealed: &str, client: &OidcClient, seconds: u64) -> SetCookies {
 pub fn sealed<'a>(cookies: &'a HeaderValue, client: &OidcClient) -> Option<Cow<'a, [u8]>> {
     let part = |suffix: &[u8]| {
         own_cookies::of(cookies.as_value()).find_map(|(name, value)| {
-            (name
-                .strip_prefix(COOKIE.as_bytes())?
-                .strip_prefix(client.id.as_bytes())?
-                == suffix)
-                .then_some(value)
+            let rest = name.strip_prefix(COOKIE.as_bytes())?;
+            let rest = rest.strip_prefix(client.id.as_bytes())?;
+            (rest == suffix).then_some(value)
         })
     };
+
     let (count, first) = part(b"")?.split_first()?;
     let mut sealed = Cow::Borrowed(first);
     for number in (b'2'..=*count).take(MAX_PARTS - 1) {
@@ -221,14 +236,16 @@ pub fn sealed<'a>(cookies: &'a HeaderValue, client: &OidcClient) -> Option<Cow<'
 pub fn deletion(cookies: Option<&HeaderValue>) -> SetCookies {
     let names = cookies
         .into_iter()
-        .flat_map(|it| own_cookies::of(it.as_value()))
+        .flat_map(|field| own_cookies::of(field.as_value()))
         .filter_map(|(name, _)| str::from_utf8(name).ok());
+
     let mut deletion = SetCookies::default();
-    // Browsers keep at most 180 cookies for a host.
-    names
+    for name in names
         .filter(|name| name.starts_with(COOKIE))
-        .take(180)
-        .for_each(|name| deletion.add(name, "", 0));
+        .take(MAX_COOKIES)
+    {
+        deletion.add(name, "", 0);
+    }
     deletion
 }
 

@@ -21,18 +21,20 @@ pub fn routes_with_login<'a>(
     let all = all
         .flat_map(Route::with_alternatives)
         .take_while(|_| work::spend(ROUTE_COST));
+
     let mut seen = HashSet::default();
     let mut is_new = |route: &&Arc<Route>| {
         route
             .policy
             .authentication
             .oidc()
-            .is_some_and(|it| seen.insert(Arc::as_ptr(it)))
+            .is_some_and(|login| seen.insert(Arc::as_ptr(login)))
     };
     let mut routes: Vec<_> = all.filter(&mut is_new).collect();
     routes.sort_by(|a, b| a.age_order().cmp(&b.age_order()));
+
     listeners
-        .filter_map(|it| it.guards.as_ref())
+        .filter_map(|listener| listener.guards.as_ref())
         .filter(is_new)
         .chain(routes)
         .cloned()
@@ -48,13 +50,9 @@ pub fn on_all_ports(snapshot: &Snapshot, name: Option<&str>) -> Vec<Arc<Route>> 
             .keys()
             .filter_map(|site| snapshot.listener(*site, name))
     };
-    let of_ingresses = name.and_then(|name| snapshot.hosts.find(name));
-    routes_with_login(
-        listeners(),
-        listeners()
-            .flat_map(|it| it.serving(name))
-            .chain(of_ingresses),
-    )
+    let ingress_host = name.and_then(|name| snapshot.hosts.find(name));
+    let hosts = listeners().flat_map(|listener| listener.serving(name));
+    routes_with_login(listeners(), hosts.chain(ingress_host))
 }
 
 pub fn logins_of(client: &OidcClient, routes: &[Arc<Route>]) -> Vec<Arc<OidcLogin>> {

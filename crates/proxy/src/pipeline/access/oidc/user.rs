@@ -39,8 +39,10 @@ pub fn completed(claims: &Claims, info: &Claims) -> Option<Claims> {
     if claims.text("sub")? != info.text("sub")? {
         return None;
     }
+
     let mut all = info.as_map().clone();
     all.extend(claims.as_map().clone());
+
     // An address and its verification come from the same source.
     let is_same = claims
         .text(EMAIL)
@@ -51,16 +53,14 @@ pub fn completed(claims: &Claims, info: &Claims) -> Option<Claims> {
         claims
     };
     all.remove(EMAIL_VERIFIED);
-    all.extend(
-        source
-            .as_map()
-            .get(EMAIL_VERIFIED)
-            .map(|it| (EMAIL_VERIFIED.to_owned(), it.clone())),
-    );
+    if let Some(verified) = source.as_map().get(EMAIL_VERIFIED) {
+        all.insert(EMAIL_VERIFIED.to_owned(), verified.clone());
+    }
     Some(all.into())
 }
 
-/// `None` without a `sub` that a header field can carry.
+/// Builds the session for `claims`. Returns `None` without a `sub` that a header field can carry,
+/// or if the work allowance is exhausted.
 pub fn session(
     claims: &Claims,
     client: &OidcClient,
@@ -72,44 +72,60 @@ pub fn session(
         started: now,
         ..Session::default()
     };
+
     for condition in conditions(logins) {
-        let of_address = |part: Option<&str>| {
-            part.map(|it| Cow::Owned(it.to_ascii_lowercase()))
-                .into_iter()
-                .collect()
-        };
-        let values: Vec<_> = match &*condition.name {
-            EMAIL => of_address(address.map(|(address, _)| address)),
-            EMAIL_DOMAIN => of_address(address.map(|(_, domain)| domain)),
-            _ => claims.values(condition.claim()),
-        };
+        let values = values_for(condition, claims, address);
         if !work::spend(VALUE_COST * values.len()) {
             return None;
         }
+
+        // A cookie is small, so it only gets the values that a condition names.
+        let name = &*condition.name;
         let named: Vec<_> = values
             .iter()
-            .filter(|it| condition.names(it))
-            .map(|it| it.to_string())
+            .filter(|value| condition.names(value))
+            .map(|value| value.to_string())
             .collect();
-        let is_affirmative = match &*condition.name {
-            EMAIL | EMAIL_DOMAIN => address.is_some(),
-            _ => claims.get(condition.claim()).is_some_and(is_affirmative),
+        let is_about_email = matches!(name, EMAIL | EMAIL_DOMAIN);
+        let is_affirmative = if is_about_email {
+            address.is_some()
+        } else {
+            claims.get(condition.claim()).is_some_and(is_affirmative)
         };
+
         if !named.is_empty() || (condition.accepts_any() && is_affirmative) {
+            session.claims.entry(name.into()).or_default().extend(named);
+        } else if claims.get(condition.claim()).is_none() && !is_about_email {
             session
-                .claims
-                .entry(condition.name.to_string())
-                .or_default()
-                .extend(named);
-        } else if claims.get(condition.claim()).is_none()
-            && ![EMAIL, EMAIL_DOMAIN].contains(&&*condition.name)
-        {
-            session.missing.insert(
-                condition.name.to_string(),
-                claims.is_left_out(&condition.name),
-            );
+                .missing
+                .insert(name.into(), claims.is_left_out(name));
         }
     }
+
+    let groups = groups_field(claims, client, &session);
+    let text = |name| claims.text(name).filter(|text| is_field_value(text));
+    let address = address.map_or("", |(address, _)| address);
+    let name = text("preferred_username").unwrap_or_default();
+    session.user = [text("sub")?.into(), address.into(), name.into(), groups];
+    Some(session)
+}
+
+/// The values that `condition` is compared with. `address` is the result of [`verified_address`].
+fn values_for<'a>(
+    condition: &Condition,
+    claims: &'a Claims,
+    address: Option<(&str, &str)>,
+) -> Vec<Cow<'a, str>> {
+    match (&*condition.name, address) {
+        (EMAIL, Some((address, _))) => vec![address.to_ascii_lowercase().into()],
+        (EMAIL_DOMAIN, Some((_, domain))) => vec![domain.to_ascii_lowercase().into()],
+        (EMAIL | EMAIL_DOMAIN, None) => Vec::new(),
+        _ => claims.values(condition.claim()),
+    }
+}
+
+/// The groups for the backend: all of the configured claim, or else those that conditions name.
+fn groups_field(claims: &Claims, client: &OidcClient, session: &Session) -> String {
     let mut groups: Vec<Cow<'_, str>> = match &client.options.passed_groups {
         Some(claim) => claims.values(claim),
         None => session
@@ -117,22 +133,14 @@ pub fn session(
             .get("groups")
             .into_iter()
             .flatten()
-            .map(|it| it.as_str().into())
+            .map(|group| group.as_str().into())
             .collect(),
     };
     groups.retain(|group| is_field_value(group));
+
     // A backend would read a name with a comma as two groups.
     let groups: Vec<_> = groups.iter().map(|group| list_item(group)).collect();
-    let text = |name| claims.text(name).filter(|it| is_field_value(it));
-    let address = address.map_or("", |(address, _)| address);
-    let name = text("preferred_username").unwrap_or_default();
-    session.user = [
-        text("sub")?.into(),
-        address.into(),
-        name.into(),
-        groups.join(","),
-    ];
-    Some(session)
+    groups.join(",")
 }
 
 fn conditions(logins: &[Arc<OidcLogin>]) -> impl Iterator<Item = &Condition> {
@@ -141,19 +149,23 @@ fn conditions(logins: &[Arc<OidcLogin>]) -> impl Iterator<Item = &Condition> {
 
 /// The e-mail address and its domain, if the provider has verified it and no parser could find another domain in it.
 fn verified_address(claims: &Claims) -> Option<(&str, &str)> {
-    // Some providers send the text.
+    // Some providers send the boolean as a string.
     let is_true = |value: &Value| *value == true || *value == "true";
     // In Entra ID, the owner of the domain vouches for the address.
     let verified = [EMAIL_VERIFIED, "xms_edov"]
         .iter()
         .find_map(|name| claims.as_map().get(*name));
-    let address = claims
-        .text(EMAIL)
-        .filter(|_| verified.is_some_and(is_true))?;
+    if !verified.is_some_and(is_true) {
+        return None;
+    }
+
+    let address = claims.text(EMAIL)?;
     let (local, domain) = address.split_once('@')?;
     let is_plain = |part: &str| {
         is_field_value(part)
-            && !part.contains(|it: char| it.is_whitespace() || "@\"(),:;<>[\\]".contains(it))
+            && !part.contains(|letter: char| {
+                letter.is_whitespace() || "@\"(),:;<>[\\]".contains(letter)
+            })
     };
     (is_plain(local) && is_plain(domain)).then_some((address, domain))
 }

@@ -9,6 +9,7 @@ use portcullis_snapshot::backends::clusters::{Cluster, ring};
 use super::MAX_DRAWS;
 use crate::pipeline::cookies;
 
+/// The affinity of one request, compatible with the cookies that ingress-nginx has issued.
 pub struct NginxSession {
     mode: AffinityMode,
     change_on_failure: bool,
@@ -39,11 +40,8 @@ fn parts<'a>(headers: &'a Fields, affinity: &'a Affinity) -> impl Iterator<Item 
 }
 
 fn digest(text: &[u8]) -> Option<u128> {
-    u128::from_str_radix(
-        str::from_utf8(text).ok().filter(|text| text.len() == 32)?,
-        16,
-    )
-    .ok()
+    let hex = str::from_utf8(text).ok().filter(|hex| hex.len() == 32)?;
+    u128::from_str_radix(hex, 16).ok()
 }
 
 fn text(key: u128) -> String {
@@ -79,9 +77,11 @@ impl NginxSession {
     /// Endpoints that were `tried` are used only if there are no others.
     pub fn choose(&self, cluster: &Cluster, tried: impl Fn(usize) -> bool) -> Option<usize> {
         self.new_key.set(None);
-        match self.home(cluster).zip(self.sent) {
-            Some((home, _)) if !tried(home) => Some(home),
-            Some((home, sent)) if !self.change_on_failure => cluster
+
+        match (self.home(cluster), self.sent) {
+            (Some(home), Some(_)) if !tried(home) => Some(home),
+            // This request goes elsewhere, but the session keeps its endpoint.
+            (Some(home), Some(sent)) if !self.change_on_failure => cluster
                 .next_on_ring(sent.point, |at| !tried(at))
                 .or(Some(home)),
             _ => {
@@ -100,9 +100,11 @@ impl NginxSession {
             .filter(|at| !tried(*at))
             .collect();
         let any = fastrand::choice(untried)?;
+
         match self.mode {
             AffinityMode::Persistent => Some((*cluster.session_keys().get(any)?, any)),
             AffinityMode::Balanced => {
+                // The hash of the key selects the endpoint, so keys are drawn until one fits.
                 let keys = std::iter::repeat_with(|| fastrand::u128(..)).take(MAX_DRAWS);
                 let home = |key| cluster.next_on_ring(ring::point(text(key).as_bytes()), |_| true);
                 let mut drawn = keys.filter_map(|key| Some((key, home(key)?)));
@@ -115,10 +117,7 @@ impl NginxSession {
 
     /// `None` if the cookie of the client stays.
     pub fn cookie_value(&self, cluster: &Cluster) -> Option<String> {
-        Some(format!(
-            "{}|{}",
-            text(self.new_key.get()?),
-            text(cluster.backend_key())
-        ))
+        let key = text(self.new_key.get()?);
+        Some(format!("{key}|{}", text(cluster.backend_key())))
     }
 }

@@ -24,69 +24,56 @@ impl Facts<ConnectionFact> for ClientRequest<'_> {
         let connection = self.visitor.connection;
         let settings = &visitor.settings.settings;
         let certificate = connection.client_certificate();
+
+        let tls = connection.tls.as_ref();
         let generated = || visitor.request_id.get_or_init(request_id::unpredictable);
         let mut field =
             |value: Option<&HeaderValue>| out.write_all(value.map_or(&[], HeaderValue::as_bytes));
         let of_client = |part: fn(&ClientCertificate) -> Option<&HeaderValue>| {
-            certificate.and_then(|it| part(it))
+            certificate.and_then(|certificate| part(certificate))
         };
+
+        // Writing to a vector cannot fail.
         _ = match fact {
             ConnectionFact::ForwardedId => match request_id::sent(self.headers()) {
                 Some(sent) => out.write_all(sent.as_bytes()),
                 None => field(settings.generate_request_id.then(generated)),
             },
             ConnectionFact::GeneratedId => field(Some(generated())),
+
             ConnectionFact::ClientSubject => field(of_client(ClientCertificate::subject)),
             ConnectionFact::ClientIssuer => field(of_client(ClientCertificate::issuer)),
             ConnectionFact::ClientCertificate => field(of_client(ClientCertificate::escaped)),
             ConnectionFact::ClientVerify => {
-                let without = if connection.tls.is_some() { "NONE" } else { "" };
-                write!(
-                    out,
-                    "{}",
-                    certificate.map_or(without, |certificate| certificate.verdict.get())
-                )
+                let without = if tls.is_some() { "NONE" } else { "" };
+                let verdict = certificate.map_or(without, |certificate| certificate.verdict.get());
+                write!(out, "{verdict}")
             }
+
             ConnectionFact::Protocol => {
                 write!(out, "{}", LoggedProtocol::Http(self.head.version()).name())
             }
             ConnectionFact::RequestLength => write!(out, "{}", self.length()),
+
             ConnectionFact::PeerAddress => write!(out, "{}", connection.peer.ip()),
             ConnectionFact::PeerPort => write!(out, "{}", connection.peer.port()),
             ConnectionFact::ProxyProtocolAddress if !settings.use_proxy_protocol => Ok(()),
             ConnectionFact::ProxyProtocolAddress => write!(out, "{}", connection.peer.ip()),
             ConnectionFact::ServerPort => {
-                write!(
-                    out,
-                    "{}",
-                    connection
-                        .info
-                        .port(visitor.is_https(), visitor.authority.and_then(port))
-                )
+                let requested = visitor.authority.and_then(port);
+                let port = connection.info.port(visitor.is_https(), requested);
+                write!(out, "{port}")
             }
-            ConnectionFact::TlsVersion => {
-                write!(
-                    out,
-                    "{}",
-                    connection.tls.as_ref().map_or("", |tls| tls.version)
-                )
-            }
-            ConnectionFact::TlsCipher => {
-                write!(
-                    out,
-                    "{}",
-                    connection.tls.as_ref().map_or("", |tls| tls.cipher)
-                )
-            }
+
+            ConnectionFact::TlsVersion => write!(out, "{}", tls.map_or("", |tls| tls.version)),
+            ConnectionFact::TlsCipher => write!(out, "{}", tls.map_or("", |tls| tls.cipher)),
             ConnectionFact::TlsServerName => {
                 write!(out, "{}", connection.sni().unwrap_or_default())
             }
+
             ConnectionFact::LocalTime | ConnectionFact::IsoTime => {
-                write!(
-                    out,
-                    "{}",
-                    time(SystemTime::UNIX_EPOCH + clock::since_epoch(), fact).unwrap_or_default()
-                )
+                let now = SystemTime::UNIX_EPOCH + clock::since_epoch();
+                write!(out, "{}", time(now, fact).unwrap_or_default())
             }
             ConnectionFact::UnixTime => write!(out, "{:.3}", clock::since_epoch().as_secs_f64()),
         };
@@ -94,7 +81,7 @@ impl Facts<ConnectionFact> for ClientRequest<'_> {
 }
 
 impl ClientRequest<'_> {
-    /// In bytes, as HTTP/1.1 would send it.
+    /// The size of the request in bytes, as HTTP/1.1 would send it.
     fn length(&self) -> u64 {
         let line =
             self.method().as_str().len() + self.values().target.len() + "  HTTP/1.1\r\n\r\n".len();
@@ -110,7 +97,7 @@ impl ClientRequest<'_> {
     }
 }
 
-/// In UTC.
+/// Formats `$time_iso8601` or `$time_local`, both in UTC.
 fn time(now: SystemTime, form: ConnectionFact) -> Option<String> {
     let date = httpdate::fmt_http_date(now);
     let [_, day, month, year, time, _] = date.split(' ').collect::<Vec<_>>()[..] else {

@@ -22,7 +22,8 @@ pub fn weight(headers: &Fields, coding: Coding) -> u32 {
     let values = headers
         .get_all(ACCEPT_ENCODING)
         .filter_map(|value| value.to_str().ok());
-    let mut any = 0;
+
+    let mut wildcard = 0;
     for element in values.flat_map(|value| value.split(',')) {
         let mut parts = element.split(';');
         let name = parts.next().unwrap_or_default().trim();
@@ -31,10 +32,10 @@ pub fn weight(headers: &Fields, coding: Coding) -> u32 {
             return weight();
         }
         if name == "*" {
-            any = weight();
+            wildcard = weight();
         }
     }
-    any
+    wildcard
 }
 
 /// Parses a parameter such as `q=0.5`, in thousandths. An invalid value counts as 0.
@@ -43,6 +44,7 @@ fn quality(parameter: &str) -> Option<u32> {
     if !name.trim().eq_ignore_ascii_case("q") {
         return None;
     }
+
     let quality = value
         .trim()
         .parse::<f32>()

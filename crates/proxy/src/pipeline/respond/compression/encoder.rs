@@ -19,9 +19,12 @@ const PIECE: usize = 16 * 1024;
 /// Base-2 logarithm of the window size of brotli and zstd: 512 KiB, like in nginx. An encoder needs a few times as
 /// much memory.
 const WINDOW: u32 = 19;
+/// Bytes of the buffer between the brotli encoder and its output.
+const BROTLI_BUFFER: usize = 4096;
 /// After this much work, the worker serves its other connections.
 const TURN: Duration = Duration::from_millis(2);
 
+/// A streaming compressor for one response body.
 pub struct BodyEncoder {
     /// `None` after the end of the body.
     codec: Option<Codec>,
@@ -67,16 +70,15 @@ impl BodyEncoder {
                 encoder.window_log(WINDOW).ok()?;
                 Codec::Zstd(encoder)
             }
-            Coding::Brotli => Codec::Brotli(Box::new(CompressorWriter::new(
-                Vec::new(),
-                4096,
-                level,
-                WINDOW,
-            ))),
+            Coding::Brotli => {
+                let encoder = CompressorWriter::new(Vec::new(), BROTLI_BUFFER, level, WINDOW);
+                Codec::Brotli(Box::new(encoder))
+            }
             Coding::Gzip => {
                 Codec::Gzip(GzEncoder::new(Vec::new(), flate2::Compression::new(level)))
             }
         };
+
         Some(Self {
             codec: Some(codec),
             share: Some(share),
@@ -112,12 +114,14 @@ impl BodyEncoder {
             // Unlike a plain wake, this lets the runtime read its sockets first.
             ready!(pin!(tokio::task::yield_now()).poll(cx));
         }
+
         let started = Instant::now();
         let frame = self.poll_frame(cx, body);
         self.busy += started.elapsed();
         frame
     }
 
+    /// Feeds `body` to the codec until a frame's worth of output is there, or the input pauses.
     fn poll_frame<B: Body<Data = Bytes> + Unpin>(
         &mut self,
         cx: &mut Context<'_>,
@@ -125,39 +129,41 @@ impl BodyEncoder {
     ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         loop {
             let Some(codec) = &mut self.codec else {
-                return Poll::Ready(
-                    self.trailers
-                        .take()
-                        .map(|trailers| Ok(Frame::trailers(trailers))),
-                );
+                let trailers = self.trailers.take();
+                return Poll::Ready(trailers.map(|trailers| Ok(Frame::trailers(trailers))));
             };
-            // Writing to a `Vec` cannot fail.
-            match Pin::new(&mut *body).poll_frame(cx) {
-                Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
-                    Ok(data) => {
-                        let _ = codec.writer().write_all(&data);
-                        self.consumed += data.len() as u64;
-                        self.is_unflushed = true;
-                        if codec.output().len() >= PIECE {
-                            return Poll::Ready(Some(Ok(Frame::data(codec.take_output()))));
-                        }
-                    }
-                    Err(frame) => {
-                        self.trailers = frame.into_trailers().ok();
-                        return Poll::Ready(self.finish().map(Ok));
-                    }
-                },
+
+            let frame = match Pin::new(&mut *body).poll_frame(cx) {
+                Poll::Ready(Some(Ok(frame))) => frame,
                 Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
                 Poll::Ready(None) => return Poll::Ready(self.finish().map(Ok)),
-                // Flush, so that the client gets all data that the backend has sent: it may be a server-sent event.
-                Poll::Pending if !std::mem::take(&mut self.is_unflushed) => return Poll::Pending,
+                Poll::Pending if !self.is_unflushed => return Poll::Pending,
+                // The client gets all data that the backend has sent: it may be a server-sent event.
                 Poll::Pending => {
+                    self.is_unflushed = false;
                     let _ = codec.writer().flush();
                     return match codec.take_output() {
                         output if output.is_empty() => Poll::Pending,
                         output => Poll::Ready(Some(Ok(Frame::data(output)))),
                     };
                 }
+            };
+
+            let data = match frame.into_data() {
+                Ok(data) => data,
+                // The trailers wait until the end of the compressed stream is sent.
+                Err(frame) => {
+                    self.trailers = frame.into_trailers().ok();
+                    return Poll::Ready(self.finish().map(Ok));
+                }
+            };
+
+            // Writing to a `Vec` cannot fail.
+            let _ = codec.writer().write_all(&data);
+            self.consumed += data.len() as u64;
+            self.is_unflushed = true;
+            if codec.output().len() >= PIECE {
+                return Poll::Ready(Some(Ok(Frame::data(codec.take_output()))));
             }
         }
     }

@@ -2,7 +2,9 @@
 
 use http::StatusCode;
 use portcullis_snapshot::routing::hosts::Route;
+use portcullis_snippets::Snippet;
 use portcullis_snippets::error_rules::{ErrorRule, Page, PageStatus};
+use portcullis_snippets::variables::OwnerVariables;
 
 use super::statements;
 use crate::pipeline::receive::request::ClientRequest;
@@ -19,57 +21,85 @@ pub struct ErrorReply {
     pub rules: Option<Option<Box<ResponseRules>>>,
 }
 
-/// Those of the route, or else those of the host. Each sees the variables of its own namespace.
+/// Renders the error pages of the route's snippet, or else those of the host's. Each sees the
+/// variables of its own namespace.
 pub fn prepare(
     request: &ClientRequest<'_>,
     route: Option<&Route>,
     scripted: &Scripted,
 ) -> Vec<ErrorReply> {
-    let route = route.filter(|_| !scripted.is_barred && !scripted.is_answered_by_host);
-    let of_route = route
-        .and_then(|it| it.policy.snippet.clone())
-        .filter(|it| !it.error_rules.is_empty());
-    let Some(snippet) = of_route.clone().or_else(|| scripted.host.clone()) else {
-        return Vec::new();
+    let is_refused_by_host = scripted.is_denied_by_host || scripted.is_answered_by_host;
+    let route = if is_refused_by_host { None } else { route };
+    let route_snippet = route
+        .and_then(|route| route.policy.snippet.as_ref())
+        .filter(|snippet| !snippet.error_rules.is_empty());
+
+    let (snippet, owner_variables) = match (route_snippet, &scripted.host) {
+        (Some(snippet), _) => (snippet, None),
+        (None, Some(snippet)) => (snippet, scripted.of_owner.as_ref().map(|(owner, _)| owner)),
+        (None, None) => return Vec::new(),
     };
-    let reply = |rule: &ErrorRule| {
-        let page = match &rule.page {
-            Page::Redirect(page) => page,
-            Page::Named(name) => snippet
-                .page(name)
-                .or_else(|| scripted.host.as_ref()?.page(name))?,
-        };
-        let of_owner = scripted.of_owner.as_ref().filter(|_| of_route.is_none());
-        let assigned = of_owner
-            .map_or(&scripted.assigned, |(owner, _)| &owner.assigned)
-            .clone();
-        let mut own = Scripted {
-            assigned,
-            host: scripted.host.clone(),
-            ..Scripted::default()
-        };
-        let page = page.clone();
-        let is_for_owner = of_owner.is_some();
-        let reply = statements::run(request, route, &page, page.script(false), &mut own).err();
-        let reply = reply.unwrap_or_else(Refusal::no_route);
-        let rules = matches!(rule.page, Page::Named(_)).then(|| {
-            // The request has left its route for that location.
-            (own.locations, own.of_owner) = (
-                vec![page],
-                scripted.of_owner.clone().filter(|_| !is_for_owner),
-            );
-            let worker = &request.visitor().connection.pipeline.worker;
-            let of_settings = worker.with_snapshot(|it| it.hosts.default_headers.clone());
-            ResponseRules::new(of_settings.as_deref(), Some(&own), request, route)
-        });
-        Some(ErrorReply {
-            rule: rule.clone(),
-            reply,
-            has_text: own.has_own_body,
-            rules,
-        })
+
+    snippet
+        .error_rules
+        .iter()
+        .filter_map(|rule| render(request, route, scripted, snippet, rule, owner_variables))
+        .collect()
+}
+
+/// Runs the page of `rule`. `owner_variables` is set if `snippet` is the host's and the route is a
+/// guest. Returns `None` if the rule names a location that does not exist.
+#[inline]
+fn render(
+    request: &ClientRequest<'_>,
+    route: Option<&Route>,
+    scripted: &Scripted,
+    snippet: &Snippet,
+    rule: &ErrorRule,
+    owner_variables: Option<&OwnerVariables>,
+) -> Option<ErrorReply> {
+    let page = match &rule.page {
+        Page::Redirect(page) => page,
+        Page::Named(name) => snippet
+            .page(name)
+            .or_else(|| scripted.host.as_ref()?.page(name))?,
     };
-    snippet.error_rules.iter().filter_map(reply).collect()
+
+    // The page runs on a copy, because the error may never occur.
+    let assigned = owner_variables.map_or(&scripted.assigned, |owner| &owner.assigned);
+    let mut in_page = Scripted {
+        assigned: assigned.clone(),
+        host: scripted.host.clone(),
+        ..Scripted::default()
+    };
+    let reply = match statements::run(request, route, page, page.script(false), &mut in_page) {
+        Err(response) => response,
+        Ok(_) => Refusal::no_route(),
+    };
+
+    let mut rules = None;
+    if let Page::Named(_) = rule.page {
+        // The request has left its route for that location.
+        in_page.locations = vec![page.clone()];
+        if owner_variables.is_none() {
+            in_page.of_owner.clone_from(&scripted.of_owner);
+        }
+        let worker = &request.visitor().connection.pipeline.worker;
+        let global_rules = worker.with_snapshot(|snapshot| snapshot.hosts.default_headers.clone());
+        rules = Some(ResponseRules::new(
+            global_rules.as_deref(),
+            Some(&in_page),
+            request,
+            route,
+        ));
+    }
+
+    Some(ErrorReply {
+        rule: rule.clone(),
+        reply,
+        has_text: in_page.has_own_body,
+        rules,
+    })
 }
 
 /// The response in place of one with the status `error`, and its status if that differs from the one of `return`.
@@ -79,12 +109,15 @@ pub fn take(
 ) -> Option<(ErrorReply, Option<StatusCode>)> {
     let reply = replies
         .into_iter()
-        .find(|it| it.rule.statuses.contains(&error))?;
+        .find(|reply| reply.rule.statuses.contains(&error))?;
+    if !reply.has_text && !reply.reply.status().is_success() {
+        return Some((reply, None));
+    }
+
     let status = match reply.rule.status {
         PageStatus::OfError => Some(error),
         PageStatus::OfPage => None,
         PageStatus::Fixed(status) => Some(status),
     };
-    let status = status.filter(|_| reply.has_text || reply.reply.status().is_success());
     Some((reply, status))
 }

@@ -9,7 +9,7 @@ use http::Uri;
 use http::header::HOST;
 use portcullis_base::names::object::ServicePortRef;
 use portcullis_snapshot::backends::clusters::ClusterKey;
-use portcullis_snapshot::routing::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
+use portcullis_snapshot::routing::hosts::{BackendProtocol, Host, Route, RouteAction, RoutePolicy};
 use portcullis_snapshot::routing::paths::respelled::respelled_path;
 use portcullis_snippets::facts::RouteFact;
 use portcullis_snippets::header_rules::HeaderRules;
@@ -23,28 +23,31 @@ use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::scripted::{self, Scripted};
 
-/// `is_of_host` if `base` is the route for the locations of the host's snippet.
+/// Derives the route for this request from `base`, the route in the snapshot.
 pub fn route_for(
     request: &ClientRequest<'_>,
+    host: &Host,
     base: &Arc<Route>,
-    is_of_host: bool,
     scripted: &mut Scripted,
 ) -> Result<Arc<Route>, Box<Refusal>> {
     let pass = scripted.pass().cloned();
     let is_in_location = !scripted.locations.is_empty();
-    if !is_in_location && pass.is_none() && scripted.course.backend.is_none() {
+    if !is_in_location && pass.is_none() && scripted.effects.backend.is_none() {
         return Ok(base.clone());
     }
+
     let mut route = Route {
         canary: None,
         ..Route::clone(base)
     };
     let mut policy = RoutePolicy::clone(&base.policy);
+
     let server = pass.as_ref().and_then(|pass| pass.server.as_ref());
     let backend = server
         .map(|(service, _)| service)
-        .or(scripted.course.backend.as_ref());
+        .or(scripted.effects.backend.as_ref());
     match (&base.action, backend) {
+        // No snippet opens a route that is closed.
         (RouteAction::Refuse(_) | RouteAction::Fail, _) => {}
         (RouteAction::Redirect(_) | RouteAction::Respond(_), _) if !is_in_location => {}
         // nginx would look for a file.
@@ -55,13 +58,20 @@ pub fn route_for(
                 port: ServicePortRef::Number(*port),
                 by_service: false,
             };
-            (route.action, route.fallback) = (RouteAction::Forward(key.into()), None);
+            route.action = RouteAction::Forward(key.into());
+            route.fallback = None;
         }
         (_, None) => {}
     }
+
     if is_in_location {
-        enter_locations(request, &mut route, &mut policy, is_of_host, scripted)?;
+        let parent = match &host.location_route {
+            Some(location_route) if Arc::ptr_eq(location_route, base) => Parent::Host,
+            _ => Parent::Route,
+        };
+        enter_locations(request, &mut route, &mut policy, parent, scripted)?;
     }
+
     if let Some(pass) = &pass {
         // As for a subrequest, another server does not get the gateway's identity in the mesh.
         if server.is_some() || !policy.backend_mtls {
@@ -79,6 +89,7 @@ pub fn route_for(
         }
         scripted.passed_target = target(request, base, pass, scripted)?;
     }
+
     scripted.base = Some(base.clone());
     Ok(Arc::new(Route {
         policy: policy.into(),
@@ -86,86 +97,136 @@ pub fn route_for(
     }))
 }
 
+/// The snippet that contains the locations of a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Parent {
+    Host,
+    Route,
+}
+
 /// Applies the directives that override those of the route.
 fn enter_locations(
     request: &ClientRequest<'_>,
     route: &mut Route,
     policy: &mut RoutePolicy,
-    is_of_host: bool,
+    parent: Parent,
     scripted: &mut Scripted,
 ) -> Result<(), Box<Refusal>> {
-    let settings = &request.visitor().settings.settings;
-    let outer = match scripted.host.as_ref().filter(|_| is_of_host) {
-        Some(host) => host.proxy,
-        None => ProxyOptions {
-            sets_host: Some(true),
-            ..ProxyOptions::default()
-        },
-    };
-    let options = scripted
-        .locations
-        .iter()
-        .fold(outer, |outer, block| block.proxy.within(outer));
-    policy.max_body = options
-        .max_body
-        .map_or(policy.max_body, |size| (size > 0).then_some(size));
-    policy.connect_timeout = options.connect_timeout.unwrap_or(policy.connect_timeout);
-    policy.read_timeout = options.read_timeout.unwrap_or(policy.read_timeout);
-    policy.send_timeout = options.send_timeout.unwrap_or(policy.send_timeout);
-    policy.satisfy = options.satisfy.unwrap_or(policy.satisfy);
+    let options = proxy_options(scripted, parent);
+    override_policy(policy, &options);
 
-    // A client must not send the fields of an identity where none is checked.
-    let vouched = fields::vouched(policy, iter::empty(), settings).into_iter();
-    let mut implied: Vec<_> = vouched
-        .map(|name| (name, RequestText::literal("")))
-        .collect();
+    // This reads the rules that the location may switch off next.
+    scripted.implied = Some(implied_rules(request, policy, &options, scripted));
     if options.skips_password {
         policy.authentication.remove_password();
     }
     if options.skips_login {
         policy.authentication.remove_service();
     }
-    let authority = scripted
-        .pass()
-        .and_then(|pass| pass.server.as_ref())
-        .map(|(_, authority)| authority);
-    let host = authority.filter(|_| options.sets_host != Some(true));
-    implied.extend(host.map(|authority| (HOST, RequestText::literal(authority))));
-    scripted.implied = Some(HeaderRules {
-        request: implied,
-        ..HeaderRules::default()
-    });
 
     if let Some(rules) = scripted.innermost_rules() {
         policy.snippet = Some(rules.clone());
-        policy.sources.take_if(|_| !is_of_host);
-    }
-    // No location of a tenant lifts the rules of the operator.
-    if let Some(of_operator) = settings.location_snippet.snippet() {
-        locations::check_method(request, &of_operator)?;
-        let is_replaced = scripted.innermost_rules().is_some();
-        if is_replaced
-            && !request
-                .visitor()
-                .address
-                .all(|address| of_operator.access.admit(address))
-        {
-            return Err(Refusal::address_denied());
+        if parent == Parent::Route {
+            policy.sources = None;
         }
     }
+    check_operator_rules(request, scripted)?;
+
+    // The rewrite of the route does not apply in a location.
     if let Some(rewrite) = &mut route.rewrite {
-        (rewrite.target, rewrite.redirect, rewrite.path) = (None, None, None);
-        rewrite.host.take_if(|_| {
-            scripted
-                .locations
-                .iter()
-                .any(|block| block.proxy.sets_host.is_some())
-        });
+        rewrite.target = None;
+        rewrite.redirect = None;
+        rewrite.path = None;
+        if scripted
+            .locations
+            .iter()
+            .any(|block| block.proxy.sets_host.is_some())
+        {
+            rewrite.host = None;
+        }
     }
     Ok(())
 }
 
-/// Also without the parts from the request. `None` if the backend gets the current target.
+/// The options in the innermost location, which inherits those of the blocks around it.
+#[inline]
+fn proxy_options(scripted: &Scripted, parent: Parent) -> ProxyOptions {
+    let outermost = match (&scripted.host, parent) {
+        (Some(host), Parent::Host) => host.proxy,
+        _ => ProxyOptions {
+            sets_host: Some(true),
+            ..ProxyOptions::default()
+        },
+    };
+    scripted
+        .locations
+        .iter()
+        .fold(outermost, |outer, block| block.proxy.within(outer))
+}
+
+#[inline]
+fn override_policy(policy: &mut RoutePolicy, options: &ProxyOptions) {
+    if let Some(size) = options.max_body {
+        // As in nginx, 0 means no limit.
+        policy.max_body = (size > 0).then_some(size);
+    }
+    policy.connect_timeout = options.connect_timeout.unwrap_or(policy.connect_timeout);
+    policy.read_timeout = options.read_timeout.unwrap_or(policy.read_timeout);
+    policy.send_timeout = options.send_timeout.unwrap_or(policy.send_timeout);
+    policy.satisfy = options.satisfy.unwrap_or(policy.satisfy);
+}
+
+/// The header rules that apply in a location without being written in it.
+#[inline]
+fn implied_rules(
+    request: &ClientRequest<'_>,
+    policy: &RoutePolicy,
+    options: &ProxyOptions,
+    scripted: &Scripted,
+) -> HeaderRules {
+    let settings = &request.visitor().settings.settings;
+
+    // A client must not send the fields of an identity where none is checked.
+    let vouched = fields::vouched(policy, iter::empty(), settings).into_iter();
+    let mut implied: Vec<_> = vouched
+        .map(|name| (name, RequestText::literal("")))
+        .collect();
+
+    // By default, nginx sends the server of `proxy_pass` as `Host`.
+    if options.sets_host != Some(true)
+        && let Some(pass) = scripted.pass()
+        && let Some((_, authority)) = &pass.server
+    {
+        implied.push((HOST, RequestText::literal(authority)));
+    }
+    HeaderRules {
+        request: implied,
+        ..HeaderRules::default()
+    }
+}
+
+/// Enforces the operator's `location-snippet`, whose rules no location of a tenant lifts.
+#[inline]
+fn check_operator_rules(
+    request: &ClientRequest<'_>,
+    scripted: &Scripted,
+) -> Result<(), Box<Refusal>> {
+    let visitor = request.visitor();
+    let Some(snippet) = visitor.settings.settings.location_snippet.snippet() else {
+        return Ok(());
+    };
+    locations::check_method(request, &snippet)?;
+
+    // Otherwise the stage `access` checks the address.
+    let is_replaced = scripted.innermost_rules().is_some();
+    if is_replaced && !visitor.address.all(|address| snippet.access.admit(address)) {
+        return Err(Refusal::address_denied());
+    }
+    Ok(())
+}
+
+/// The target that `proxy_pass` writes, and its text without the parts from the request. Returns
+/// `None` if the backend gets the current target.
 fn target(
     request: &ClientRequest<'_>,
     route: &Route,
@@ -174,7 +235,7 @@ fn target(
 ) -> Result<Option<(Uri, String)>, Box<Refusal>> {
     let (target, written) = match &pass.target {
         PassedTarget::Unchanged => return Ok(None),
-        // After `rewrite … break`.
+        // nginx does not replace the prefix after `rewrite … break`.
         PassedTarget::Prefix { .. } if scripted.is_final => return Ok(None),
         PassedTarget::Prefix { from, to } => {
             let path = scripted.path(request);
@@ -187,9 +248,9 @@ fn target(
                 to.to_string(),
             )
         }
-        PassedTarget::Whole(text) if text.is_path() && scripted.course.is_undecoded => (
+        PassedTarget::Whole(text) if text.is_path() && scripted.effects.is_undecoded => (
             scripted.assigned.target.clone().unwrap_or_default(),
-            scripted.course.written.clone().unwrap_or_default(),
+            scripted.effects.written.clone().unwrap_or_default(),
         ),
         PassedTarget::Whole(text) => (
             text.fill_for_url(
@@ -199,9 +260,16 @@ fn target(
             text.without_variables(),
         ),
     };
+
     if target.is_empty() {
         return Ok(None);
     }
+    Ok(Some((parse_target(target, route, pass)?, written)))
+}
+
+/// Validates the target of `pass`, and spells its path as the backend of `route` expects it.
+#[inline]
+fn parse_target(target: String, route: &Route, pass: &ProxyPass) -> Result<Uri, Box<Refusal>> {
     let target = if target.starts_with('?') {
         format!("/{target}")
     } else {
@@ -211,6 +279,8 @@ fn target(
         .find('?')
         .and_then(|at| target.get(at..))
         .unwrap_or_default();
+
+    // The path must have a canonical form, even if it is then sent as nginx would spell it.
     let mut path = statements::canonical(&target)?;
     if route.policy.is_nginx {
         path = target.split('?').next().unwrap_or_default().into();
@@ -219,8 +289,6 @@ fn target(
                 .map_err(|_| Refusal::bad_request("the rewritten path is malformed"))?;
         }
     }
-    let target = Uri::try_from(path + query);
-    target
-        .map(|target| Some((target, written)))
-        .map_err(|_| Refusal::bad_request("the rewritten path is malformed"))
+
+    Uri::try_from(path + query).map_err(|_| Refusal::bad_request("the rewritten path is malformed"))
 }

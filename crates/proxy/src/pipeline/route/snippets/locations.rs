@@ -23,9 +23,12 @@ pub fn run_route(
         .rewrite
         .as_ref()
         .and_then(|rewrite| rewrite.pattern.as_ref()?.regex());
-    if let Some(pattern) = pattern.filter(|_| snippet.reads_groups) {
+    if snippet.reads_groups
+        && let Some(pattern) = pattern
+    {
         scripted.assigned.groups = pattern.groups(scripted.path(request)).unwrap_or_default();
     }
+
     let Some(location) = nested(request, snippet, scripted)? else {
         check_method(request, snippet)?;
         return statements::run(
@@ -36,18 +39,15 @@ pub fn run_route(
             scripted,
         );
     };
-    match statements::run(
-        request,
-        Some(route),
-        snippet,
-        snippet.script(true),
-        scripted,
-    )? {
+
+    let before_location = snippet.script(true);
+    match statements::run(request, Some(route), snippet, before_location, scripted)? {
         Step::Moves => Ok(Step::Moves),
         Step::Stays => enter(request, Some(route), location, scripted),
     }
 }
 
+/// Enters `location` and the matching ones within it, and runs the statements of the innermost.
 pub fn enter(
     request: &ClientRequest<'_>,
     route: Option<&Route>,
@@ -58,12 +58,14 @@ pub fn enter(
     if block.is_internal && !is_internal_request(request, route, scripted) {
         return Err(Refusal::no_route());
     }
+
     scripted.locations.push(block.clone());
     if let LocationPath::Pattern(pattern) = &location.path {
         scripted.assigned.groups = pattern
             .groups(&decoded_path(scripted.path(request)))
             .unwrap_or_default();
     }
+
     if let Some(inner) = nested(request, block, scripted)? {
         return enter(request, route, inner, scripted);
     }
@@ -81,10 +83,12 @@ fn is_internal_request(
     if scripted.path(request) != request.path() {
         return scripted.rewritten_by.as_ref() == author;
     }
+
     let redirected = request.head().extensions().get::<Redirected>();
-    redirected.is_some_and(|it| author.is_none_or(|author| *author == it.namespace))
+    redirected.is_some_and(|redirected| author.is_none_or(|author| *author == redirected.namespace))
 }
 
+/// The location directly in `block` that matches the current path.
 fn nested<'a>(
     request: &ClientRequest<'_>,
     block: &'a Snippet,
@@ -111,14 +115,16 @@ pub fn add_slash(
     if !locations::lacks_slash(&block.locations, path) {
         return Ok(());
     }
+    let location = scripted.with_query(request, &format!("{path}/"));
     Err(statements::redirect(
         request,
         StatusCode::MOVED_PERMANENTLY,
-        scripted.with_query(request, &format!("{path}/")),
+        location,
     ))
 }
 
-/// `limit_except`. It precedes the statements, because nginx does not run them for the methods that it limits.
+/// Enforces `limit_except`. This precedes the statements, because nginx does not run them for the
+/// methods that it limits.
 pub fn check_method(request: &ClientRequest<'_>, block: &Snippet) -> Result<(), Box<Refusal>> {
     let is_allowed = request
         .visitor()

@@ -9,6 +9,7 @@ use portcullis_snapshot::routing::paths::assembled_path;
 use portcullis_snippets::Snippet;
 use portcullis_snippets::request_text::RequestValues;
 use portcullis_snippets::script::{Run, ScriptOutcome, Statement};
+use portcullis_snippets::variables::Inherited;
 use portcullis_telemetry::reasons::Reason;
 
 use crate::pipeline::receive::request::ClientRequest;
@@ -16,6 +17,10 @@ use crate::pipeline::refusal::Refusal;
 use crate::pipeline::responses;
 use crate::pipeline::scripted::{self, Scripted};
 
+/// Work units for each byte of a path that is made canonical.
+const CANONICAL_COST: usize = 10;
+
+/// Where a request goes after the statements of a block.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// The request stays in its block, even if its path has changed.
@@ -24,7 +29,7 @@ pub enum Step {
     Moves,
 }
 
-/// Runs a [`Snippet::script`] of `block`.
+/// Runs a [`Snippet::script`] of `block`. The response of a `return` is the error.
 pub fn run(
     request: &ClientRequest<'_>,
     route: Option<&Route>,
@@ -33,7 +38,8 @@ pub fn run(
     scripted: &mut Scripted,
 ) -> Result<Step, Box<Refusal>> {
     let before = scripted.assigned.target.clone();
-    scripted.course.is_rewritten = false;
+    scripted.effects.is_rewritten = false;
+
     let inherited = scripted::inherited(Some(scripted), request, route);
     let values = scripted::values(None, request, route);
     let target = scripted.handed_over.as_deref().unwrap_or(values.target);
@@ -47,8 +53,10 @@ pub fn run(
         path: scripted.path.as_deref().unwrap_or(request.path()),
         assigned: &mut scripted.assigned,
         fields: &mut scripted.fields,
-        course: &mut scripted.course,
+        course: &mut scripted.effects,
     };
+
+    // The deferred statements run even after a `break`, but not after a `return`.
     let outcome = match run.run(statements) {
         ScriptOutcome::Continue { stays } => match run.run(deferred) {
             ScriptOutcome::Continue { stays: false } => ScriptOutcome::Continue { stays },
@@ -56,26 +64,17 @@ pub fn run(
         },
         reply @ ScriptOutcome::Reply { .. } => reply,
     };
+
     let stays = match outcome {
         ScriptOutcome::Continue { stays } => stays,
         ScriptOutcome::Reply { status, text } => {
             scripted.has_own_body = text.is_some();
-            // As in nginx, the type of a response with `X-Accel-Redirect` precedes `default_type`.
-            let of_backend = inherited.and_then(|it| it.sent.get(CONTENT_TYPE)?.to_str().ok());
-            let of_host = || scripted.host.as_ref()?.media_type.as_deref();
-            let of_settings = request.visitor().settings.settings.default_type.as_deref();
-            return Err(reply(
-                request,
-                status,
-                text,
-                of_backend
-                    .or(block.media_type.as_deref())
-                    .or_else(of_host)
-                    .or(of_settings),
-            ));
+            let media_type = media_type(request, block, scripted, inherited);
+            return Err(reply(request, status, text, media_type));
         }
     };
     Refusal::check_work()?;
+
     if let Some(target) = &scripted.assigned.target {
         let path = canonical(target)?;
         if path != scripted.path(request) {
@@ -83,31 +82,49 @@ pub fn run(
         }
         scripted.path = Some(path);
     }
+
     let is_changed = scripted.assigned.target != before;
     scripted.is_final |= is_changed && stays;
-    Ok(if is_changed && scripted.course.is_rewritten && !stays {
-        Step::Moves
-    } else {
-        Step::Stays
-    })
+    let moves = is_changed && scripted.effects.is_rewritten && !stays;
+    Ok(if moves { Step::Moves } else { Step::Stays })
+}
+
+/// The configured type for the text of a `return`. As in nginx, the type of a response with
+/// `X-Accel-Redirect` precedes `default_type`.
+#[inline]
+fn media_type<'a>(
+    request: &'a ClientRequest<'_>,
+    block: &'a Snippet,
+    scripted: &'a Scripted,
+    inherited: Option<&'a Inherited>,
+) -> Option<&'a str> {
+    inherited
+        .and_then(|inherited| inherited.sent.get(CONTENT_TYPE)?.to_str().ok())
+        .or(block.media_type.as_deref())
+        .or_else(|| scripted.host.as_ref()?.media_type.as_deref())
+        .or(request.visitor().settings.settings.default_type.as_deref())
 }
 
 /// The path of a target that a snippet wrote.
 pub fn canonical(target: &str) -> Result<String, Box<Refusal>> {
-    work::spend(10 * target.len());
+    work::spend(CANONICAL_COST * target.len());
     let path = assembled_path(target.split('?').next().unwrap_or_default());
     let path =
         path.map_err(|error| format!("the path of the request cannot be rewritten: {error}"));
     Ok(path.map_err(Refusal::bad_request)?.into_owned())
 }
 
+/// The response of a `return`. `text` is the location of a redirect, or else the body.
 fn reply(
     request: &ClientRequest<'_>,
     status: StatusCode,
     text: Option<String>,
     media_type: Option<&str>,
 ) -> Box<Refusal> {
-    let mut response = match text.filter(|_| !matches!(status.as_u16(), 204 | 304)) {
+    let allows_body = !matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
+    let text = if allows_body { text } else { None };
+
+    let mut response = match text {
         None if status.is_client_error() || status.is_server_error() => {
             return Refusal::with_status(
                 status,
@@ -129,16 +146,15 @@ fn reply(
             let media_type = HeaderValue::from_str(media_type.unwrap_or(usual));
             let length = text.len();
             let mut response = Response::new(text.into());
-            // For `$sent_http_content_length`.
-            response
-                .headers_mut()
-                .insert(CONTENT_LENGTH, HeaderValue::from(length));
-            response
-                .headers_mut()
-                .extend(media_type.ok().map(|media_type| (CONTENT_TYPE, media_type)));
+
+            let headers = response.headers_mut();
+            // Header rules can read the length as `$sent_http_content_length`.
+            headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
+            headers.extend(media_type.ok().map(|media_type| (CONTENT_TYPE, media_type)));
             response
         }
     };
+
     *response.status_mut() = status;
     Refusal::ready(response, Reason::Snippet)
 }
