@@ -24,7 +24,7 @@ pub struct LimitServer {
     pub url: ServerUrl,
     pub tls: Option<ClientTls>,
     pub account: Option<Arc<Account>>,
-    /// For one exchange, with the connection if it needs one.
+    /// The time for one exchange, including a new connection if it needs one.
     pub timeout: Duration,
 }
 

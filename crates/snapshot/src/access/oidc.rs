@@ -61,7 +61,7 @@ pub struct OidcClient {
     pub options: ClientOptions,
     pub sessions: Seal,
     pub flows: Seal,
-    /// For the ID token, which a logout sends back to the provider.
+    /// Seals the ID token, which a logout sends back to the provider.
     pub hints: Seal,
 }
 
@@ -98,13 +98,14 @@ pub struct Credentials {
 /// One rule of `oidc-allow`.
 #[derive(Debug, PartialEq)]
 pub struct Condition {
-    /// With sorted values.
+    /// The values of the rule are sorted.
     rule: ClaimRule,
     /// The claim as text.
     pub name: Box<str>,
 }
 
 impl OidcClient {
+    /// Derives the ID and the cookie keys from everything that determines the content of a session.
     /// `secret` is the name of the Secret with `credentials`.
     pub fn new(
         secret: &ObjectName,

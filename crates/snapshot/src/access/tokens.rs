@@ -98,9 +98,11 @@ impl TokenUsage {
 }
 
 impl MeshTokens {
+    /// Collects the header fields and query parameters that the rules take from a request or
+    /// write to it, so that requests need not search the rules for them.
     pub fn new(rules: Box<[(Arc<Provider>, TokenUsage)]>) -> Self {
         let usages = rules.iter().map(|(_, usage)| usage);
-        let sources = usages
+        let withheld = usages
             .clone()
             .filter(|usage| !usage.is_forwarded)
             .flat_map(|usage| &usage.sources);
@@ -113,7 +115,7 @@ impl MeshTokens {
         });
         let written = distinct(written);
 
-        let read = distinct(sources.filter_map(TokenSource::field));
+        let read = distinct(withheld.filter_map(TokenSource::field));
         let consumed: Box<[_]> = read
             .into_iter()
             .filter(|name| !written.contains(name))

@@ -214,6 +214,7 @@ impl Cluster {
         (Arc::new(endpoint), Arc::new(health))
     }
 
+    /// A backend with default options. `health` is in the order of `endpoints`.
     fn with_health(
         key: Arc<ClusterKey>,
         endpoints: Box<[Arc<Endpoint>]>,
@@ -222,6 +223,7 @@ impl Cluster {
     ) -> Self {
         debug_assert_eq!(endpoints.len(), health.len());
 
+        // Only a backend that is a DNS name needs the state of its lookups.
         let is_named = matches!(&*endpoints, [only] if matches!(**only, Endpoint::Name { .. }));
         Self {
             key,

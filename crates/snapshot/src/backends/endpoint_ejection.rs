@@ -29,6 +29,8 @@ const MAX_STRIKES: u8 = 7;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Clients that must have failed since the last success before requests that are pinned to the suspect take part.
 const MIN_CLIENTS: u32 = 5;
+/// The set of failed clients after a success.
+const NO_CLIENTS: u32 = 0;
 
 /// Rises when the suspect fails a sample, and falls when a peer fails a control.
 const FAILURES: Score = Score {
@@ -52,9 +54,9 @@ const OPPOSITION: Duration = Duration::from_secs(600);
 /// Weights of a sequential test. The suspect is ejected when both scores are at their limit, and cleared when their
 /// sum is negative.
 struct Score {
-    /// For a result that speaks against the suspect.
+    /// A result that speaks against the suspect adds this much.
     gain: i8,
-    /// For one that speaks for it.
+    /// A result that speaks for the suspect subtracts this much.
     loss: i8,
     limit: i8,
 }
@@ -257,7 +259,7 @@ impl Ejection {
         !is_pinned || (clients.count_ones() >= MIN_CLIENTS && self.has_interval_ended(now))
     }
 
-    /// Not ejected, or due for a probe.
+    /// Whether the endpoint is not ejected, or is due for a probe.
     pub fn is_usable(&self, now: Moment) -> bool {
         !matches!(self.standing(), Standing::Ejected { probe_at, .. } if probe_at > now)
     }
@@ -295,7 +297,7 @@ impl Ejection {
     }
 
     /// Records a result in favor of the endpoint, if it is a suspect.
-    fn oppose(&self, now: Moment) {
+    fn record_contrary_result(&self, now: Moment) {
         if matches!(self.standing(), Standing::Suspect { .. }) {
             self.opposition_end.store(now.after(OPPOSITION).0, Relaxed);
         }
@@ -303,17 +305,24 @@ impl Ejection {
 
     /// Records a success of this endpoint. Returns whether it ends an ejection.
     pub(crate) fn succeeded(&self, role: Role, now: Moment) -> bool {
-        self.oppose(now);
+        self.record_contrary_result(now);
         let change = self.update(|standing| match standing {
+            // Without strikes nothing is written, which is the usual case.
             Standing::InUse { strikes, .. } => Some(Standing::InUse {
                 strikes: strikes.checked_sub(1)?,
-                clients: 0,
+                clients: NO_CLIENTS,
             }),
+            // That score counts the successes of its peers, so one of its own lowers it.
             Standing::Suspect {
                 failures,
                 successes,
                 ..
-            } => Some(Standing::scored(failures, SUCCESSES.lower(successes), 0)),
+            } => Some(Standing::scored(
+                failures,
+                SUCCESSES.lower(successes),
+                NO_CLIENTS,
+            )),
+            // Only requests that were knowingly sent to an ejected endpoint count for its return.
             Standing::Ejected { .. } if !matches!(role, Role::Probe | Role::StandIn) => None,
             Standing::Ejected { passed, .. } if passed + 1 >= PROBES => Some(Standing::CLEAR),
             // The next probe may follow at once.
@@ -370,8 +379,13 @@ impl Ejection {
             Standing::InUse { strikes, clients } => {
                 let strikes = (strikes + STRIKES_PER_FAILURE).min(MAX_STRIKES);
                 let clients = clients | client_bit;
+                // The interval limits how often a client can start a comparison and try its luck.
                 if strikes == MAX_STRIKES && self.has_interval_ended(now) {
-                    Some(Standing::scored(0, 0, clients))
+                    Some(Standing::Suspect {
+                        failures: 0,
+                        successes: 0,
+                        clients,
+                    })
                 } else {
                     Some(Standing::InUse { strikes, clients })
                 }
@@ -394,7 +408,9 @@ impl Ejection {
             Standing::Ejected {
                 level, probe_at, ..
             } => match role {
+                // A failed probe doubles the pause, and the count of passed ones starts again.
                 Role::Probe => Some(Standing::paused(level + 1, 0, now)),
+                // It got the request only for lack of a trusted peer, so the pause does not grow.
                 Role::StandIn => Some(Standing::Ejected {
                     level,
                     passed: 0,
@@ -406,9 +422,9 @@ impl Ejection {
     }
 
     /// Records the outcome of a request that a peer got in place of this endpoint.
-    pub(crate) fn controlled(&self, outcome: Outcome, now: Moment) {
+    pub(crate) fn record_control(&self, outcome: Outcome, now: Moment) {
         if outcome != Outcome::Success {
-            self.oppose(now);
+            self.record_contrary_result(now);
         }
 
         self.update(|standing| {
@@ -539,8 +555,8 @@ mod tests {
         let fails = |role, count| (0..count).any(|_| ejection.failed(role, 0, now));
         suspect(&ejection, now);
         assert!(!fails(Role::Sample, 100));
-        (0..12).for_each(|_| ejection.controlled(Outcome::Success, now));
-        ejection.controlled(Outcome::ServerError, now);
+        (0..12).for_each(|_| ejection.record_control(Outcome::Success, now));
+        ejection.record_control(Outcome::ServerError, now);
         assert!(!fails(Role::Ordinary, 100) && !fails(Role::Sample, 3) && fails(Role::Sample, 1));
     }
 
@@ -549,7 +565,7 @@ mod tests {
         let ejection = Ejection::default();
         suspect(&ejection, Moment(0));
         assert!(!ejection.is_trusted());
-        ejection.controlled(Outcome::Failure, Moment(0));
+        ejection.record_control(Outcome::Failure, Moment(0));
         assert!(ejection.is_clear());
         suspect(&ejection, Moment(999));
         assert!(ejection.is_trusted());

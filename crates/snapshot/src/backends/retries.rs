@@ -25,8 +25,8 @@ pub struct AttemptRules {
     pub statuses: Vec<StatusCode>,
     /// Minimum delay before a retry.
     pub backoff: Duration,
-    /// For all attempts together.
+    /// The time for all attempts together.
     pub request_timeout: Option<Duration>,
-    /// For each attempt.
+    /// The time for each attempt.
     pub backend_timeout: Option<Duration>,
 }

@@ -239,6 +239,7 @@ impl Cors {
             return headers;
         }
 
+        // With credentials, browsers do not accept `*`, so the requested value is echoed.
         let allowed = |value: &HeaderValue, requested| match request.get(requested) {
             Some(requested) if self.echoes && value == "*" => requested.owned(),
             _ => value.clone(),
@@ -259,9 +260,11 @@ impl Cors {
         headers
     }
 
-    /// Returns whether `origin` is allowed. `Vary` keeps caches from serving the response to other origins.
+    /// Adds `Access-Control-Allow-Origin` if `origin` is allowed, and returns whether it is. `Vary`
+    /// keeps caches from serving the response to other origins.
     fn allow(&self, headers: &mut Fields, origin: Option<Value<'_>>) -> bool {
         let allowed = match (&self.origins, origin) {
+            // With credentials, browsers do not accept `*`.
             (Origins::Any, Some(origin)) if self.echoes => {
                 vary_by_origin(headers);
                 Some(origin.owned())

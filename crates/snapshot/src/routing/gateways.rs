@@ -206,6 +206,7 @@ impl Listener {
         let mut narrower = chosen;
 
         for wider in hosts {
+            // No request falls through such a host, so wider ones cannot be affected.
             if narrower
                 .tenure
                 .as_ref()
@@ -237,6 +238,7 @@ impl Listener {
         path: &str,
         request: &Request<B>,
     ) -> Option<ListenerMatch<'_>> {
+        // A GRPCRoute can yield: it lets a request that is not gRPC try the later routes first.
         // If nothing else matches, the result is the first GRPCRoute that yielded, or else the
         // most specific host without a route.
         let mut fallback = None::<ListenerMatch<'_>>;

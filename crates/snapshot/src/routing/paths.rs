@@ -116,7 +116,8 @@ impl<T> PathMap<T> {
         Self::with_patterns(routes, |_| None)
     }
 
-    /// Like [`new`](Self::new), with a lookup for compiled expressions. If it returns `None`, the route never matches.
+    /// Indexes each kind of path. `pattern` looks up compiled expressions; if it returns
+    /// `None`, the route never matches. Otherwise this is like [`new`](Self::new).
     pub fn with_patterns(
         routes: impl IntoIterator<Item = (PathMatch, Arc<str>, T)>,
         pattern: impl Fn(&str) -> Option<Arc<PathPattern>>,
@@ -129,6 +130,7 @@ impl<T> PathMap<T> {
             .collect();
         routes.sort_by(|a, b| a.display_order().cmp(&b.display_order()));
 
+        // The indexes refer to routes by their position, which is final now.
         let paths_of = |kind| {
             let entries = routes
                 .iter()
@@ -138,8 +140,10 @@ impl<T> PathMap<T> {
         };
         let mut exact: Vec<_> = paths_of(PathMatch::Exact).collect();
         exact.sort();
-        let prefixes = link(with_bare_forms(paths_of(PathMatch::Prefix).collect()));
+        // In Kubernetes, the prefix `/foo/` also matches its bare form `/foo`.
+        let prefixes = link_to_parents(with_bare_forms(paths_of(PathMatch::Prefix).collect()));
 
+        // The first match wins: the longest expression, and then the last in alphabetical order.
         let mut expressions: Vec<_> = paths_of(PathMatch::Pattern).collect();
         expressions.sort_by_cached_key(|(text, _)| Reverse((text.len(), text.clone())));
         let patterns = expressions.into_iter().filter_map(|(text, route)| {
@@ -395,7 +399,7 @@ fn with_bare_forms(mut prefixes: Vec<(Arc<str>, usize)>) -> Vec<(Arc<str>, usize
 }
 
 /// Sorts prefixes and sets their parents.
-fn link(mut prefixes: Vec<(Arc<str>, usize)>) -> Vec<Prefix> {
+fn link_to_parents(mut prefixes: Vec<(Arc<str>, usize)>) -> Vec<Prefix> {
     prefixes.sort_by(|(a, _), (b, _)| compare(a, b));
 
     let mut linked: Vec<Prefix> = Vec::with_capacity(prefixes.len());

@@ -29,11 +29,11 @@ pub struct Location(Box<[Piece]>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Piece {
     Text(Box<str>),
-    Variable(Variable),
+    UrlVariable(Variable),
     /// The changed path.
     Path(PathChange),
     /// A variable that is no part of the URL of the request. Only after the authority, so it cannot choose the server.
-    Other(RequestText),
+    OtherVariable(RequestText),
     Port(RedirectPort),
 }
 
@@ -89,9 +89,9 @@ impl Variable {
 /// How much of the request URL a redirect can change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RedirectScope {
-    /// Only path and query.
+    /// It can change only path and query.
     Host,
-    /// Also the host, but not the scheme.
+    /// It can also change the host, but not the scheme.
     Scheme,
     /// Everything.
     Anywhere,
@@ -178,9 +178,9 @@ impl Location {
             Variable::QuestionMark,
             Variable::Query,
         ]
-        .map(Piece::Variable);
+        .map(Piece::UrlVariable);
         let start = [
-            Piece::Variable(Variable::Scheme),
+            Piece::UrlVariable(Variable::Scheme),
             Piece::Text("://".into()),
             Piece::Text(host.into()),
         ];
@@ -218,7 +218,7 @@ impl Location {
         path: Option<PathChange>,
     ) -> Self {
         Self::of_parts(
-            Piece::Variable(Variable::Scheme),
+            Piece::UrlVariable(Variable::Scheme),
             host,
             Piece::Port(port),
             path,
@@ -230,13 +230,13 @@ impl Location {
             [
                 scheme,
                 Piece::Text("://".into()),
-                host.map_or(Piece::Variable(Variable::Host), |host| {
+                host.map_or(Piece::UrlVariable(Variable::Host), |host| {
                     Piece::Text(host.into())
                 }),
                 port,
-                path.map_or(Piece::Variable(Variable::Path), Piece::Path),
-                Piece::Variable(Variable::QuestionMark),
-                Piece::Variable(Variable::Query),
+                path.map_or(Piece::UrlVariable(Variable::Path), Piece::Path),
+                Piece::UrlVariable(Variable::QuestionMark),
+                Piece::UrlVariable(Variable::Query),
             ]
             .into(),
         )
@@ -247,6 +247,9 @@ impl Location {
         self.fill_with(request, None)
     }
 
+    /// Builds the URL for one request. `values` supplies the variables that are no part of the
+    /// requested URL, such as header fields; without it, they are empty.
+    ///
     /// `None` if the location needs a host and the request has none, if it gets too long, or if a variable would leave
     /// its place in the path.
     pub fn fill_with(
@@ -260,7 +263,7 @@ impl Location {
                 Piece::Text(text) => filled.push_str(text),
                 Piece::Path(change) => filled.push_str(&change.apply(request.path)),
                 Piece::Port(port) => filled.extend(port.fill(request)),
-                Piece::Other(text) => {
+                Piece::OtherVariable(text) => {
                     let is_query = filled.contains(['?', '#']);
                     let value = values
                         .map(|values| text.fill_for_url(values, is_query))
@@ -272,7 +275,7 @@ impl Location {
                     }
                     filled.push_str(&value);
                 }
-                Piece::Variable(variable) => variable.write(request, &mut filled)?,
+                Piece::UrlVariable(variable) => variable.write(request, &mut filled)?,
             }
 
             if filled.len() > MAX_LENGTH {
@@ -289,7 +292,7 @@ impl Location {
         if !self.0.iter().all(is_plain) {
             return self;
         }
-        let query = [Variable::QuestionMark, Variable::Query].map(Piece::Variable);
+        let query = [Variable::QuestionMark, Variable::Query].map(Piece::UrlVariable);
         Self(self.0.into_iter().chain(query).collect())
     }
 
@@ -300,10 +303,13 @@ impl Location {
         if !is_path {
             return self;
         }
-        let scheme = [Piece::Variable(Variable::Scheme), Piece::Text("://".into())];
+        let scheme = [
+            Piece::UrlVariable(Variable::Scheme),
+            Piece::Text("://".into()),
+        ];
         let host = [
-            Piece::Variable(Variable::Host),
-            Piece::Variable(Variable::Port),
+            Piece::UrlVariable(Variable::Host),
+            Piece::UrlVariable(Variable::Port),
         ];
         Self(scheme.into_iter().chain(host).chain(self.0).collect())
     }
@@ -320,12 +326,12 @@ impl Location {
             // This is the form of `keeping_scheme`, which can change the port.
             [_, _, _, Piece::Port(_), ..] => RedirectScope::Anywhere,
             [
-                Piece::Variable(Variable::Scheme),
+                Piece::UrlVariable(Variable::Scheme),
                 Piece::Text(text),
-                Piece::Variable(Variable::Host),
+                Piece::UrlVariable(Variable::Host),
                 rest @ ..,
             ] if &**text == "://" && ends_authority(rest) => RedirectScope::Host,
-            [Piece::Variable(Variable::Scheme), ..] => RedirectScope::Scheme,
+            [Piece::UrlVariable(Variable::Scheme), ..] => RedirectScope::Scheme,
             _ => RedirectScope::Anywhere,
         }
     }
@@ -363,7 +369,7 @@ fn ends_origin(piece: &Piece) -> bool {
             let after_scheme = text.split_once("://").map_or(&**text, |(_, rest)| rest);
             after_scheme.contains(['/', '?'])
         }
-        piece => *piece == Piece::Variable(Variable::Path),
+        piece => *piece == Piece::UrlVariable(Variable::Path),
     }
 }
 
@@ -377,11 +383,13 @@ fn pieces_of(text: &str, own: &[Box<str>]) -> Result<Vec<Piece>, LocationError> 
             .iter()
             .find(|(known, _)| known.eq_ignore_ascii_case(name));
         if let Some((_, variables)) = of_url {
-            pieces.extend(variables.iter().copied().map(Piece::Variable));
+            pieces.extend(variables.iter().copied().map(Piece::UrlVariable));
         } else {
             // Any other variable must follow the authority, so that it cannot choose the server.
             match RequestText::parse_with_own(&format!("${{{name}}}"), own) {
-                Ok(other) if pieces.iter().any(ends_origin) => pieces.push(Piece::Other(other)),
+                Ok(other) if pieces.iter().any(ends_origin) => {
+                    pieces.push(Piece::OtherVariable(other))
+                }
                 _ => return Err(LocationError::UnknownVariable),
             }
         }

@@ -381,7 +381,8 @@ impl PathTarget {
         self.fill_as(Spelling::Canonical, captures, query)
     }
 
-    /// Like [`fill`](Self::fill), with the path in the given spelling.
+    /// Builds the request target for the backend: the path in the given spelling, the query of the
+    /// template, and then the `query` of the request.
     pub fn fill_as(
         &self,
         spelling: Spelling,

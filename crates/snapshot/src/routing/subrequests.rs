@@ -101,7 +101,7 @@ struct SiteRoutes<'a> {
     listener: Option<&'a Arc<Listener>>,
     /// The most specific host pattern.
     pattern: &'a HostPattern,
-    /// Those that match, in order of precedence.
+    /// The routes that match, in order of precedence.
     routes: Vec<Candidate<'a>>,
     passthrough: Option<&'a Arc<Passthrough>>,
 }
@@ -298,6 +298,7 @@ impl<'a> Search<'a> {
         })
     }
 
+    /// How well a site fits the URL, in case several serve its host. The lowest rank wins.
     fn rank(&self, found: &SiteRoutes<'_>) -> SiteRank {
         let Self {
             snapshot,
@@ -310,6 +311,7 @@ impl<'a> Search<'a> {
             .gateways
             .site(found.site)
             .map_or(found.site == SiteKey::Https, |site| site.is_tls);
+        // The URL may name the port of a listener that `gateway-ports` maps to another local one.
         let mapped = snapshot
             .settings
             .gateway_ports
@@ -340,8 +342,8 @@ impl<'a> Search<'a> {
         let may_receive = |route: &Route| {
             self.is_trusted(route) || oldest.is_none_or(|oldest| *oldest == route.owner.namespace)
         };
-        let of_visitors = found.routes.first().map(|first| first.route);
-        let ignored = of_visitors.filter(|route| !may_receive(route));
+        let route_of_visitors = found.routes.first().map(|first| first.route);
+        let ignored = route_of_visitors.filter(|route| !may_receive(route));
         let receiver = found
             .routes
             .iter()

@@ -48,6 +48,7 @@ impl Challenges {
         let mut new = Tables::default();
 
         for (host, text) in pending {
+            // An unchanged challenge keeps its TLS-ALPN-01 certificate.
             let challenge = match old.pending.get(&host) {
                 Some(known) if known.key_authorization == text => known.clone(),
                 _ => Challenge {

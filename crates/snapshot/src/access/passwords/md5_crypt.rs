@@ -39,6 +39,7 @@ pub(super) fn md5_crypt(password: &[u8], salt: &[u8], magic: &str) -> Vec<u8> {
     encode(&digest)
 }
 
+/// The digest of password and salt with which the rounds start.
 fn initial_digest(password: &[u8], salt: &[u8], magic: &str) -> [u8; 16] {
     let inner: [u8; 16] = Md5::new()
         .chain_update(password)

@@ -19,7 +19,8 @@ pub enum Transition {
 }
 
 impl Cluster {
-    /// Records an attempt at the endpoint at position `at`. `client` returns a hash of the client address.
+    /// Records an attempt at the endpoint at position `at`, and returns whether that starts or ends
+    /// its ejection. `client` returns a hash of the client address.
     pub fn record(
         &self,
         at: usize,
@@ -37,7 +38,7 @@ impl Cluster {
         if let Role::Control { suspect } = role {
             self.health(suspect as usize)?
                 .ejection
-                .controlled(outcome, now);
+                .record_control(outcome, now);
         }
 
         match outcome {
@@ -45,6 +46,8 @@ impl Cluster {
                 .succeeded(role, now)
                 .then_some(Transition::Returned),
             Outcome::Failure => {
+                // The full comparison shows the fault, or the short one if no recent result in
+                // this backend speaks against it.
                 let is_at_fault =
                     ejection.failed(role, client(), now) || self.has_lost_unopposed(ejection, now);
                 if is_at_fault && self.try_eject(ejection, now) {
@@ -52,6 +55,7 @@ impl Cluster {
                 }
                 None
             }
+            // A status such as 500 never counts against the endpoint that sent it.
             Outcome::ServerError => None,
         }
     }

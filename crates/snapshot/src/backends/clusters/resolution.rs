@@ -33,7 +33,7 @@ pub struct Answer {
 /// Why a name has no usable address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unresolved {
-    /// With the error of the lookup.
+    /// The lookup failed with this error.
     NotFound(Arc<str>),
     /// The address rule refuses all addresses.
     Refused(Reserved),
@@ -123,44 +123,24 @@ impl Cluster {
         }
     }
 
-    /// The cluster of the `addresses` of its name. Those in the family of the first one become endpoints, and keep
-    /// their health if they were known.
+    /// Builds the cluster for a new DNS answer. Addresses that were known keep their health.
     #[must_use]
     pub fn resolved_to(&self, host: &EndpointHost, addresses: &[SocketAddr]) -> Self {
-        let is_preferred = |address: &SocketAddr| {
-            addresses
-                .first()
-                .is_some_and(|first| first.is_ipv4() == address.is_ipv4())
-        };
-        let (mut preferred, mut others): (Vec<_>, Vec<_>) =
-            addresses.iter().copied().partition(is_preferred);
-        for family in [&mut preferred, &mut others] {
-            family.sort();
-            family.dedup();
-        }
-
-        let mut fallbacks = others.into_iter().cycle();
-        let is_only = preferred.len() == 1;
-        let endpoints = preferred.into_iter().map(|address| {
-            let fallback = fallbacks.next();
-            Endpoint::Resolved(Arc::new(ResolvedAddress {
-                address,
-                fallback,
-                host: host.clone(),
-                is_only,
-            }))
-        });
-
+        let endpoints = endpoints_at(host, addresses);
+        let unavailable = None;
         let cluster = match self.live() {
-            LiveCluster::Newer(previous) => previous.with_endpoints(endpoints.collect(), None),
-            // The first addresses do not start slowly.
+            LiveCluster::Newer(previous) => {
+                previous.with_endpoints(endpoints.collect(), unavailable)
+            }
+            // Slow start applies only to addresses that join later.
             LiveCluster::Configured(_) => Self::new(
                 self.key.clone(),
                 Vec::from_iter(endpoints.map(Arc::new)),
-                None,
+                unavailable,
             ),
         };
 
+        // The options stay those of the name, except for zone hints, which DNS does not provide.
         let cluster = Self {
             failures: self.failures.clone(),
             check: self.check.clone(),
@@ -171,4 +151,33 @@ impl Cluster {
             ..self.balancing.clone()
         })
     }
+}
+
+/// The sorted endpoints for the addresses in the family of the first one.
+///
+/// Addresses of the other family probably lead to the same servers. They are therefore no endpoints
+/// of their own, but are dealt out as fallbacks for failed connections.
+fn endpoints_at(host: &EndpointHost, addresses: &[SocketAddr]) -> impl Iterator<Item = Endpoint> {
+    let is_preferred = |address: &SocketAddr| {
+        addresses
+            .first()
+            .is_some_and(|first| first.is_ipv4() == address.is_ipv4())
+    };
+    let (mut preferred, mut others): (Vec<_>, Vec<_>) =
+        addresses.iter().copied().partition(is_preferred);
+    for family in [&mut preferred, &mut others] {
+        family.sort();
+        family.dedup();
+    }
+
+    let mut fallbacks = others.into_iter().cycle();
+    let is_only = preferred.len() == 1;
+    preferred.into_iter().map(move |address| {
+        Endpoint::Resolved(Arc::new(ResolvedAddress {
+            address,
+            fallback: fallbacks.next(),
+            host: host.clone(),
+            is_only,
+        }))
+    })
 }

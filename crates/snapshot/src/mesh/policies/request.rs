@@ -48,6 +48,7 @@ impl RequestPath {
         })
     }
 
+    /// Computes the path that the backend gets, and the other paths that it may read in it.
     #[inline]
     fn parse(raw: &str) -> Result<Self, PathError> {
         const STEPS: [Step; 4] = [
@@ -58,6 +59,7 @@ impl RequestPath {
         ];
         let [segment_steps @ .., _decode_reserved] = &STEPS;
 
+        // Readings with other segments count for all matches, the variants only where one denies.
         let canonical = canonical_path(raw)?;
         let others = readings(&canonical, segment_steps)?;
         let mut variants = readings(&canonical, &STEPS)?;
@@ -172,7 +174,11 @@ impl RequestMatch {
         BASE_COST + cost
     }
 
+    /// Compares the attribute. The caller has charged the [cost](Self::cost).
     fn holds(&self, request: &RequestAttributes) -> bool {
+        /// Work units for each string in a claim.
+        const STRING_COST: usize = 20;
+
         match self {
             Self::Host(host, effect) => host_matches(host, *effect, &request.authority),
             Self::Method(method) => method.matches(request.method.as_str()),
@@ -197,7 +203,7 @@ impl RequestMatch {
                     .iter()
                     .flat_map(|claims| claims.strings_at(path));
                 strings
-                    .take_while(|_| work::spend(20))
+                    .take_while(|_| work::spend(STRING_COST))
                     .any(|text| value.matches(text))
             }
         }

@@ -32,6 +32,7 @@ pub struct PolicySet {
 }
 
 impl PolicySet {
+    /// Groups the policies by their scope, so that workloads can share the graph of each group.
     pub fn new(policies: impl IntoIterator<Item = Arc<Authorization>>) -> Self {
         let mut set = Self::default();
         let mut global = Vec::new();
@@ -73,7 +74,8 @@ impl PolicySet {
         self.selected_workload(namespace, &[], keys)
     }
 
-    /// Like [`workload`](Self::workload), with further groups.
+    /// The policies of a workload in `namespace`: global ones, those of the namespace, the groups
+    /// whose selector matches it, and those that it refers to by `keys`.
     pub fn selected_workload(
         &self,
         namespace: &str,
@@ -108,6 +110,7 @@ impl PolicySet {
             WorkloadPolicies::sharing(all.cloned(), &self.graphs)
         };
 
+        // A reference to a missing policy is kept, so that the decision can fail closed.
         let dangling = keys.iter().filter(|key| !self.can_resolve(key, namespace));
         WorkloadPolicies {
             dangling: dangling.cloned().collect(),
@@ -145,7 +148,7 @@ impl WorkloadPolicies {
         Self::sharing(policies, &SharedGraphs::default())
     }
 
-    /// Builds the graphs of `policies`. Those in `graphs` are referred to, not copied.
+    /// Compiles `policies` into decision graphs. Those in `graphs` are referred to, not copied.
     pub fn sharing(
         policies: impl IntoIterator<Item = Arc<Authorization>>,
         graphs: &SharedGraphs,
@@ -158,11 +161,14 @@ impl WorkloadPolicies {
 
         let deny = PolicyGraph::new(deny, graphs);
         let allow = PolicyGraph::new(allow, graphs);
+
+        // A graph finds only its first match, but each dry run is reported, so each has its own.
         let dry_run: Vec<_> = dry_run
             .into_iter()
             .map(|policy| PolicyGraph::new(vec![policy], graphs))
             .collect();
 
+        // The size decides whether workloads copy this group or share it.
         let size = [&deny, &allow]
             .into_iter()
             .chain(&dry_run)
@@ -198,6 +204,8 @@ impl WorkloadPolicies {
             .unwrap_or(Decision::refused(Reason::Undecidable, None))
     }
 
+    /// Decides in Istio's order: any DENY policy that matches refuses. Then one ALLOW policy must
+    /// match, unless there is none.
     fn evaluate(
         &self,
         connection: &ConnectionAttributes<'_>,
