@@ -1,15 +1,17 @@
 //! Translation of an Ingress into the route model. `compile` decides whether the routes are served and resolves
 //! conflicts with other objects.
 
+mod problems;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::few::Few;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostPattern, shared_name};
 
-use super::objects::{self, Ingress, IngressPath, IngressRule, Kind, PathType};
+use super::objects::{self, Ingress, IngressPath, Kind, PathType};
 use crate::annotations::{self, AnnotationOptions, author_limits, misplaced};
 use crate::guard_annotations;
 use crate::routes::effects::{Effects, HostEffects};
@@ -20,8 +22,6 @@ use crate::routes::{
 };
 
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
-/// Empty rules that are reported. A warning takes thirty times the memory of its rule.
-const MAX_EMPTY_RULES: usize = 1000;
 
 /// Shared by all Ingresses without effective annotations, which are most of them.
 static PLAIN: LazyLock<(Arc<Effects>, Arc<HostEffects>)> = LazyLock::new(Default::default);
@@ -49,7 +49,7 @@ pub(crate) fn translate_with(
 ) -> RouteSet {
     let metadata = &ingress.metadata;
     let object = ObjectRef::new(Kind::Ingress, &metadata.name);
-    let forbidden = forbidden(ingress, &object, options);
+    let forbidden = problems::check_operator_limits(ingress, &object, options);
 
     // Of an Ingress that the operator's limits forbid, only some annotations are read.
     let readable = match forbidden {
@@ -62,11 +62,12 @@ pub(crate) fn translate_with(
 
     let mut written = group_by_host(ingress);
     if options.limits.forbids_catch_all {
+        // A forbidden Ingress already gets an error that covers all its rules.
         let removed = written.remove(&HostPattern::Any);
         if let Some(catch_all) = removed
             && forbidden.is_none()
         {
-            diagnostics.push(catch_all_forbidden(&object, catch_all.position));
+            diagnostics.push(problems::catch_all_forbidden(&object, catch_all.position));
         }
     }
 
@@ -125,13 +126,13 @@ pub(crate) fn translate_with(
 
     match forbidden {
         Some(why) => diagnostics.push(why),
-        None => diagnostics.extend(about_rules(ingress, &set)),
+        None => diagnostics.extend(problems::check_rules(ingress, &set)),
     }
     if !responds(&set.effects) {
-        diagnostics.extend(missing_backends(ingress, &set));
+        diagnostics.extend(problems::check_missing_backends(ingress, &set));
     }
     if !set.is_canary() {
-        diagnostics.extend(about_tls(ingress, &set));
+        diagnostics.extend(problems::check_tls(ingress, &set));
     }
     set.diagnostics = diagnostics.into();
     set
@@ -257,47 +258,6 @@ impl RuleBuilder<'_> {
     }
 }
 
-fn catch_all_forbidden(object: &ObjectRef, position: usize) -> Diagnostic {
-    let message = "The setting disable-catch-all forbids rules without a host, so they are not \
-        served: add a host.";
-    Diagnostic::new(
-        Severity::Error,
-        object.clone(),
-        format!("spec.rules[{position}]"),
-        Reason::ForbiddenByOperator,
-        message,
-    )
-}
-
-/// Why the limits of the operator forbid an Ingress.
-fn forbidden(
-    ingress: &Ingress,
-    object: &ObjectRef,
-    options: &AnnotationOptions,
-) -> Option<Diagnostic> {
-    let (field, why) = match options
-        .limits
-        .broken_by(&ingress.metadata.annotations, &options.prefix)
-    {
-        Some((key, why)) => (annotations::field_of_key(key), why),
-        None if options.limits.forbids_catch_all && ingress.default_backend.is_some() => (
-            "spec.defaultBackend".into(),
-            "disable-catch-all forbids a default backend".into(),
-        ),
-        None => return None,
-    };
-
-    let message =
-        format!("The setting {why}. The paths of the Ingress get 404 until you remove it.");
-    Some(Diagnostic::new(
-        Severity::Error,
-        object.clone(),
-        field,
-        Reason::ForbiddenByOperator,
-        message,
-    ))
-}
-
 /// Objects that an Ingress refers to, except Services.
 pub fn named_objects(
     ingress: &Ingress,
@@ -326,32 +286,6 @@ fn responds(effects: &Effects) -> bool {
     effects.redirect.is_some() || effects.response.is_some()
 }
 
-fn missing_backends(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
-    let paths = ingress
-        .rules
-        .iter()
-        .flat_map(|rule| rule.paths.iter().map(|path| (rule.index, path)));
-    let missing = paths.filter(|(_, path)| path.backend == objects::IngressBackend::Missing);
-
-    let report = |(rule, path): (usize, &IngressPath)| {
-        let field = RuleField::Path {
-            rule,
-            path: path.index,
-        }
-        .to_string();
-        let message = "The path has no backend, so its requests get 503. Add backend.service, or an annotation \
-                       such as permanent-redirect or fixed-response-status.";
-        Diagnostic::new(
-            Severity::Error,
-            set.object(),
-            field,
-            Reason::MissingField,
-            message,
-        )
-    };
-    missing.take(MAX_EMPTY_RULES).map(report).collect()
-}
-
 fn binding(entry: &objects::IngressTls, owner: &ObjectName) -> TlsBinding {
     let mut hosts: Vec<_> = entry
         .hosts
@@ -370,100 +304,4 @@ fn binding(entry: &objects::IngressTls, owner: &ObjectName) -> TlsBinding {
             objects::TlsSecretName::Unusable => TlsSecret::Invalid,
         },
     }
-}
-
-/// Warnings about rules that probably do not do what their author meant.
-fn about_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
-    let mut found = Vec::new();
-    let mut warn = |field: String, reason, message: &str| {
-        found.push(set.warning(field, reason, message));
-    };
-
-    let empty = ingress
-        .rules
-        .iter()
-        .filter(|rule| rule.paths.is_empty() && set.default.is_none());
-    for rule in empty.take(MAX_EMPTY_RULES) {
-        let field = format!("spec.rules[{}].http.paths", rule.index);
-        let message = if responds(&set.effects) {
-            "The rule has no paths. For the redirect or fixed response to cover the host, add the path / with pathType Prefix."
-        } else {
-            "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a path or spec.defaultBackend."
-        };
-        warn(field, Reason::EmptyRule, message);
-    }
-
-    // One dash too many in YAML splits a rule into a host without paths and paths without a host.
-    let is_split = |(first, second): &(&IngressRule, &IngressRule)| {
-        first.host.is_some()
-            && first.paths.is_empty()
-            && second.host.is_none()
-            && !second.paths.is_empty()
-    };
-    let neighbours = ingress.rules.iter().zip(ingress.rules.iter().skip(1));
-    for (_, rule) in neighbours.filter(is_split).take(MAX_EMPTY_RULES) {
-        let message = "the rule has no host and so serves all hosts; if its paths are meant for the host of the rule \
-                       before it, remove the - in front of http";
-        warn(
-            format!("spec.rules[{}]", rule.index),
-            Reason::SplitRule,
-            message,
-        );
-    }
-
-    for rule in set
-        .rules()
-        .filter(|rule| rule.answer == RuleAction::NotFound && !responds(&rule.effects))
-    {
-        let field = match rule.field {
-            RuleField::Path { .. } => format!("{}.backend.resource", rule.field),
-            RuleField::DefaultBackend => format!("{}.resource", rule.field),
-        };
-        warn(
-            field,
-            Reason::ResourceBackend,
-            "Resource backends are not supported, so requests get 404. Use a Service.",
-        );
-    }
-    found
-}
-
-/// Problems in `spec.tls` that do not depend on other objects.
-fn about_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
-    if set.tls.is_empty() {
-        return Vec::new();
-    }
-    if set.named_hosts().next().is_none()
-        && set.tls.iter().any(|entry| entry.secret.name().is_some())
-    {
-        let message = "rules without a host are served with the default certificate: add a host to the rules to use this Secret";
-        return vec![set.warning("spec.tls", Reason::TlsIgnored, message)];
-    }
-
-    // An entry is useful if it names a served host, or the wildcard that covers one.
-    let effects = &set.host_effects;
-    let own = set.hosts.iter().map(|rules| &rules.host);
-    let served = own.chain(&*effects.redirected).chain(&*effects.aliases);
-    let useful: BTreeSet<_> = served
-        .clone()
-        .cloned()
-        .chain(served.filter_map(HostPattern::wildcard))
-        .collect();
-
-    let mut found = Vec::new();
-    for entry in &ingress.tls {
-        for written in &entry.hosts {
-            let Ok(host) = HostPattern::parse(&written.host) else {
-                continue;
-            };
-            if useful.contains(&host) {
-                continue;
-            }
-
-            let field = format!("spec.tls[{}].hosts[{}]", entry.index, written.index);
-            let message = "no rule has this host, so the certificate is not used for it: add a rule or remove the host";
-            found.push(set.warning(field, Reason::TlsHostWithoutRule, message));
-        }
-    }
-    found
 }

@@ -1,0 +1,182 @@
+//! Diagnostics about an Ingress that do not depend on other objects.
+
+use std::collections::BTreeSet;
+
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::names::HostPattern;
+
+use super::responds;
+use crate::annotations::{self, AnnotationOptions};
+use crate::objects::{self, Ingress, IngressPath, IngressRule};
+use crate::routes::{RouteSet, RuleAction, RuleField};
+
+/// Empty rules that are reported. A warning takes thirty times the memory of its rule.
+const MAX_EMPTY_RULES: usize = 1000;
+
+/// Why the limits of the operator forbid an Ingress.
+pub(super) fn check_operator_limits(
+    ingress: &Ingress,
+    object: &ObjectRef,
+    options: &AnnotationOptions,
+) -> Option<Diagnostic> {
+    let (field, why) = match options
+        .limits
+        .broken_by(&ingress.metadata.annotations, &options.prefix)
+    {
+        Some((key, why)) => (annotations::field_of_key(key), why),
+        None if options.limits.forbids_catch_all && ingress.default_backend.is_some() => (
+            "spec.defaultBackend".into(),
+            "disable-catch-all forbids a default backend".into(),
+        ),
+        None => return None,
+    };
+
+    let message =
+        format!("The setting {why}. The paths of the Ingress get 404 until you remove it.");
+    Some(Diagnostic::new(
+        Severity::Error,
+        object.clone(),
+        field,
+        Reason::ForbiddenByOperator,
+        message,
+    ))
+}
+
+pub(super) fn catch_all_forbidden(object: &ObjectRef, position: usize) -> Diagnostic {
+    let message = "The setting disable-catch-all forbids rules without a host, so they are not \
+        served: add a host.";
+    Diagnostic::new(
+        Severity::Error,
+        object.clone(),
+        format!("spec.rules[{position}]"),
+        Reason::ForbiddenByOperator,
+        message,
+    )
+}
+
+/// Errors about paths without a backend.
+pub(super) fn check_missing_backends(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
+    let paths = ingress
+        .rules
+        .iter()
+        .flat_map(|rule| rule.paths.iter().map(|path| (rule.index, path)));
+    let missing = paths.filter(|(_, path)| path.backend == objects::IngressBackend::Missing);
+
+    let report = |(rule, path): (usize, &IngressPath)| {
+        let field = RuleField::Path {
+            rule,
+            path: path.index,
+        }
+        .to_string();
+        let message = "The path has no backend, so its requests get 503. Add backend.service, or an annotation \
+                       such as permanent-redirect or fixed-response-status.";
+        Diagnostic::new(
+            Severity::Error,
+            set.object(),
+            field,
+            Reason::MissingField,
+            message,
+        )
+    };
+    missing.take(MAX_EMPTY_RULES).map(report).collect()
+}
+
+/// Warnings about rules that probably do not do what their author meant.
+pub(super) fn check_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
+    let mut found = check_empty_rules(ingress, set);
+    found.extend(check_split_rules(ingress, set));
+    found.extend(check_resource_backends(set));
+    found
+}
+
+fn check_empty_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
+    // The default backend serves a host without paths.
+    if set.default.is_some() {
+        return Vec::new();
+    }
+
+    let message = if responds(&set.effects) {
+        "The rule has no paths. For the redirect or fixed response to cover the host, add the path / with pathType Prefix."
+    } else {
+        "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a path or spec.defaultBackend."
+    };
+    let empty = ingress.rules.iter().filter(|rule| rule.paths.is_empty());
+    empty
+        .take(MAX_EMPTY_RULES)
+        .map(|rule| format!("spec.rules[{}].http.paths", rule.index))
+        .map(|field| set.warning(field, Reason::EmptyRule, message))
+        .collect()
+}
+
+/// One dash too many in YAML splits a rule into a host without paths and paths without a host.
+fn check_split_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
+    let is_split = |(first, second): &(&IngressRule, &IngressRule)| {
+        first.host.is_some()
+            && first.paths.is_empty()
+            && second.host.is_none()
+            && !second.paths.is_empty()
+    };
+    let message = "the rule has no host and so serves all hosts; if its paths are meant for the \
+                   host of the rule before it, remove the - in front of http";
+
+    let neighbours = ingress.rules.iter().zip(ingress.rules.iter().skip(1));
+    neighbours
+        .filter(is_split)
+        .take(MAX_EMPTY_RULES)
+        .map(|(_, rule)| format!("spec.rules[{}]", rule.index))
+        .map(|field| set.warning(field, Reason::SplitRule, message))
+        .collect()
+}
+
+/// Unless an Ingress is forbidden or responds itself, only a resource backend leads to `NotFound`.
+fn check_resource_backends(set: &RouteSet) -> Vec<Diagnostic> {
+    let message = "Resource backends are not supported, so requests get 404. Use a Service.";
+    set.rules()
+        .filter(|rule| rule.answer == RuleAction::NotFound && !responds(&rule.effects))
+        .map(|rule| match rule.field {
+            RuleField::Path { .. } => format!("{}.backend.resource", rule.field),
+            RuleField::DefaultBackend => format!("{}.resource", rule.field),
+        })
+        .map(|field| set.warning(field, Reason::ResourceBackend, message))
+        .collect()
+}
+
+/// Problems in `spec.tls` that do not depend on other objects.
+pub(super) fn check_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
+    if set.tls.is_empty() {
+        return Vec::new();
+    }
+    if set.named_hosts().next().is_none()
+        && set.tls.iter().any(|entry| entry.secret.name().is_some())
+    {
+        let message = "rules without a host are served with the default certificate: add a host to the rules to use this Secret";
+        return vec![set.warning("spec.tls", Reason::TlsIgnored, message)];
+    }
+
+    // An entry is useful if it names a served host, or the wildcard that covers one.
+    let effects = &set.host_effects;
+    let own = set.hosts.iter().map(|rules| &rules.host);
+    let served = own.chain(&*effects.redirected).chain(&*effects.aliases);
+    let useful: BTreeSet<_> = served
+        .clone()
+        .cloned()
+        .chain(served.filter_map(HostPattern::wildcard))
+        .collect();
+
+    let mut found = Vec::new();
+    for entry in &ingress.tls {
+        for written in &entry.hosts {
+            let Ok(host) = HostPattern::parse(&written.host) else {
+                continue;
+            };
+            if useful.contains(&host) {
+                continue;
+            }
+
+            let field = format!("spec.tls[{}].hosts[{}]", entry.index, written.index);
+            let message = "no rule has this host, so the certificate is not used for it: add a rule or remove the host";
+            found.push(set.warning(field, Reason::TlsHostWithoutRule, message));
+        }
+    }
+    found
+}
