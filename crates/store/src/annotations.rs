@@ -218,6 +218,7 @@ fn apply(
     if given.is_empty() {
         return read;
     }
+    // This marks the stand-in for a refused object whose paths are not known.
     if annotated.annotations.contains_key(CLOSES_NAMESPACE) {
         read.stated.host.refusal = Some(Cause::Object);
     }
@@ -343,6 +344,7 @@ impl<'a> Given<'a> {
             return None;
         }
 
+        // `issue-certificate` exists only under the prefix of Portcullis.
         let known = match name {
             ISSUE_CERTIFICATE if !is_own => None,
             _ => KNOWN.get(name).copied(),
@@ -350,6 +352,7 @@ impl<'a> Given<'a> {
         let is_given = match known {
             Some(Known::Row(_, row)) => row.is_set_by(text),
             Some(_) => !text.trim().is_empty(),
+            // An unknown name is reported even if its value is empty.
             None => !text.is_empty() || !KNOWN.contains_key(name),
         };
         is_given.then_some(Self {
@@ -378,6 +381,7 @@ impl<'a> Given<'a> {
         }
     }
 
+    /// Writes the effect of the annotation to `stated`, and returns what must be reported.
     fn apply(&self, value: &mut AnnotationValue<'_>, stated: &mut Stated) -> Option<Problem> {
         match self.known {
             Some(Known::Row(_, row)) => self.apply_row(row, value, stated),
@@ -407,6 +411,7 @@ impl<'a> Given<'a> {
         }
     }
 
+    /// Parses the value with its row. If it is invalid, the row decides whether routes close.
     fn apply_row(
         &self,
         row: &Annotation,

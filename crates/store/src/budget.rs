@@ -93,6 +93,7 @@ impl Store {
         }
 
         for (key, mut stand_in) in std::mem::take(&mut self.ledger.closing) {
+            // A crash from here on is attributed to this object.
             let _mark = mark(key.0, &key.1, Blame::Full);
 
             // The stand-in supersedes any version that still waits for variables or for room.
@@ -128,14 +129,10 @@ impl Store {
             message,
         } = self.ledger.refusal(key)?;
 
-        let consequence = match (self.ledger.displaced.get(key), self.version(key)) {
-            (
-                Some(Displaced {
-                    missing_guard: guard,
-                    ..
-                }),
-                _,
-            ) => &format!("It adds or changes {guard}, so its requests get 503."),
+        let displaced = self.ledger.displaced.get(key);
+        let missing_guard = displaced.map(|displaced| &displaced.missing_guard);
+        let consequence = match (missing_guard, self.version(key)) {
+            (Some(guard), _) => &format!("It adds or changes {guard}, so its requests get 503."),
             (_, Some(version)) if version.is_closed() => {
                 "The object is refused, and its requests get 503."
             }
@@ -160,7 +157,8 @@ impl Store {
         self.ledger.files.budget(key)
     }
 
-    /// Receives the newest version of an Ingress or a route.
+    /// Admits the newest version of an Ingress or a route, refuses it, or lets it wait for room in
+    /// the budget of its namespace.
     pub(crate) fn submit_version(&mut self, mut new: Version) {
         let key = new.key();
         let waiting = self.ledger.take_waiting(&key);
@@ -177,6 +175,7 @@ impl Store {
             .or_else(|| waiting.as_ref().map(|(version, _)| version.clone()));
         if let Some(previous) = previous {
             self.compare_guards(&key, &previous.restrictions(), &new.restrictions());
+            // With another class, the Ingress may leave this controller with all its guards.
             if previous.has_other_class_than(&new) {
                 self.withdraw_guards(&previous);
             }
@@ -279,9 +278,11 @@ impl Store {
         self.install(new);
     }
 
-    /// Sets the last good version or the closed form of `refused`. The result does not depend on earlier refusals.
+    /// Chooses what is served in place of `refused`: the last good version, or a closed form that
+    /// answers 503. The result does not depend on earlier refusals.
     fn close(&mut self, refused: &Version) {
         let key = refused.key();
+        // An Ingress that moves to another controller must leave this one, even if it is invalid.
         let last_good = self
             .last_good(&key)
             .filter(|old| !old.has_other_class_than(refused));

@@ -71,6 +71,7 @@ impl Store {
                 awaits_list |= urls
                     .into_iter()
                     .any(|url| self.list_at(&object, url).is_none());
+                // Lists from earlier URLs count too: they may still hold the latest revocations.
                 lists.extend(
                     self.downloads_of(&object)
                         .filter_map(|download| download.list.clone()),

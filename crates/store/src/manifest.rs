@@ -148,6 +148,7 @@ fn parse_json(line: u64, chunk: &str) -> Option<Vec<Document<'_>>> {
     let mut counted = 0;
 
     loop {
+        // The parser reports offsets, but a document needs its line.
         let consumed = body.get(counted..values.byte_offset()).unwrap_or_default();
         value_line += consumed.matches('\n').count() as u64;
         counted = values.byte_offset();
@@ -182,6 +183,7 @@ fn parse_json(line: u64, chunk: &str) -> Option<Vec<Document<'_>>> {
     Some(documents)
 }
 
+/// Parses one document, which starts at `line` of its file, with the complete YAML parser.
 fn parse_yaml<'a>(
     line: u64,
     chunk: &'a str,
@@ -193,9 +195,10 @@ fn parse_yaml<'a>(
     };
 
     // Unlike YAML, kubectl accepts a comment directly after a quote or a bracket. Each such
-    // comment gets a space, and the document is parsed again.
+    // comment gets a space, and the document is parsed again. A large one gets fewer attempts.
+    let attempts = (MAX_REPARSED / chunk.len().max(1)).min(MAX_JOINED_COMMENTS);
+    // The copy can contain private keys.
     let mut text = Zeroizing::new(String::new());
-    let attempts = MAX_REPARSED / chunk.len().max(MAX_REPARSED / MAX_JOINED_COMMENTS);
     for _ in 0..attempts {
         let current = if text.is_empty() { chunk } else { &text };
         let Some(spaced) = with_spaced_comment(current, &error) else {
@@ -250,9 +253,10 @@ pub(crate) fn compare_parsers(text: &str) {
     }
 }
 
-/// Replaces the parser's message with one that quotes nothing. `first` is the line of `chunk`.
+/// Replaces the parser's message with one that quotes nothing, because the text can be a Secret.
+/// `first` is the line of `chunk` in its file.
 fn explain_error(first: u64, chunk: &str, error: &Error) -> ManifestError {
-    let mut within = error
+    let mut line_in_chunk = error
         .location()
         .map_or(1, |location| location.line())
         .max(1);
@@ -265,7 +269,7 @@ fn explain_error(first: u64, chunk: &str, error: &Error) -> ManifestError {
         Error::Eof { .. } => (Reason::InvalidYaml, "unexpected end of the YAML text"),
         Error::DuplicateMappingKey { .. } => match missing_separator(chunk) {
             Some((line, problem)) => {
-                within = line;
+                line_in_chunk = line;
                 (Reason::DuplicateKey, problem)
             }
             None => (
@@ -290,9 +294,9 @@ fn explain_error(first: u64, chunk: &str, error: &Error) -> ManifestError {
         | Error::AliasReplayLimitExceeded { .. }
         | Error::AliasExpansionLimitExceeded { .. }
         | Error::AliasReplayCounterOverflow { .. } => (Reason::TooComplex, expansion::TOO_LARGE),
-        _ => match mistake_near(chunk, within) {
+        _ => match mistake_near(chunk, line_in_chunk) {
             Some((line, problem)) => {
-                within = line;
+                line_in_chunk = line;
                 (Reason::InvalidYaml, problem)
             }
             None => (
@@ -303,7 +307,7 @@ fn explain_error(first: u64, chunk: &str, error: &Error) -> ManifestError {
     };
 
     ManifestError {
-        line: first + within - 1,
+        line: first + line_in_chunk - 1,
         reason,
         problem,
     }

@@ -67,7 +67,7 @@ impl SharedVariables {
         }
     }
 
-    /// For a route set that is added or removed.
+    /// Records that a route set is added or removed, which may change the variables of readers.
     pub fn touch(&mut self, set: &RouteSet) {
         if !set.host_effects.variables.is_empty() {
             self.stale.insert(set.name().namespace.clone());
@@ -212,6 +212,7 @@ impl Store {
         let is_assigned = |name: &str| {
             foreign.own.contains(name) || assigned.clone().any(|names| names.contains(name))
         };
+        // A definition in `http-snippet` is usable only if its own variables are assigned.
         let is_defined = |name: &str| {
             let needs = shared.dependent.get(name);
             needs.is_some_and(|needs| needs.iter().all(|need| is_assigned(need)))

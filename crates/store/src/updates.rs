@@ -93,6 +93,7 @@ impl Store {
         }
     }
 
+    /// Deletes an object, with its share of the budget and its diagnostics.
     pub(super) fn remove(&mut self, kind: Kind, name: &ObjectName) {
         self.forget(&(kind, name.clone()));
         self.set_misplaced((kind, name.clone()), Vec::new());

@@ -9,6 +9,7 @@ use super::service_row::ServiceAnnotation;
 use super::without_effect::{Treatment, WITHOUT_EFFECT};
 use super::{NGINX_PREFIX, OWN_PREFIX, TOPICS, service_rows};
 
+/// The reference of all annotations, in Markdown.
 pub fn documentation() -> String {
     let mut page = String::from(
         "# Annotations\n\n\
@@ -27,7 +28,7 @@ pub fn documentation() -> String {
     for (heading, rows) in TOPICS {
         let _ = writeln!(page, "## {heading}\n");
         for row in rows {
-            section(&mut page, row);
+            write_section(&mut page, row);
         }
     }
 
@@ -90,7 +91,8 @@ const LISTS: [List; 5] = [
     ),
 ];
 
-fn section(page: &mut String, annotation: &Annotation) {
+/// Appends the reference of one annotation.
+fn write_section(page: &mut String, annotation: &Annotation) {
     let Annotation {
         name,
         doc,

@@ -33,7 +33,8 @@ pub(super) const ROWS: [ServiceAnnotation; 2] = [
     },
 ];
 
-/// Returns path and interval, and diagnostics about annotations without effect.
+/// Reads the path and the interval of a Service's health check, and reports annotations that are
+/// invalid or have no effect.
 pub fn health_check(
     service: &ObjectName,
     annotations: &BTreeMap<String, String>,

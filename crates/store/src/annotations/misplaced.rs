@@ -65,6 +65,8 @@ pub(super) fn wrong_prefix(
         )
     });
 
+    // Others, such as Traefik's middlewares, may or may not restrict access. They are reported
+    // only if the object has no guard at all.
     let is_open = |key: &&str| annotations.contains_key(*key) && !annotated.has_guard();
     let advice = "if it restricts access, set annotations that do the same";
     let replaced = WITHOUT_COUNTERPART.into_iter().filter(is_open);

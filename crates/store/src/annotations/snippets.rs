@@ -84,6 +84,9 @@ pub(crate) fn foreign_variables(
     let all = annotations
         .iter()
         .filter_map(|(key, text)| Some((key.split_once('/')?.1, text)));
+
+    // This annotation names a ConfigMap whose values can read variables too. They are not known
+    // here, so the object counts as a reader even if no name is found.
     let has_field_map = all
         .clone()
         .any(|(name, _)| name == "auth-proxy-set-headers");

@@ -140,7 +140,8 @@ enum Listed {
     Items(Vec<String>),
 }
 
-/// Reads each key of `entry` with the row of the same name.
+/// Reads one entry of `jwt-issuers`. Each key is parsed like the annotation `jwt-KEY`, and the
+/// objects that it refers to are added to `list`.
 fn listed_issuer(
     entry: &BTreeMap<String, Listed>,
     list: &mut AnnotationValue<'_>,
@@ -150,7 +151,7 @@ fn listed_issuer(
         let text = match listed {
             Listed::Text(text) => text.clone(),
             Listed::Number(number) => number.to_string(),
-            // An item must not become several.
+            // The items are joined and split again, so a separator would make several of one.
             Listed::Items(items)
                 if key == "audiences" && items.iter().any(|item| item.contains([',', ' '])) =>
             {

@@ -23,7 +23,7 @@ pub enum Treatment {
 }
 
 impl Treatment {
-    /// Returns `None` if the annotation can be ignored safely.
+    /// What to report about an annotation with this treatment. `None` if it can be ignored safely.
     pub(super) fn diagnostic(self, name: &str, value: &str) -> Option<Problem> {
         let is_off = value.eq_ignore_ascii_case("false") || value.eq_ignore_ascii_case("off");
 

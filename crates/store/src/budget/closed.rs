@@ -107,6 +107,7 @@ pub(super) fn route(route: &GatewayRoute) -> GatewayRoute {
 
 /// Closes the requests of two versions of an Ingress.
 pub(super) fn both_ingresses(new: &RouteSet, old: &RouteSet) -> RouteSet {
+    // The closed form of a canary has no paths of its own.
     if new.is_canary() {
         return ingress(old);
     }
@@ -160,6 +161,7 @@ pub(super) fn both_routes(new: &GatewayRoute, old: &GatewayRoute) -> GatewayRout
         .iter()
         .filter(|rule| has_common_guard || rule.filters.guard.is_some());
 
+    // Without hostnames, a route serves all hosts of its listeners.
     let hosts = if new.hosts.is_empty() && old.hosts.is_empty() {
         Box::default()
     } else {
@@ -249,6 +251,7 @@ fn host_effects(set: &RouteSet) -> HostEffects {
     let host = &set.host_effects;
     let rewriting = &set.effects.rewriting;
 
+    // No budget has admitted this expression. If it is large, it denies all clients instead.
     let mut client_certificates = host.client_certificates.clone();
     if let Some(Ok(subject)) = &client_certificates.subject
         && subject.size() > MAX_SUBJECT_SIZE

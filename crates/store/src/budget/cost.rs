@@ -24,8 +24,9 @@ pub struct Limit {
     pub object: usize,
     /// For the sum of the versions in use. `None` if there is no such limit.
     pub namespace: Option<usize>,
-    /// The amount that messages count as 1, and the words after that number.
-    unit: (usize, &'static str),
+    /// How much of the measure is one `unit` in messages.
+    unit_size: usize,
+    unit: &'static str,
     field: &'static str,
     repair: &'static str,
 }
@@ -38,36 +39,38 @@ impl Measure {
         Self::ServicePorts,
     ];
 
+    /// How much of this measure one object and one namespace may use.
     pub const fn limit(self) -> Limit {
         match self {
             Self::PatternText => Limit {
                 object: MAX_PATTERN_TEXT,
                 namespace: Some(1 << 20),
-                unit: (1 << 10, "KiB of regular expressions"),
+                unit_size: 1 << 10,
+                unit: "KiB of regular expressions",
                 field: "spec.rules",
                 repair: "Use fewer or shorter expressions in paths, matches and annotations.",
             },
             Self::Routes => Limit {
                 object: MAX_ROUTES,
                 namespace: Some(75_000),
-                unit: (
-                    1,
-                    "routes (paths plus 4 for each alias, 5 for each host that is redirected or has no paths, or matches times hostnames times backends)",
-                ),
+                unit_size: 1,
+                unit: "routes (paths plus 4 for each alias, 5 for each host that is redirected or has no paths, or matches times hostnames times backends)",
                 field: "spec.rules",
                 repair: "Use a wildcard instead of many names, or fewer paths.",
             },
             Self::ServicePorts => Limit {
                 object: 100,
                 namespace: None,
-                unit: (1, "ports of one Service"),
+                unit_size: 1,
+                unit: "ports of one Service",
                 field: "spec.rules",
                 repair: "Move some of the rules to another object.",
             },
             Self::PatternMemory => Limit {
                 object: 48 << 20,
                 namespace: Some(80 << 20),
-                unit: (1 << 20, "MiB for compiled regular expressions"),
+                unit_size: 1 << 20,
+                unit: "MiB for compiled regular expressions",
                 field: "spec.rules",
                 repair: "Use fewer expressions in paths, matches and annotations, and + or * instead of {n,m}.",
             },
@@ -77,8 +80,8 @@ impl Measure {
 
 impl Limit {
     fn refusal(&self, subject: &str, limit: usize) -> Refusal {
-        let (per_unit, unit) = self.unit;
-        let number = limit / per_unit;
+        let unit = self.unit;
+        let number = limit / self.unit_size;
         let message = format!(
             "{subject} exceeds the limit of {number} {unit}. {}",
             self.repair
@@ -126,7 +129,7 @@ impl Cost {
         Ok(())
     }
 
-    /// Without the measures that have no limit for a namespace.
+    /// The cost without the measures that have no limit for a namespace.
     pub fn of_namespace(self) -> Self {
         Self(Measure::ALL.map(|measure| measure.limit().namespace.map_or(0, |_| self[measure])))
     }

@@ -102,6 +102,7 @@ impl Files {
             self.forget(key);
         }
 
+        // A large file gets the budgets of several namespaces.
         self.last_number += 1;
         let budget = FileBudget {
             number: self.last_number,

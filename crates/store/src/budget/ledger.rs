@@ -116,6 +116,7 @@ impl Ledger {
     pub(super) fn charge(&mut self, key: &ObjectKey, cost: Cost) {
         let namespace = &key.1.namespace;
         let cost = cost.of_namespace();
+        // Most objects cost nothing, and need neither an entry nor an account.
         let is_free = cost == Cost::default();
         if is_free && !self.accounts.contains_key(namespace) {
             return;

@@ -35,8 +35,8 @@ pub(super) struct Protection<'a> {
 /// A set of requests, as an object names it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Place<'a> {
-    /// A `parentRef`, with its section name and port.
     Host(&'a HostPattern),
+    /// A `parentRef`, with its section name and port.
     Parent(ObjectKey, Option<&'a str>, Option<u16>),
     Path {
         host: Option<&'a HostPattern>,
@@ -49,7 +49,9 @@ enum Place<'a> {
 }
 
 impl<'a> Protection<'a> {
+    /// The guards among the annotations of an Ingress, with the hosts and paths that they cover.
     pub fn of_ingress(set: &'a RouteSet) -> Self {
+        // The requests of a canary are under the protection of its main Ingress.
         if set.guards.is_empty() || set.is_canary() {
             return Self::default();
         }
@@ -78,6 +80,7 @@ impl<'a> Protection<'a> {
         }
     }
 
+    /// The guards of a route: its annotations cover all rules, and a filter only its own.
     pub fn of_route(route: &'a GatewayRoute) -> Self {
         let common = route
             .annotated
@@ -115,7 +118,8 @@ impl<'a> Protection<'a> {
         all
     }
 
-    /// `frontend` is that of their Gateway, if they are its own.
+    /// The `ExternalAuth` filters and required client certificates of listeners. `frontend` is that
+    /// of their Gateway, unless they belong to a ListenerSet.
     pub fn of_listeners(
         listeners: impl Iterator<Item = &'a ListenerSpec>,
         frontend: Option<&FrontendTls>,
@@ -355,6 +359,7 @@ pub(super) fn is_unknown(host: &HostPattern) -> bool {
 }
 
 impl<'a> Place<'a> {
+    /// The requests of a match, in a form that is equal for a version and its stand-in.
     fn of_match(matched: &'a RuleMatch) -> Self {
         // A stand-in has invalid regular expressions, so only exact values are compared.
         let text = |value: &'a ValueMatch| match value {

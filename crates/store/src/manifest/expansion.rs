@@ -58,6 +58,7 @@ impl Expansion {
         budget.max_merge_keys = usize::MAX;
         options.alias_limits.max_total_replayed_events = usize::MAX;
 
+        // Afterwards, whatever exceeds the written size is charged to the file.
         options.with_budget_report(move |report| {
             let values = report.nodes.max(report.recorded_anchor_events / 2);
             let bytes = report.total_scalar_bytes.max(report.recorded_anchor_bytes);

@@ -28,7 +28,7 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// A root can also be a file.
+    /// Lists the files below each root, sorted by path. A root can also be a file.
     pub fn of<'a>(roots: impl IntoIterator<Item = &'a Path>) -> Self {
         let mut listing = Self::default();
         let mut seen = HashSet::new();
@@ -75,6 +75,7 @@ impl Listing {
         if metadata.is_file() {
             self.files.push(path.to_owned());
         }
+        // Links can form a cycle, so each folder is entered only once.
         if !metadata.is_dir() || !seen.insert((metadata.dev(), metadata.ino())) {
             return Ok(Vec::new());
         }

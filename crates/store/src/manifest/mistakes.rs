@@ -31,6 +31,7 @@ fn invisible(line: &str) -> Option<&'static str> {
 /// Lines that look wrong, but can be valid, for example within a block scalar.
 fn doubtful(line: &str) -> Option<&'static str> {
     let text = line.trim();
+    // En and em dashes count too, because they look like the hyphens of `---`.
     let is_dashes = text
         .chars()
         .all(|char| matches!(char, '-' | '\u{2013}' | '\u{2014}'))

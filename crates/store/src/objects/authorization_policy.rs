@@ -177,7 +177,8 @@ fn attribute_of_key(key: &str) -> Option<Attribute> {
 }
 
 impl Decode for AuthorizationPolicy {
-    /// `None` if the selector is invalid.
+    /// An invalid policy is kept as `refused`. `None` if the selector is invalid, because its
+    /// workloads are then unknown.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
@@ -259,6 +260,7 @@ pub(super) fn decode_targets(
 }
 
 impl PolicyAction {
+    /// Decodes `spec.action`, whose default is ALLOW, and checks that `provider` agrees with it.
     fn decode(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Self {
         let field = spec.member("action");
         let text = if field.is_null() {

@@ -1,3 +1,5 @@
+//! Decoding of a BackendTLSPolicy, which says how the gateway verifies the TLS of a Service.
+
 use portcullis_tls::client::ExpectedName;
 
 use super::gateway_fields::{BACKEND_TLS_POLICY, check_object};
@@ -71,7 +73,7 @@ impl Decode for BackendTlsPolicy {
                 decode_authority(item, &namespace, diagnostics)
             });
         let names = validation.list_of("subjectAltNames", diagnostics, decode_alt_name);
-        let known = validation.text_of("wellKnownCACertificates", diagnostics);
+        let well_known = validation.text_of("wellKnownCACertificates", diagnostics);
 
         Some(Self {
             generation: super::gateway::generation(object),
@@ -82,7 +84,7 @@ impl Decode for BackendTlsPolicy {
                 .some_text(diagnostics)?
                 .to_owned(),
             authorities,
-            uses_public_roots: known == Some("System"),
+            uses_public_roots: well_known == Some("System"),
             names,
             not_understood: check_object(object, &BACKEND_TLS_POLICY),
         })

@@ -1,3 +1,5 @@
+//! Decoding of an EndpointSlice: the addresses of a Service, and their readiness.
+
 use std::net::IpAddr;
 
 use super::service::{decode_protocol, optional_text};
@@ -89,6 +91,7 @@ impl EndpointPort {
 }
 
 impl SliceEndpoint {
+    /// Decodes an entry of `endpoints`. `None` if it has no valid address.
     fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
         let addresses = item.list_of("addresses", diagnostics, |field, diagnostics| {
             field.address(diagnostics)
@@ -105,6 +108,7 @@ impl SliceEndpoint {
         let conditions = item.get("conditions");
         let condition =
             |key, diagnostics: &mut Diagnostics| conditions.as_ref()?.get(key)?.bool(diagnostics);
+        // Kubernetes asks consumers to treat an unknown state as ready.
         let ready = condition("ready", diagnostics).unwrap_or(true);
 
         let hints = item.member("hints");

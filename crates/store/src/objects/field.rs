@@ -70,7 +70,7 @@ impl<'a> Field<'a> {
         self.child(Step::Key(key), self.element.get(key).unwrap_or(MISSING))
     }
 
-    /// For fields with several allowed types.
+    /// The raw value, for fields with several allowed types.
     pub(crate) fn element(&self) -> &'a Element<'a> {
         self.element
     }
@@ -351,6 +351,7 @@ impl Diagnostics {
         }
     }
 
+    /// Reports a value of the wrong type, with a repair for the usual mistakes in YAML.
     fn wrong_type(&mut self, field: &Field<'_>, expected: &str) {
         let advice = match (field.element, expected) {
             (Element::String(text), _)

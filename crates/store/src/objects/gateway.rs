@@ -69,6 +69,7 @@ pub struct ForRoutes {
 }
 
 impl ForRoutes {
+    /// Reads the annotations of a Gateway like those of a route. `None` without `apply-to-routes`.
     fn read(metadata: &Metadata) -> Option<Self> {
         let owner = Owner {
             kind: Kind::Gateway,
@@ -224,6 +225,7 @@ impl Gateway {
 }
 
 impl Decode for Gateway {
+    /// Unknown fields are no error here. They set `not_understood`, which closes the Gateway.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
@@ -310,6 +312,7 @@ impl ListenerSpec {
             .is_some_and(|tls| tls.allows_default && tls.certificates.is_empty())
     }
 
+    /// `None` if the name, port, protocol or hostname is invalid.
     fn decode(item: &Field<'_>, namespace: &str, diagnostics: &mut Diagnostics) -> Option<Self> {
         let name = item.member("name").some_text(diagnostics)?.to_owned();
         let port = item.member("port").port(diagnostics)?;

@@ -35,6 +35,8 @@ pub struct RouteObject {
 }
 
 impl RouteObject {
+    /// Decodes a route, and closes its invalid rules instead of dropping them. `None` if it is
+    /// unclear which requests must be closed.
     pub(super) fn decode(
         kind: Kind,
         metadata: Metadata,

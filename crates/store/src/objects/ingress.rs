@@ -155,6 +155,7 @@ impl Ingress {
             tls = list.list(diagnostics, |item, diagnostics| {
                 Some(IngressTls::decode(item, diagnostics))
             });
+            // TLS was asked for, so a section of the wrong type must not count as absent.
             if !list.is_list() {
                 tls.push(IngressTls::unusable(0));
             }
@@ -310,6 +311,7 @@ fn decode_host<'a>(field: &Field<'a>, diagnostics: &mut Diagnostics) -> Option<&
 }
 
 impl IngressPath {
+    /// Decodes an entry of `http.paths`. `None` only if the path itself cannot be read.
     fn decode(item: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
         if !item.is_mapping(diagnostics) {
             return None;
@@ -409,6 +411,7 @@ fn check_path(path: &str, kind: PathType) -> Result<(), &'static str> {
 }
 
 impl IngressBackend {
+    /// Decodes a `service` or `resource` backend. `None` after an error was reported.
     fn decode(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Self> {
         field.only(&["service", "resource"], diagnostics);
         let Some(service) = field.get("service") else {

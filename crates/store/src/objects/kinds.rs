@@ -71,6 +71,7 @@ impl Object {
             return unusable(kind, None, diagnostics);
         };
         let name = metadata.name.clone();
+        // Routes must not be served if one of their guards may have been lost.
         if (kind == Kind::Ingress || kind.is_route())
             && super::metadata::has_unreadable_annotations(&root, diagnostics)
         {

@@ -18,7 +18,7 @@ use crate::near_misses::words::nearest;
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 impl Metadata {
-    /// Without age, labels and annotations.
+    /// Metadata with only a name: without age, labels and annotations.
     pub fn named(name: ObjectName) -> Self {
         Self {
             name,
@@ -38,7 +38,8 @@ impl Metadata {
         )
     }
 
-    /// `None` without a valid name. `default_namespace` is used for objects without a namespace.
+    /// Decodes `metadata`, and attributes later diagnostics to the object. `None` without a valid
+    /// name. `default_namespace` is used for objects without a namespace.
     pub(super) fn decode(
         kind: Kind,
         default_namespace: &str,
@@ -85,6 +86,8 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
 
     for (key, field) in all.entries(&mut Diagnostics::new()) {
         if crl_urls::is_meant(key) {
+            // A misspelled key or an invalid value is kept too: dropping it would silently turn
+            // revocation checks off.
             read.insert(
                 key.to_owned(),
                 field.text(diagnostics).unwrap_or_default().to_owned(),
@@ -106,6 +109,7 @@ fn of_secret(metadata: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeMap<St
     read
 }
 
+/// Decodes and validates name and namespace. A cluster-scoped object has an empty namespace.
 fn decode_name(
     kind: Kind,
     default_namespace: &str,

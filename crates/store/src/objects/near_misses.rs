@@ -25,16 +25,16 @@ pub(super) fn of_object(object: &Object, document: &Element<'_>) -> Vec<Diagnost
             check_top_level(&root, &["addressType", "endpoints", "ports"], &mut found)
         }
         Kind::Ingress => check_top_level(&root, &["spec", "status"], &mut found),
-        Kind::Secret => secret(&root, &mut found),
-        Kind::Service => service(&root, &mut found),
-        kind if kind.is_route() => route(&root, &mut found),
+        Kind::Secret => check_secret(&root, &mut found),
+        Kind::Service => check_service(&root, &mut found),
+        kind if kind.is_route() => check_route(&root, &mut found),
         _ => {}
     }
     found.into_list()
 }
 
 /// Reports the fields for which there is advice. Others may be newer than `known`, or hold YAML anchors.
-fn misspelled<'a>(
+fn check_spelling<'a>(
     mapping: &Field<'_>,
     known: impl Iterator<Item = &'a str> + Clone,
     found: &mut Diagnostics,
@@ -59,7 +59,7 @@ const MAX_UNKNOWN: usize = 20;
 
 /// Checks the top level, which has the fields `own`, and the metadata.
 fn check_top_level(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
-    misspelled(
+    check_spelling(
         root,
         ["apiVersion", "kind", "metadata"]
             .iter()
@@ -67,10 +67,10 @@ fn check_top_level(root: &Field<'_>, own: &[&str], found: &mut Diagnostics) {
             .copied(),
         found,
     );
-    misspelled(&root.member("metadata"), METADATA.split(' '), found);
+    check_spelling(&root.member("metadata"), METADATA.split(' '), found);
 }
 
-fn route(root: &Field<'_>, found: &mut Diagnostics) {
+fn check_route(root: &Field<'_>, found: &mut Diagnostics) {
     check_top_level(root, &["spec", "status"], found);
     let spec = root.member("spec");
     if spec.get("parentRefs").is_none() && spec.get("useDefaultGateways").is_none() {
@@ -79,12 +79,13 @@ fn route(root: &Field<'_>, found: &mut Diagnostics) {
     }
 }
 
-fn service(root: &Field<'_>, found: &mut Diagnostics) {
+/// Warns about misspelled fields, types and protocols of a Service.
+fn check_service(root: &Field<'_>, found: &mut Diagnostics) {
     const TYPES: [&str; 4] = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
 
     check_top_level(root, &["spec", "status"], found);
     let spec = root.member("spec");
-    misspelled(&spec, SERVICE_SPEC.split(' '), found);
+    check_spelling(&spec, SERVICE_SPEC.split(' '), found);
 
     let kind = spec.element().get_str("type").unwrap_or_default();
     if kind != "ExternalName" && spec.get("externalName").is_some() {
@@ -97,7 +98,7 @@ fn service(root: &Field<'_>, found: &mut Diagnostics) {
 
     let ports = spec.member("ports");
     for port in ports.items(&mut Diagnostics::new()) {
-        misspelled(
+        check_spelling(
             &port,
             "name port targetPort protocol appProtocol nodePort".split(' '),
             found,
@@ -114,8 +115,9 @@ fn service(root: &Field<'_>, found: &mut Diagnostics) {
     }
 }
 
-fn secret(root: &Field<'_>, found: &mut Diagnostics) {
-    // `-----BEGIN` in base64, once and twice.
+/// Warns about misspelled fields of a Secret, and about PEM that is encoded once too often.
+fn check_secret(root: &Field<'_>, found: &mut Diagnostics) {
+    // Each entry has a map, `-----BEGIN` as that mistake encodes it there, and the message.
     const ENCODED: [(&str, &str, &str); 2] = [
         (
             "stringData",

@@ -1,3 +1,4 @@
+//! Decoding of Istio's PeerAuthentication, which says whether workloads require mutual TLS.
 use std::collections::BTreeMap;
 
 use super::{Decode, Diagnostics, Field, Metadata, quoted, selector};

@@ -1,3 +1,4 @@
+//! Decoding of a Pod, reduced to the fields that the gateway reads.
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 

@@ -85,6 +85,8 @@ impl RawSecret {
         }
     }
 
+    /// Decodes a Secret that will be changed and written back.
+    ///
     /// The data is decoded strictly, because a write would drop an unreadable value. Errors never quote it.
     pub fn decode(
         name: ObjectName,

@@ -1,3 +1,5 @@
+//! `Authorization` documents as objects: policies that already have the form that is evaluated.
+
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
@@ -103,6 +105,7 @@ fn name_of(element: &Element<'_>) -> Result<ObjectName, (&'static str, String)> 
     let namespace = match element.get("namespace") {
         None => "",
         Some(Element::String(text)) => text,
+        // The name of the type stands in for the value in the message.
         Some(other) => other.shape(),
     };
     match namespace {

@@ -1,3 +1,5 @@
+//! References between objects of the Gateway API, and the grants that let them cross namespaces.
+
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::Reason;
@@ -129,6 +131,7 @@ impl ReferenceGrant {
 }
 
 impl Decode for ReferenceGrant {
+    /// Entries that are not understood are left out, so a mistake never permits more.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
@@ -171,6 +174,7 @@ impl Decode for ReferenceGrant {
             })
         });
 
+        // Lookups use binary search.
         from.sort();
         to.sort();
         Some(Self { metadata, from, to })

@@ -1,3 +1,5 @@
+//! Decoding of Istio's RequestAuthentication: the tokens that a waypoint verifies.
+
 use http::HeaderName;
 use portcullis_base::diagnostics::Reason;
 use portcullis_snapshot::access::providers::KeySource;
@@ -54,6 +56,7 @@ impl RequestAuthentication {
 }
 
 impl Decode for RequestAuthentication {
+    /// An invalid object is kept as `refused`, without rules, so that it closes its targets.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
@@ -249,6 +252,7 @@ fn usage(rule: &Field<'_>, diagnostics: &mut Diagnostics) -> TokenUsage {
             .get("outputPayloadToHeader")
             .and_then(|field| header(&field, diagnostics)),
         fields: fields.into(),
+        // As in Istio, these two claims are always split at spaces.
         word_lists: word_lists
             .into_iter()
             .chain(["scope".into(), "permission".into()])

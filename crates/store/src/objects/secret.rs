@@ -227,6 +227,8 @@ impl Secret {
 }
 
 impl Decode for Secret {
+    /// Parses the data for every use that a Secret can have, because its users are not known here.
+    ///
     /// `stringData` takes precedence over `data`, as in the Kubernetes API. An invalid pair is kept as its error.
     fn decode(
         metadata: Metadata,

@@ -1,3 +1,5 @@
+//! Decoding of a Service: its type, addresses and ports.
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -118,6 +120,7 @@ fn decode_external(service: &Field<'_>) -> Vec<IpAddr> {
     external
 }
 
+/// Decodes `spec.externalName`: a host name, an IP address or `unix:PATH`.
 fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<String> {
     let missing = "a Service of type ExternalName requires spec.externalName";
     let field = spec.require("externalName", missing, diagnostics)?;
@@ -133,6 +136,7 @@ fn decode_external_name(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Opti
     }
 
     match canonical_host(name) {
+        // `canonical_host` would silently drop a port.
         Ok(host) if !name.contains(':') || name.starts_with('[') => Some(host.into_owned()),
         // An IPv6 address without brackets.
         _ if name.parse::<IpAddr>().is_ok() => Some(name.to_owned()),

@@ -155,6 +155,8 @@ fn proxy_flag(text: Option<&str>) -> Result<bool, LineError> {
 }
 
 impl StreamService {
+    /// Parses `PORT: NAMESPACE/NAME:PORT[:PROXY[:PROXY]]`. The first flag expects the PROXY
+    /// protocol from clients, and the second sends it to the backend.
     fn parse(port: &str, service: &str) -> Result<Self, LineError> {
         let mut parts = service.trim().split(':');
         let name = parts.next();

@@ -16,8 +16,10 @@ const DEFAULT_BACKOFF: Duration = Duration::from_millis(25);
 /// Stands for the timeout `0s`, which disables the default too.
 const UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3600);
 
+/// Decodes the timeouts and retries of a rule. `None` if it sets neither.
 pub(super) fn decode(rule: &Field<'_>) -> Result<Option<Arc<AttemptRules>>, Unsupported> {
     let timeouts = rule.member("timeouts");
+    // In the Gateway API, a timeout of zero turns the timeout off.
     let limit = |timeout: Duration| {
         if timeout.is_zero() {
             UNLIMITED

@@ -97,7 +97,7 @@ fn http_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
         (Ok(valid), _) => vec![valid],
         (_, Some("RegularExpression")) => vec![covering(value)],
         (_, None | Some("PathPrefix")) => vec![literal(PathMatch::Prefix)],
-        // Any type may be meant.
+        // The type is `Exact` or unknown, so the path is closed for any type that may be meant.
         _ if PathPattern::needs_automaton(value) => vec![covering(value)],
         _ => vec![literal(PathMatch::Exact), literal(PathMatch::Prefix)],
     }
@@ -112,6 +112,7 @@ fn grpc_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
     let service = text(call, "service");
     let method = text(call, "method");
 
+    // A service or method that is present but unreadable could be any.
     let is_unread = |key, text: Option<&str>| text.is_none() && meant(call, key).is_some();
     if !matches!(call, Element::Map(_))
         || is_unread("service", service)

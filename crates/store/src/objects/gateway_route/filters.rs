@@ -133,6 +133,7 @@ pub(super) fn decode_filters(
         }
     }
 
+    // The remaining edits follow the last `ExternalAuth`, so only the backend sees them.
     let early_edits = filters
         .auth
         .last()
@@ -235,6 +236,8 @@ fn literal(value: &HeaderValue) -> RequestText {
     RequestText::literal(&String::from_utf8_lossy(value.as_bytes()))
 }
 
+/// Decodes a `RequestMirror`. `percent` takes precedence over `fraction`; without both, all
+/// requests are mirrored.
 fn decode_mirror(
     mirror: &Field<'_>,
     context: FilterContext<'_>,
@@ -262,7 +265,7 @@ fn decode_mirror(
     })
 }
 
-/// The defaults are those of the Gateway API.
+/// Decodes a `CORS` filter. The defaults are those of the Gateway API.
 fn decode_cors(cors: &Field<'_>) -> Result<Cors, Unsupported> {
     /// In seconds.
     const DEFAULT_MAX_AGE: u64 = 5;
@@ -322,6 +325,7 @@ fn named_values(
     list(&fields).map(read).collect()
 }
 
+/// Decodes a `RequestRedirect`. The default status of the Gateway API is 302.
 fn decode_redirect(
     redirect: &Field<'_>,
     context: FilterContext<'_>,

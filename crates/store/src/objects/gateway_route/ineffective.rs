@@ -63,6 +63,8 @@ fn redirects(owner: &Field<'_>) -> bool {
         .any(|filter| filter.get_str("type") == Some("RequestRedirect"))
 }
 
+/// Warns about the filters of a rule or backend that are repeated, misordered or without effect.
+/// `is_redirected` says that none of its requests is forwarded.
 fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagnostics) {
     let filters = owner.member("filters");
     let mut seen = HashSet::new();
@@ -101,6 +103,7 @@ fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagn
     }
 }
 
+/// Warns about the entries of a header modifier that cannot work as written.
 fn check_headers(modifier: &Field<'_>, direction: Direction, diagnostics: &mut Diagnostics) {
     let mut seen = HashSet::new();
     for action in ["set", "add", "remove"] {
@@ -113,12 +116,12 @@ fn check_headers(modifier: &Field<'_>, direction: Direction, diagnostics: &mut D
             let value = text(&entry, "value").unwrap_or_default();
             let name = written.to_ascii_lowercase();
 
-            let is_written = action != "remove";
-            let problem = if is_written && PROTOCOL_FIELDS.contains(&&*name) {
+            let sets_value = action != "remove";
+            let problem = if sets_value && PROTOCOL_FIELDS.contains(&&*name) {
                 "belongs to the framing or the connection, and cannot be set: remove the entry"
             } else if direction == Direction::Request && name == "host" && action != "set" {
                 "is required exactly once: use URLRewrite to change it"
-            } else if is_written && value.trim_ascii().is_empty() {
+            } else if sets_value && value.trim_ascii().is_empty() {
                 "has an empty value: set one, or use remove"
             } else if !seen.insert(name) {
                 "has several entries, which can override each other: keep one, with the values separated by commas"

@@ -44,6 +44,8 @@ const METHODS: [Method; 9] = [
     Method::PATCH,
 ];
 
+/// Decodes one entry of `matches`.
+///
 /// For an invalid match, sets `unsupported` and returns a wider one, which takes few requests from other rules. A rule
 /// with a guard uses the module `covering` instead.
 pub(super) fn decode(

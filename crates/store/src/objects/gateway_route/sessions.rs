@@ -38,7 +38,7 @@ pub(super) fn decode(
     }
 }
 
-/// `generated` names the cookie or header if the rule does not.
+/// Decodes `sessionPersistence`. `generated` names the cookie or header if the rule does not.
 fn affinity(field: &Field<'_>, generated: &str) -> Result<Affinity, Unsupported> {
     let seconds = |time: std::time::Duration| {
         u32::try_from(time.as_millis().div_ceil(1000)).unwrap_or(u32::MAX)
@@ -83,6 +83,7 @@ fn affinity(field: &Field<'_>, generated: &str) -> Result<Affinity, Unsupported>
     Ok(affinity)
 }
 
+/// Decodes the options of a session cookie. `lifetime` is `absoluteTimeout` in seconds.
 fn cookie(
     options: &Field<'_>,
     name: &str,

@@ -76,6 +76,7 @@ pub fn reach(document: &Element<'_>) -> Option<(Scope, bool)> {
     (!diagnostics.is_refused()).then_some((scope, dry_run))
 }
 
+/// Decodes the top-level message. The result is only usable if no error was reported.
 fn policy(root: &Field<'_>, diagnostics: &mut Diagnostics) -> Authorization {
     let mut message = Message::open(root, diagnostics);
     message.leave_out(&ABOUT_DOCUMENT);
@@ -217,6 +218,7 @@ fn number(field: &Field<'_>, diagnostics: &mut Diagnostics) -> u64 {
     })
 }
 
+/// Decodes the `oneof` of a `StringMatch`. After an error, the result is only a placeholder.
 fn string_match(field: &Field<'_>, diagnostics: &mut Diagnostics) -> StringMatch {
     let mut message = Message::open(field, diagnostics);
     let kind = match message.fields.keys().next() {
@@ -342,7 +344,7 @@ impl<'a> Message<'a> {
         self.choice("scope", &known, diagnostics)
     }
 
-    /// An enum value by name or number.
+    /// Takes an enum value by name or number. `known` must be in the order of the numbers.
     fn choice<T: Copy + Default>(
         &mut self,
         name: &str,

@@ -28,7 +28,8 @@ pub(super) fn decode(
     Some(credentials(value).map(Arc::new))
 }
 
-/// Values from files often end with a line break.
+/// Reads the credentials through `value`, which looks up a key of the Secret. They are trimmed,
+/// because values from files often end with a line break.
 fn credentials(
     mut value: impl FnMut(&'static str) -> Option<Zeroizing<Vec<u8>>>,
 ) -> Result<Credentials, CredentialsError> {
@@ -47,6 +48,7 @@ fn credentials(
     let mut cookie_secrets = Vec::new();
     for key in [COOKIE_SECRET, PREVIOUS_COOKIE_SECRET] {
         let value = value(key).unwrap_or_default();
+        // The previous secret exists only during a rotation.
         if value.is_empty() && key == PREVIOUS_COOKIE_SECRET {
             continue;
         }
