@@ -85,7 +85,7 @@ impl Entry {
     }
 }
 
-/// For commands without `--state-dir`.
+/// The state directory of commands that have no `--state-dir`.
 pub fn default_state_dir() -> Option<PathBuf> {
     let variable = std::env::var_os("PORTCULLIS_STATE_DIR").filter(|value| !value.is_empty());
     state_files::folder(variable.as_deref().map(Path::new)).ok()

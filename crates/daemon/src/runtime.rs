@@ -12,7 +12,7 @@ pub fn current_thread() -> io::Result<Runtime> {
     Builder::new_current_thread().enable_all().build()
 }
 
-/// For tasks that are not `Send`.
+/// A runtime on this thread, for tasks that are not `Send`.
 pub fn local() -> io::Result<LocalRuntime> {
     Builder::new_current_thread()
         .enable_all()

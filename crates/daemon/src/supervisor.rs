@@ -135,7 +135,7 @@ struct Supervisor {
     sockets: Sockets,
     quic_sockets: QuicSockets,
     last_good: LastGood,
-    /// As last sent to the generations.
+    /// The status that was last sent to the generations.
     status: Status,
     last_crash: Option<Crash>,
     shutdown: Shutdown,
@@ -143,7 +143,7 @@ struct Supervisor {
     replace_at: Option<Instant>,
     /// The generation that is ready and waits for the traffic state, and until when.
     successor: Option<(u64, Instant)>,
-    /// For changed settings that require a new generation.
+    /// Repeats a failed restart while changed settings require a new generation.
     retry: RestartRetry,
     systemd: SystemdNotifier,
     sender: mpsc::UnboundedSender<(u64, GenerationEvent)>,
@@ -169,6 +169,8 @@ struct LastGood {
 type Events = mpsc::UnboundedReceiver<(u64, GenerationEvent)>;
 
 impl Supervisor {
+    /// The supervisor's loop: each signal, message or deadline yields actions, which are executed
+    /// before it waits for the next one.
     async fn run(mut self, mut events: Events) -> anyhow::Result<Exit> {
         let mut signals = Signals::install()?;
         let mut child = signal(SignalKind::child())?;
@@ -204,11 +206,13 @@ impl Supervisor {
         }
     }
 
+    /// `SIGTERM`, `SIGQUIT` and `SIGINT` stop the gateway, and `SIGHUP` restarts or upgrades it.
     async fn handle_signal(&mut self, signal: Signal, events: &mut Events) -> Vec<Action> {
         match signal {
             Signal::TERM => self.stop("SIGTERM"),
             Signal::QUIT => self.stop("SIGQUIT"),
             Signal::INT => {
+                // `portcullis proxy` limits the drain after Ctrl-C.
                 self.kill_at = self
                     .shutdown
                     .interrupt_timeout

@@ -60,12 +60,13 @@ impl Control {
     /// Requests the next port that the snapshot needs, or closes unused ones.
     pub(super) fn change_ports(&mut self) {
         // Between `Ready` and `Serve`, a refusal would apply to all sockets.
-        if self.handover.draining || self.handover.ready_sent != self.handover.serving {
+        let awaits_serve = self.handover.ready_sent != self.handover.serving;
+        if self.handover.draining || awaits_serve {
             return;
         }
 
         let snapshot = &self.config.compiled.snapshot;
-        if let Some(listeners) = self.ports.tcp.next(&tcp_ports::wanted(snapshot)) {
+        if let Some(listeners) = self.ports.tcp.next_request(&tcp_ports::wanted(snapshot)) {
             self.handover
                 .link
                 .send(&FromGeneration::Listen { listeners });
@@ -79,6 +80,7 @@ impl Control {
             .udp
             .follow(snapshot, &self.settings, &self.workers);
 
+        // The status of a Gateway says whether its ports are open.
         let events = self.ports.udp.take_events(snapshot);
         if !events.is_empty() {
             for event in events {
@@ -101,7 +103,7 @@ impl Control {
         more: bool,
         descriptors: Vec<OwnedFd>,
     ) -> anyhow::Result<()> {
-        match self.ports.tcp.take(listener, more, descriptors) {
+        match self.ports.tcp.receive_sockets(listener, more, descriptors) {
             Some(Requested::Open {
                 address,
                 kind,

@@ -51,8 +51,8 @@ impl Control {
             self.handover.changes.dynamic += changes.count() as u64;
         }
 
-        self.inputs.sources.take(&mut batch, now());
-        self.reporting.diagnostics.take(&mut batch);
+        self.inputs.sources.update_from(&mut batch, now());
+        self.reporting.diagnostics.update_from(&mut batch);
         if let Some(Cluster { outbox, .. }) = &self.cluster {
             outbox.observe(&batch.events, batch.statuses);
         }
@@ -84,6 +84,7 @@ impl Control {
             return;
         }
 
+        // If the process dies in this compile, the mark names the object to blame.
         let _mark = self.config.suspects.mark_compile();
         self.compile_with_certificates();
 
@@ -97,8 +98,10 @@ impl Control {
             api_addresses::update(addresses, &self.config.store);
         }
 
-        // This is the pointer swap: the next handshake or request uses the new snapshot.
+        // Until this guard is dropped, the admin port knows that its view lags behind the workers.
         let _publication = self.reporting.admin.monitor.publishing.start();
+
+        // This is the pointer swap: the next handshake or request uses the new snapshot.
         if self.workers.shared.load().revision != compiled.snapshot.revision {
             self.certificates.follow_identity(&compiled.snapshot);
             self.workers

@@ -24,6 +24,7 @@ impl Control {
         }
     }
 
+    /// Puts valid new settings into effect, and requests a restart for those that need one.
     fn apply_settings(&mut self, applied: Applied) {
         let Applied {
             settings,

@@ -73,6 +73,7 @@ pub(super) struct Tasks {
 }
 
 impl Control {
+    /// Builds a generation that has its sockets and its predecessor's state, but no objects yet.
     pub(super) fn new(
         settings_inputs: &SettingsInputs,
         loaded: &Loaded,
@@ -234,6 +235,7 @@ impl Control {
         spawn_local(files.run(paths, batches));
     }
 
+    /// Starts the directory source, and the health checks of its endpoints.
     fn watch_folders(&mut self, batches: mpsc::Sender<Batch>) -> anyhow::Result<()> {
         // At the first start, a missing folder is probably a typo. Later generations continue with
         // the last good objects.
@@ -264,6 +266,7 @@ impl Control {
         Ok(())
     }
 
+    /// Connects to the API server, and starts the tasks that watch it and write to it.
     async fn watch_cluster(&mut self, batches: mpsc::Sender<Batch>) -> anyhow::Result<()> {
         let api = portcullis_kube::connect(self.settings.kubeconfig.as_deref()).await?;
         self.workers.api_server = Some(Arc::new(api_addresses::configured(&api)));

@@ -35,6 +35,8 @@ pub(super) fn start(view: watch::Sender<Arc<View>>) -> io::Result<()> {
         .map(drop)
 }
 
+/// The watchdog's thread. It aborts the process if an object makes it hang, and fails `/healthz`
+/// while the control loop is silent for any other reason.
 fn run(heartbeat: &AtomicBool, view: &watch::Sender<Arc<View>>) {
     let Some(mut marks) = MarkWatch::new() else {
         return;
@@ -45,6 +47,7 @@ fn run(heartbeat: &AtomicBool, view: &watch::Sender<Arc<View>>) {
     let mut silence = Duration::ZERO;
 
     loop {
+        // The cap keeps the time for which the process was stopped from counting as a hang.
         let elapsed = std::mem::replace(&mut last, Instant::now())
             .elapsed()
             .min(MAX_INTERVAL);
@@ -68,17 +71,23 @@ fn run(heartbeat: &AtomicBool, view: &watch::Sender<Arc<View>>) {
             silence + elapsed
         };
 
-        let is_stalled = silence >= HANG;
-        if view.borrow().is_stalled != is_stalled {
-            if is_stalled {
-                tracing::error!(
-                    "the control loop has not run for {} s: /healthz fails",
-                    HANG.as_secs()
-                );
-            }
-            view.send_modify(|view| Arc::make_mut(view).is_stalled = is_stalled);
-        }
+        report_stall(view, silence >= HANG);
 
         marks.wait(activity);
     }
+}
+
+/// Tells the admin port when a stall starts or ends.
+fn report_stall(view: &watch::Sender<Arc<View>>, is_stalled: bool) {
+    if view.borrow().is_stalled == is_stalled {
+        return;
+    }
+
+    if is_stalled {
+        tracing::error!(
+            "the control loop has not run for {} s: /healthz fails",
+            HANG.as_secs()
+        );
+    }
+    view.send_modify(|view| Arc::make_mut(view).is_stalled = is_stalled);
 }

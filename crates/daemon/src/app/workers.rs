@@ -57,6 +57,7 @@ pub(crate) struct Workers {
 }
 
 impl Workers {
+    /// Prepares one worker for each list of `listeners`. None runs before [`Self::start`].
     pub fn new(
         listeners: Vec<Vec<WorkerListener>>,
         shared: Shared,
@@ -87,7 +88,8 @@ impl Workers {
         !self.threads.is_empty()
     }
 
-    /// Does nothing after the first call. `quic` has, for each address, one socket per worker.
+    /// Starts to listen, and spawns the worker threads. Later calls do nothing. `quic` has, for each
+    /// address, one socket per worker.
     pub fn start(&mut self, mut quic: Vec<Vec<EndpointSocket>>) -> anyhow::Result<()> {
         if self.listeners.is_empty() {
             return Ok(());
@@ -191,6 +193,7 @@ impl Workers {
                 .collect::<Vec<_>>()
         });
 
+        // Before the start, the sockets wait with the others, because they must not listen yet.
         if !self.is_running() {
             for (listeners, more) in self.listeners.iter_mut().zip(distributed) {
                 listeners.extend(more);

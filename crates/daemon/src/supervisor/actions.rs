@@ -58,6 +58,7 @@ impl Supervisor {
         }
     }
 
+    /// Starts the process of a generation, and sends it what it inherits in its `role`.
     fn spawn(&mut self, number: u64, role: Role) -> std::io::Result<Generation> {
         let (ours, theirs) = Channel::pair()?;
         let published = self.published();
@@ -71,6 +72,7 @@ impl Supervisor {
         }
         let pid = image.start(&self.arguments, theirs)?;
         let mut generation = Generation::new(number, pid, ours, progress, self.sender.clone())?;
+        // Only a candidate has a time limit: for the others, no generation could serve instead.
         if role == Role::Candidate {
             generation.deadline = Some(Instant::now() + self.last_good.settings.restart_timeout);
         }

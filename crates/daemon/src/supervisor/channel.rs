@@ -73,7 +73,7 @@ impl Channel {
         Ok((Self(a), Self(b)))
     }
 
-    /// For the descriptor that this process was started with.
+    /// Wraps the descriptor that this process was started with.
     pub fn new(end: OwnedFd) -> Self {
         Self(end)
     }
@@ -211,6 +211,7 @@ fn send_bytes(
     }
 }
 
+/// Receives one message with its descriptors. Returns `None` if that would block.
 fn try_receive<M: DeserializeOwned>(
     channel: BorrowedFd<'_>,
 ) -> Result<Option<Received<M>>, ChannelError> {
@@ -253,6 +254,7 @@ fn try_receive<M: DeserializeOwned>(
     }
 
     bytes.truncate(received.bytes);
+    // A message that is too large for a packet comes as anonymous memory in the first descriptor.
     if *bytes == IN_MEMORY && !descriptors.is_empty() {
         let memory = File::from(descriptors.remove(0));
         if memory.metadata()?.len() > MAX_MESSAGE_SIZE as u64 {

@@ -44,6 +44,7 @@ impl Supervisor {
             .collect()
     }
 
+    /// Records what generation `number` has reported, and returns the actions that follow from it.
     pub(super) fn handle(&mut self, number: u64, event: GenerationEvent) -> Vec<Action> {
         let Some(generation) = self.generations.get_mut(&number) else {
             return Vec::new();
@@ -105,6 +106,7 @@ impl Supervisor {
             }
             FromGeneration::CrashMarks => {
                 generation.marks = descriptors.into_iter().next().map(MarksFile::from);
+                // From now on, generations get their refusals from here and not from the disk.
                 self.last_good.refusals.get_or_insert_default();
             }
             FromGeneration::Draining { connections } => generation.connections = Some(connections),
@@ -163,6 +165,8 @@ impl Supervisor {
             return Vec::new();
         }
 
+        // This report replaces the previous one, so its retries end. Without automatic restarts,
+        // the operator chooses the time.
         self.retry = RestartRetry::default();
         if self.last_good.settings.restart != RestartMode::Automatic {
             return Vec::new();
@@ -177,6 +181,7 @@ impl Supervisor {
             };
         }
 
+        // If the new generation fails to start, it is tried again.
         self.retry = RestartRetry::wanted();
         tracing::info!(
             settings = keys.join(", "),
@@ -234,6 +239,7 @@ impl Supervisor {
         };
 
         let state = self.lifecycle.state(number);
+        // Its progress and marks must be read before its record is dropped.
         self.last_good.published = self.published();
         if let Some(generation) = self.generations.remove(&number) {
             self.collect_refusals(generation, state);
@@ -259,6 +265,7 @@ impl Supervisor {
             None => {}
         }
 
+        // A restart has failed while the old generation still serves, so it can be tried again.
         if state == Some(GenerationState::Starting) && self.lifecycle.is_serving() {
             self.retry.failed(Instant::now());
         }

@@ -21,7 +21,7 @@ pub struct Image(File);
 pub enum NextImage {
     #[default]
     None,
-    /// For the next candidate.
+    /// The next candidate will run this program.
     Waiting(Image),
     /// Run by the candidate with this number, which is not ready yet.
     Trying(u64, Image),

@@ -173,6 +173,7 @@ impl Lifecycle {
             // The candidate also replaces the crashed generation.
             actions.extend(self.abandon(Role::Replacement));
         } else if restart_requested {
+            // A restart that was requested during this start had to wait for it.
             actions.extend(self.restart());
         }
         actions
@@ -204,7 +205,7 @@ impl Lifecycle {
         vec![Action::Kill(number)]
     }
 
-    /// The process of the generation has exited.
+    /// The process of the generation has exited. Its last state decides whether it is replaced.
     pub fn ended(&mut self, number: u64, ended: &Ended, now: Instant) -> Vec<Action> {
         let state = self.generations.remove(&number);
         if self.stopping {
@@ -218,6 +219,7 @@ impl Lifecycle {
                 Some(code) => vec![Action::Exit(Exit::Failed(code))],
                 None => self.crashed(ended),
             },
+            // A failed restart needs no replacement, because the old generation was not stopped.
             Some(State::Starting(Role::Candidate)) => {
                 self.restart_error = Some(ended.reason.clone());
                 Vec::new()

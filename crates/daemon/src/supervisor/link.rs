@@ -85,17 +85,18 @@ impl Link {
             &[],
         )?;
 
+        // Each reply carries sockets of one listener, and says whether more replies follow.
         loop {
             let (ToGeneration::Sockets { listener, more }, descriptors) = self.reply()? else {
                 return Err(LinkError::Unexpected);
             };
 
-            let place = listeners
+            let received = listeners
                 .iter()
                 .zip(&mut sockets)
                 .find(|(wanted, _)| **wanted == listener);
-            let (_, place) = place.ok_or(LinkError::Unexpected)?;
-            place.extend(descriptors.into_iter().map(TcpListener::from));
+            let (_, received) = received.ok_or(LinkError::Unexpected)?;
+            received.extend(descriptors.into_iter().map(TcpListener::from));
             if !more {
                 return Ok(sockets);
             }

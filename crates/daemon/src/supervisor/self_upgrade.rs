@@ -118,6 +118,8 @@ impl Supervisor {
         Err(error.into())
     }
 
+    /// Collects the state that must survive `exec`. Open files go into `descriptors`, and the state
+    /// refers to them by their slots.
     fn save<'a>(
         &'a self,
         number: u64,

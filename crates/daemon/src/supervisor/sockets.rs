@@ -32,7 +32,7 @@ pub struct Sockets {
 #[derive(Debug, Serialize, Deserialize)]
 struct Group<Socket = TcpListener> {
     port: Port,
-    /// As requested.
+    /// The requested address, whose port can be 0.
     address: SocketAddr,
     sockets: Vec<Socket>,
 }
@@ -53,6 +53,7 @@ pub struct OpenError {
     source: std::io::Error,
 }
 
+/// The end of an [`OpenError`]'s message, which says what to do. It is empty for unusual errors.
 fn advice(port: Port, address: &SocketAddr, error: &std::io::Error) -> String {
     let number = address.port();
     let flag = match port {
@@ -188,6 +189,8 @@ impl Sockets {
         Ok(restored)
     }
 
+    /// Provides the sockets of one listener. Those that are already open are reused, so that a
+    /// restart loses no waiting connection.
     fn open_one(&mut self, wanted: &SocketRequest) -> std::io::Result<()> {
         if let Some(group) = self.groups.iter_mut().find(|group| group.is(wanted)) {
             return group.grow(wanted.sockets);

@@ -228,10 +228,12 @@ impl GateState {
         }
     }
 
-    /// Ignores an entry without a usable certificate.
+    /// Puts a saved certificate back on its host or listener. An entry without a usable one is
+    /// ignored. `restored` lets the entries of one file share their certificates.
     pub fn restore(&mut self, saved: SavedBinding, restored: &mut Restored) {
         let name = |(namespace, name): &(String, String)| ObjectName::new(&**namespace, &**name);
 
+        // An entry without PEM text has the key pair of the entry before it.
         if !saved.pem.is_empty() {
             restored.last = KeyPair::parse(saved.pem.as_bytes(), saved.pem.as_bytes())
                 .ok()
@@ -322,6 +324,7 @@ impl GateState {
         }
     }
 
+    /// The part of the state that outlasts a stop: the held certificates and the gate's memory.
     fn file(&self) -> File {
         let mut held: Vec<_> = self
             .places()

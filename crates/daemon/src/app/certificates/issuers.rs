@@ -465,6 +465,7 @@ impl Issuers {
         }
     }
 
+    /// Reports the issuers that cannot work at all, and then each host whose certificate failed.
     pub fn diagnostics(&self) -> Vec<Diagnostic> {
         let issued = self.acme.as_ref().map(|acme| acme.issued.borrow());
         let mut found = Vec::new();
@@ -497,6 +498,7 @@ impl Issuers {
                     Diagnostic::new(Severity::Error, object.clone(), field, reason, message)
                 }
                 Origin::Address => Diagnostic::general(Severity::Error, "", reason, message),
+                // There can be thousands of customer domains, so only the first ones are reported.
                 Origin::Customer if reported_customers == REPORTED_CUSTOMERS => continue,
                 Origin::Customer => {
                     reported_customers += 1;

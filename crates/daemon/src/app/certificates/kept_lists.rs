@@ -87,7 +87,8 @@ impl KeptLists {
         }
     }
 
-    /// Returns whether [`unstored`](Self::unstored) has changed.
+    /// Keeps `list` in memory and on disk, or with `None` deletes it. Returns whether
+    /// [`unstored`](Self::unstored) may have changed, which the supervisor must then get again.
     pub fn set(
         &mut self,
         key: &ListKey,

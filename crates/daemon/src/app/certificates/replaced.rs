@@ -73,6 +73,8 @@ impl<'a> NewCertificates<'a> {
         found
     }
 
+    /// Counts `host` for the certificate of `new`, unless it already had that one among `old`.
+    /// `user` is the Ingress, Gateway or ListenerSet that gets the Event.
     fn add(
         &mut self,
         new: &'a Binding,

@@ -207,6 +207,7 @@ async fn run(
         () = stopped(&mut stop) => return Ok(()),
     };
     let instance = instance?;
+    // The problems that delayed the start are over.
     report(&[]);
 
     // The CA gets copies, so that the ports stay open for the next attempt if it fails.
@@ -326,6 +327,7 @@ fn account_options(settings: &Settings) -> anyhow::Result<AccountOptions> {
     })
 }
 
+/// The options for the objects that the CA maintains: its root, and the Secrets that it issues.
 fn controller_options(
     settings: &Settings,
     accounts: AccountOptions,

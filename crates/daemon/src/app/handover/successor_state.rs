@@ -32,7 +32,7 @@ const MAX_WITHDRAWALS: usize = 10_000;
 pub(crate) struct SuccessorState {
     gate: GateState,
     lists: KeptLists,
-    /// By the SHA-256 digest of the certificate.
+    /// OCSP's "revoked" and "unknown" answers, by the SHA-256 digest of the certificate.
     withdrawals: BTreeMap<[u8; 32], Withdrawal>,
     revocations: BTreeMap<[u8; 32], CrlAnswer>,
     manifests: Vec<LastGood>,
@@ -110,6 +110,7 @@ impl SuccessorState {
         Some(state)
     }
 
+    /// Takes over one entry that the previous generation's [`Self::to_json`] has written.
     fn restore(&mut self, entry: Entry, restored: &mut Restored) {
         if let Some(Manifest { path, text }) = entry.manifest {
             self.manifests.push(LastGood {
@@ -257,6 +258,8 @@ impl SuccessorState {
         }
     }
 
+    /// Serializes the state for the next generation, which can be of another version. Each item is
+    /// an entry of its own, so that an older version skips just the kinds that it does not know.
     fn to_json(&self) -> std::io::Result<Zeroizing<Vec<u8>>> {
         let mut entries = Vec::new();
 

@@ -37,7 +37,7 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 struct TrafficState {
     /// Creation time, in milliseconds since the Unix epoch.
     at: u64,
-    /// By the ID of the endpoint.
+    /// The health of endpoints, by their ID.
     endpoints: Vec<(u64, endpoint_health::SavedHealth)>,
     addresses: SavedAddresses,
     limits: Option<limiter::SavedLimits>,

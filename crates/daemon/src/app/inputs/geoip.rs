@@ -112,6 +112,8 @@ impl GeoFiles {
 }
 
 impl Loaded {
+    /// Reads `path` again if it has changed. After an error the last good database stays in use:
+    /// the one in memory, or else the `copy` that an earlier process stored. `room` is in bytes.
     fn refresh(&mut self, path: &Path, copy: Option<&Path>, room: u64) {
         let version = FileVersion::of(path);
         if version.is_some() && version == self.version {

@@ -33,7 +33,7 @@ impl SourceState {
     }
 
     /// Moves the state out of `batch`.
-    pub fn take(&mut self, batch: &mut Batch, now: i64) {
+    pub fn update_from(&mut self, batch: &mut Batch, now: i64) {
         for name in &batch.ended {
             self.watches.remove(name);
         }

@@ -55,6 +55,7 @@ pub(crate) async fn wait_for(
         }
     };
 
+    // Meanwhile the admin port shows the supervisor's status, as it does later.
     let follow = async {
         while let Some((message, _)) = supervisor.next().await {
             if let ToGeneration::Status(status) = message {
@@ -80,6 +81,8 @@ struct StandbyAdmin {
 }
 
 impl StandbyAdmin {
+    /// Opens the admin port without a configuration or workers, so that probes and operators can
+    /// see what the gateway waits for.
     fn start(settings: &Settings, link: &Link) -> anyhow::Result<Self> {
         let listeners = link
             .listen(sockets::admin_port(settings))?
@@ -113,7 +116,7 @@ impl StandbyAdmin {
         Ok(Self { view, _stop })
     }
 
-    /// Reports the error in the same way as that of a watch.
+    /// Shows on the admin port why the ConfigMap cannot be read, in the form of a failed watch.
     fn report(&self, name: &ObjectName, error: &ApiError) {
         let since = self.view.borrow().started;
         let watch = WatchState {
@@ -127,7 +130,7 @@ impl StandbyAdmin {
         };
 
         let mut sources = SourceState::new(since);
-        sources.take(
+        sources.update_from(
             &mut Batch {
                 states: vec![watch],
                 ..Batch::default()
@@ -135,6 +138,7 @@ impl StandbyAdmin {
             since,
         );
         self.change(|view| {
+            // The name of the source only appears if it has no watches.
             view.sources = sources.status("");
             view.diagnostics = sources.diagnostics().collect();
         });

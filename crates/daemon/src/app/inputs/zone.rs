@@ -26,6 +26,8 @@ fn is_needed(settings: &Settings) -> bool {
     settings.enable_topology_aware_routing && settings.zone.is_none()
 }
 
+/// Asks the API server for the zone of `pod` until it succeeds. It pauses while the settings need
+/// no zone.
 async fn look_up(
     api: Api,
     pod: ObjectName,

@@ -15,9 +15,9 @@ use crate::supervisor::link::Link;
 use crate::supervisor::messages::{Port, SocketRequest};
 
 pub(crate) struct Sockets {
-    /// As requested from the supervisor.
+    /// The listeners that were requested from the supervisor.
     pub listeners: Vec<SocketRequest>,
-    /// By worker.
+    /// The sockets of each worker.
     pub workers: Vec<Vec<WorkerListener>>,
     pub admin: Vec<TcpListener>,
     pub ca: Listeners,

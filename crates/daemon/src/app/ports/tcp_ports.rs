@@ -65,7 +65,7 @@ impl DynamicPorts {
     }
 
     /// The next list to request, if the open ports differ from `wanted` and no request is pending.
-    pub(super) fn next(&mut self, wanted: &Wanted) -> Option<Vec<SocketRequest>> {
+    pub(super) fn next_request(&mut self, wanted: &Wanted) -> Option<Vec<SocketRequest>> {
         if self.requested.is_some() {
             return None;
         }
@@ -83,6 +83,7 @@ impl DynamicPorts {
             return Some(self.listeners(None));
         }
 
+        // Ports open one at a time, so that a refusal affects only its own port.
         let is_due = |address: &SocketAddr| {
             self.refused
                 .get(address)
@@ -119,7 +120,7 @@ impl DynamicPorts {
     }
 
     /// Stores the sockets of one listener. Returns the granted request, unless `more` follow.
-    pub(super) fn take(
+    pub(super) fn receive_sockets(
         &mut self,
         listener: &SocketRequest,
         more: bool,
@@ -264,9 +265,9 @@ mod tests {
         let (last, others) = listeners.split_last().unwrap();
         let socket = || vec![TcpListener::bind("127.0.0.1:0").unwrap().into()];
         for listener in others {
-            assert!(state.take(listener, true, socket()).is_none());
+            assert!(state.receive_sockets(listener, true, socket()).is_none());
         }
-        state.take(last, false, socket())
+        state.receive_sockets(last, false, socket())
     }
 
     #[test]
@@ -279,17 +280,21 @@ mod tests {
         };
         let mut state = DynamicPorts::new(vec![fixed], 1);
         assert!(
-            state.next(&services(&[])).is_none() && state.refuse("about something else").is_none()
+            state.next_request(&services(&[])).is_none()
+                && state.refuse("about something else").is_none()
         );
 
         let wanted = services(&[22, 5432]);
-        let first = state.next(&wanted).unwrap();
+        let first = state.next_request(&wanted).unwrap();
         assert_eq!(ports(Some(first.clone())), [80, 22]);
-        assert!(state.next(&wanted).is_none(), "one request at a time");
+        assert!(
+            state.next_request(&wanted).is_none(),
+            "one request at a time"
+        );
         assert!(
             matches!(answer(&mut state, &first), Some(Requested::Open { kind: ListenerKind::Tcp(22), sockets, .. }) if sockets.len() == 1)
         );
-        assert_eq!(ports(state.next(&wanted)), [80, 22, 5432]);
+        assert_eq!(ports(state.next_request(&wanted)), [80, 22, 5432]);
         let refused =
             state.refuse("cannot listen on 127.0.0.1:5432 (http-port): Address already in use");
         assert_eq!(
@@ -299,7 +304,7 @@ mod tests {
                 ListenerKind::Tcp(5432)
             )))
         );
-        assert!(state.next(&wanted).is_none(), "no immediate retry");
+        assert!(state.next_request(&wanted).is_none(), "no immediate retry");
         let tcp_services_configmap = Some(ObjectName::new("a", "tcp"));
         let found = state.diagnostics(&Settings {
             tcp_services_configmap,
@@ -311,11 +316,11 @@ mod tests {
              already in use. (PortUnavailable)"
         );
 
-        let less = state.next(&services(&[5432])).unwrap();
+        let less = state.next_request(&services(&[5432])).unwrap();
         assert_eq!(ports(Some(less.clone())), [80]);
         assert!(
             matches!(answer(&mut state, &less), Some(Requested::Close(ports)) if ports.len() == 1)
         );
-        assert!(state.next(&services(&[])).is_none() && state.refused.is_empty());
+        assert!(state.next_request(&services(&[])).is_none() && state.refused.is_empty());
     }
 }

@@ -45,6 +45,7 @@ impl UdpPorts {
             stays
         });
 
+        // Each call tries the ports again that could not be opened before.
         self.refused.clear();
         for port in services.keys() {
             for ip in &settings.bind_address {

@@ -51,7 +51,7 @@ impl MergedDiagnostics {
     }
 
     /// Moves the diagnostics and the files of objects out of `batch`.
-    pub fn take(&mut self, batch: &mut Batch) {
+    pub fn update_from(&mut self, batch: &mut Batch) {
         for origin in batch.origins.drain(..) {
             let (object, _) = &origin;
             if self.all.about(object).next().is_some() {
@@ -290,7 +290,7 @@ mod tests {
                 .iter()
                 .map(|file| (secret("a"), file.clone()))
                 .collect();
-            merged.take(&mut Batch {
+            merged.update_from(&mut Batch {
                 origins,
                 ..Batch::default()
             });

@@ -35,6 +35,8 @@ impl Control {
         self.reporting.admin.view.send_replace(Arc::new(view));
     }
 
+    /// Collects the problems that no compile finds: those of the settings, of background tasks and
+    /// of ports.
     fn diagnostics_beside_the_compiler(&self) -> Vec<Diagnostic> {
         let Self {
             settings, inputs, ..
@@ -85,6 +87,7 @@ impl Control {
             .configure(configuration, std::mem::take(&mut admin.affected));
     }
 
+    /// A copy of the loop's state for the admin port, which runs on another thread.
     fn view(&self, diagnostics: DiagnosticSet) -> View {
         let handover = &self.handover;
 
