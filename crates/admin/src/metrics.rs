@@ -36,11 +36,13 @@ use crate::monitor::hosts::served_hosts;
 
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Passes the text to `send` in pieces while that returns `true`, and returns the last one. `now` is in Unix seconds.
+/// Writes all metrics. The text goes to `send` in pieces while that returns `true`, and the last
+/// piece is returned. `now` is in Unix seconds.
 pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + 'static) -> String {
     let snapshot = state.shared.load();
     let view = state.view();
     let settings = &snapshot.settings;
+    // Every series gets these labels, as in ingress-nginx.
     let mut constant = vec![("controller_class", settings.controller_class.as_str())];
     if let Some(pod) = &view.pod {
         constant.push(("controller_namespace", &pod.namespace));
@@ -48,9 +50,9 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
     }
     let mut out = Exposition::new(&constant, send);
 
-    traffic::requests(&mut out, &snapshot, &state.workers);
+    traffic::write_requests(&mut out, &snapshot, &state.workers);
     workers::write(&mut out, &state.workers);
-    workers::handshake_failures(&mut out, &state.monitor.handshake_failures(&snapshot, now));
+    workers::write_handshake_failures(&mut out, &state.monitor.handshake_failures(&snapshot, now));
     if let Some(logs) = &state.access_logs {
         out.family(&family::ACCESS_LOG_DROPPED)
             .add(&[], logs.dropped());
@@ -58,21 +60,21 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
     if let Some(status) = &state.monitor.configuration().limit_sharing
         && settings.rate_limit_server.is_some()
     {
-        shared_limits(&mut out, status);
+        write_shared_limits(&mut out, status);
     }
 
-    policies(&mut out, &snapshot, state);
+    write_policies(&mut out, &snapshot, state);
     certificates::write(&mut out, &snapshot, now);
-    configuration(&mut out, &snapshot, &view);
-    sources(&mut out, &view);
-    diagnostics(&mut out, &view);
-    sizes(&mut out, &snapshot);
+    write_configuration(&mut out, &snapshot, &view);
+    write_sources(&mut out, &view);
+    write_diagnostics(&mut out, &view);
+    write_sizes(&mut out, &snapshot);
     let applied = traffic::add_up([&*state.applied].into_iter(), traffic::MICROSECONDS);
     out.family(&family::APPLY_DURATION)
         .distribution(&[], &applied);
-    orphans(&mut out, &snapshot);
-    endpoints::endpoints(&mut out, &snapshot);
-    process::process(&mut out, view.started, settings.has_nginx_metrics());
+    write_orphans(&mut out, &snapshot);
+    endpoints::write_endpoints(&mut out, &snapshot);
+    process::write_process(&mut out, view.started, settings.has_nginx_metrics());
 
     let mut text = out.into_text();
     if let Some(registry) = &state.registry {
@@ -82,7 +84,7 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
     text
 }
 
-fn shared_limits(out: &mut Exposition, status: &SharingStatus) {
+fn write_shared_limits(out: &mut Exposition, status: &SharingStatus) {
     let is_up = *status.health.borrow() == Health::Up;
     out.family(&family::LIMIT_SERVER_UP)
         .add(&[], u8::from(is_up));
@@ -96,7 +98,7 @@ fn shared_limits(out: &mut Exposition, status: &SharingStatus) {
     }
 }
 
-fn policies(out: &mut Exposition, snapshot: &Snapshot, state: &AdminState) {
+fn write_policies(out: &mut Exposition, snapshot: &Snapshot, state: &AdminState) {
     let mut family = out.family(&family::POLICY_DECISIONS);
     for ((policy, reason), count) in decisions(&state.workers) {
         let (namespace, name) = name_labels(policy.as_ref());
@@ -130,7 +132,8 @@ fn host_label(host: &HostPattern) -> String {
     }
 }
 
-fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
+/// Writes the version, the readiness, and how changes of the configuration were applied.
+fn write_configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
     out.family(&family::BUILD_INFO).add(
         &[
             version::NUMBER,
@@ -160,6 +163,7 @@ fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
     family.add(&["dynamic"], view.changes.dynamic);
     family.add(&["restart"], view.changes.restart);
     family.add(&["rejected"], view.changes.rejected);
+    // Of our changes, a restart is the one that corresponds to a reload of nginx.
     if snapshot.settings.has_nginx_metrics() {
         out.family(&family::RELOADS).add(&[], view.changes.restart);
         out.family(&family::RELOAD_ERRORS)
@@ -169,7 +173,7 @@ fn configuration(out: &mut Exposition, snapshot: &Snapshot, view: &View) {
         .add(&[], view.pending_restart.len());
 }
 
-fn sources(out: &mut Exposition, view: &View) {
+fn write_sources(out: &mut Exposition, view: &View) {
     let sources: BTreeMap<_, _> = view
         .sources
         .iter()
@@ -191,7 +195,8 @@ fn sources(out: &mut Exposition, view: &View) {
     }
 }
 
-fn diagnostics(out: &mut Exposition, view: &View) {
+/// Counts the diagnostics by severity and reason, and names each Secret that has an error.
+fn write_diagnostics(out: &mut Exposition, view: &View) {
     let diagnostics = sum_by_key(
         view.diagnostics
             .iter()
@@ -220,7 +225,7 @@ fn diagnostics(out: &mut Exposition, view: &View) {
     }
 }
 
-fn sizes(out: &mut Exposition, snapshot: &Snapshot) {
+fn write_sizes(out: &mut Exposition, snapshot: &Snapshot) {
     out.family(&family::HOSTS)
         .add(&[], served_hosts(snapshot).len());
     out.family(&family::CLUSTERS)
@@ -253,7 +258,7 @@ fn settings_hash(snapshot: &Snapshot) -> u64 {
 }
 
 /// Routes whose Service is missing or has no endpoint, which ingress-nginx calls orphans.
-fn orphans(out: &mut Exposition, snapshot: &Snapshot) {
+fn write_orphans(out: &mut Exposition, snapshot: &Snapshot) {
     let routes = super::routes(snapshot);
     let orphans: BTreeSet<_> = routes
         .filter_map(|route| {

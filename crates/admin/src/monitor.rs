@@ -189,6 +189,7 @@ impl Monitor {
             lock(&self.saved).rotations = rotations;
         }
 
+        // Onsets are collected from all hosts, which is needless if only healthy ones were checked.
         let keeps_onsets =
             wanted != Affected::All && !before.has_problems() && !after.has_problems();
         survey.merge(after, &wanted);

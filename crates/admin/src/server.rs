@@ -74,7 +74,8 @@ pub(super) const API: [(&str, Render); 13] = [
     }),
 ];
 
-/// The result ends when the port has drained. Must be called in the runtime that runs it.
+/// Serves the admin port on `listeners`. The returned future ends when they have drained. This must
+/// be called in the runtime that runs it.
 pub fn serve(
     listeners: Vec<std::net::TcpListener>,
     state: Arc<AdminState>,
@@ -88,6 +89,7 @@ pub fn serve(
 
     let mut ports = JoinSet::new();
     for listener in listeners {
+        // This lets the port recognize requests that the gateway's own workers have proxied.
         record_connections_to(listener.local_addr()?.port());
         let listener = TcpListener::from_std(listener)?;
         let admin = admin.clone();
@@ -157,6 +159,7 @@ impl Admin {
         answer
     }
 
+    /// Responds to a permitted request by its path: probes, metrics, the API or the status page.
     async fn resource(&self, uri: &Uri) -> Answer {
         match uri.path() {
             "/healthz" if self.state.view().is_stalled => {

@@ -94,6 +94,7 @@ impl<'a> Access<'a> {
                 Some(services) => {
                     filters.extend(services.iter().map(|service| Some(&*service.cluster)))
                 }
+                // The listener's filter is invalid, and denies all clients.
                 None => filters.push(None),
             }
         }

@@ -154,7 +154,8 @@ pub struct Ocsp {
 }
 
 impl Ocsp {
-    /// A certificate without a status is `pending`, unless no responder is asked for it.
+    /// The stapling state of a certificate. Without a status it is `pending`, unless no responder is
+    /// asked for it.
     pub fn of(certificate: &Certificate, snapshot: &Snapshot) -> Self {
         let known = snapshot
             .certificates
@@ -210,6 +211,7 @@ struct AriJson {
 }
 
 impl RevocationJson {
+    /// What the CRL and the CA's renewal information (ARI) say, with the overall verdict.
     fn of(pair: &KeyPair, snapshot: &Snapshot) -> Self {
         let status = snapshot.certificates.revocation(pair);
         let crl = status.and_then(|status| status.crl.as_ref()).map(|check| {
@@ -303,6 +305,7 @@ impl<'a> CertificateJson<'a> {
         };
 
         Self {
+            // No client gets this certificate if the backends of all its hosts terminate TLS.
             passed_through: !default && !hosts.is_empty() && hosts.iter().all(is_passed),
             names: &pair.names,
             secret: certificate.secret.as_ref().map(ObjectName::to_string),

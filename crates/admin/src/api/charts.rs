@@ -24,13 +24,13 @@ pub struct Charts<'a> {
     /// In milliseconds.
     p50: Vec<f64>,
     p99: Vec<f64>,
-    /// Not counted by host.
+    /// Open connections, which are only counted for the whole gateway.
     connections: Option<Vec<u64>>,
     marks: Vec<ChangeJson<'a>>,
 }
 
 impl<'a> Charts<'a> {
-    /// For the whole gateway if `host` is `None`. `changes` are newest first.
+    /// The charts of `host`, or with `None` of the whole gateway. `changes` are newest first.
     pub fn new(
         history: &History,
         host: Option<&HostPattern>,

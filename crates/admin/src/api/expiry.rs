@@ -104,6 +104,8 @@ pub fn others(snapshot: &Snapshot) -> Vec<OtherJson<'_>> {
     all
 }
 
+/// One page of the certificates that match the search, the most urgent first, with the number
+/// that expire in each coming week.
 pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
     #[derive(Serialize)]
     struct Answer<'a> {

@@ -30,6 +30,7 @@ struct Explanation<'a> {
     steps: Vec<Step>,
 }
 
+/// Routes the request in `query` without sending it, and describes each step.
 pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
     let question = Question::new(query)?;
     let observed = state.monitor.observe(now);
@@ -80,6 +81,7 @@ pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Re
     };
 
     let steps = steps.list;
+    // States are ordered from worst to best, so the worst step decides.
     let state = steps
         .iter()
         .map(|step| step.state)

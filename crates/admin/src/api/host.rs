@@ -62,6 +62,7 @@ struct Clients {
     count: u64,
 }
 
+/// The details of the host in the parameter `name`: problems, changes, traffic, routes and TLS.
 pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
     let name = query.required("name")?;
     let observed = state.monitor.observe(now);

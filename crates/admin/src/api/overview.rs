@@ -39,6 +39,7 @@ struct Expiring<'a> {
     soon: bool,
 }
 
+/// The data of the status page's first view.
 pub fn overview(state: &AdminState, now: i64) -> String {
     #[derive(Serialize)]
     struct Answer<'a> {
@@ -63,28 +64,7 @@ pub fn overview(state: &AdminState, now: i64) -> String {
         .filter(|verdict| verdict.state() != State::Works);
     let newest = broken.min_by_key(|verdict| urgency(verdict));
 
-    let mut sentence = match view.unready() {
-        Some(reason) => {
-            vec![Clause::new(
-                State::Fails,
-                "gateway",
-                format!("The gateway is not ready: {reason}"),
-            )]
-        }
-        None if survey.verdicts.is_empty() && !survey.relays.is_empty() => {
-            // Ports that work are only mentioned if there are no hosts.
-            let mut clauses = about_broken_relays(&survey.relays);
-            if clauses.is_empty() {
-                clauses.extend(about_relays(&survey.relays, State::Works));
-            }
-            clauses
-        }
-        None => {
-            let mut clauses = about_hosts(&counts, newest);
-            clauses.extend(about_broken_relays(&survey.relays));
-            clauses
-        }
-    };
+    let mut sentence = about_serving(&view, survey, &counts, newest);
     sentence.extend(about_configuration(&view, survey));
 
     // Good news about certificates is left out while anything else is wrong.
@@ -117,7 +97,34 @@ impl Clause {
     }
 }
 
-/// `newest` is the most urgent of the hosts that do not work.
+/// The start of the sentence: whether the gateway is ready, and its hosts and ports work.
+fn about_serving(
+    view: &View,
+    survey: &Survey,
+    counts: &Counts,
+    newest: Option<&HostVerdict>,
+) -> Vec<Clause> {
+    if let Some(reason) = view.unready() {
+        let text = format!("The gateway is not ready: {reason}");
+        return vec![Clause::new(State::Fails, "gateway", text)];
+    }
+
+    // Ports that work are only mentioned if there are no hosts.
+    if survey.verdicts.is_empty() && !survey.relays.is_empty() {
+        let mut clauses = about_broken_relays(&survey.relays);
+        if clauses.is_empty() {
+            clauses.extend(about_relays(&survey.relays, State::Works));
+        }
+        return clauses;
+    }
+
+    let mut clauses = about_hosts(counts, newest);
+    clauses.extend(about_broken_relays(&survey.relays));
+    clauses
+}
+
+/// Says how many hosts fail or are degraded. `newest` is the most urgent of them, and is named if
+/// it is the only one in its state.
 fn about_hosts(counts: &Counts, newest: Option<&HostVerdict>) -> Vec<Clause> {
     let Some(newest) = newest else {
         let text = match counts.works {
@@ -176,6 +183,7 @@ fn about_relays(relays: &[Relay], state: State) -> Option<Clause> {
     Some(Clause::new(state, "ports", text))
 }
 
+/// A clause for each reason why the configuration in use may not be the intended one.
 fn about_configuration(view: &View, survey: &Survey) -> Vec<Clause> {
     let mut clauses = Vec::new();
     let mut add = |topic, text: &str| clauses.push(Clause::new(State::Degraded, topic, text));
@@ -216,6 +224,8 @@ fn about_configuration(view: &View, survey: &Survey) -> Vec<Clause> {
     clauses
 }
 
+/// Says how many certificates expire soon, or else when the next one does. `expiring` is sorted by
+/// expiry.
 fn about_certificates(expiring: &[Expiring<'_>], now: i64) -> Option<Clause> {
     let days = usize::try_from((expiring.first()?.expires.0 - now) / DAY).unwrap_or(0);
     let soon = expiring.iter().filter(|certificate| certificate.soon);

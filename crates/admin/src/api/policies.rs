@@ -119,7 +119,7 @@ pub(crate) fn dry_run_results(workers: &[Arc<WorkerStats>]) -> BTreeMap<DryRunRe
     )
 }
 
-/// Invalid policies, derived from the diagnostics.
+/// The invalid policies, each with what is in force instead. Both are derived from the diagnostics.
 fn rejected<'a>(diagnostics: impl IntoIterator<Item = &'a Diagnostic>) -> Vec<Rejected> {
     let mut all = BTreeMap::<&ObjectRef, Rejected>::new();
     for diagnostic in diagnostics {
@@ -181,9 +181,10 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// Counts the policies in force, the pods that they apply to, and the denials so far.
     pub fn of(state: &AdminState) -> Self {
         let snapshot = state.shared.load();
-        let mut policies = BTreeMap::new();
+        let mut is_dry_run = BTreeMap::new();
         let mut workloads = 0;
         let all = &snapshot.workloads;
         for workload in all
@@ -195,7 +196,7 @@ impl Summary {
             let mut has_policy = false;
             for policy in workload.policies.policies() {
                 has_policy = true;
-                policies.insert(policy.name.clone(), policy.dry_run);
+                is_dry_run.insert(policy.name.clone(), policy.dry_run);
             }
             workloads += usize::from(has_policy && workload.pod.is_some());
         }
@@ -209,8 +210,8 @@ impl Summary {
 
         Self {
             workloads,
-            dry_run: policies.values().filter(|dry_run| **dry_run).count(),
-            policies: policies.len(),
+            dry_run: is_dry_run.values().filter(|dry_run| **dry_run).count(),
+            policies: is_dry_run.len(),
             dangling: dangling(all).count(),
             dangling_keys: first_of(dangling(all)),
             rejected: count_rejected(state),

@@ -83,6 +83,7 @@ enum Row<'a> {
     Relay(&'a Relay),
 }
 
+/// One page of all ports that match the search, wherever they are configured.
 pub fn ports(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
     #[derive(Serialize)]
     struct Answer<'a> {
@@ -139,7 +140,8 @@ pub fn services<'a>(
     Ok((first, more))
 }
 
-/// The worst first, then by port. Also returns the number of rows that match the search.
+/// The requested page of rows, the worst first and then by port, and the number of rows that match
+/// the search.
 fn page<'a>(
     all: impl Iterator<Item = Row<'a>>,
     configuration: &'a Configuration,
@@ -282,6 +284,7 @@ impl<'a> Row<'a> {
         }
     }
 
+    /// Whether the search finds the port, what defines it, a backend or a problem.
     fn matches(self, search: &Search, configuration: &Configuration) -> bool {
         let is_own = match self {
             Self::Setting { key, .. } => {
@@ -310,6 +313,8 @@ impl<'a> Row<'a> {
         is_own || search.finds(self.port()) || self.listener().is_some_and(|id| search.finds(id))
     }
 
+    /// Fills in the fields that this kind of row has. `tcp` and `udp` hold the lists of endpoints,
+    /// which rows with the same backend share.
     fn json(
         self,
         configuration: &'a Configuration,
@@ -369,6 +374,7 @@ impl<'a> Row<'a> {
 }
 
 impl PortJson<'_> {
+    /// Adds the worst problem, the access rules and the backends of a TCP or UDP port.
     fn describe_relay(
         &mut self,
         relay: &Relay,

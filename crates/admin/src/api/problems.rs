@@ -67,6 +67,7 @@ impl<'a> ProblemJson<'a> {
     }
 }
 
+/// Lists what is wrong now. The parameter `limit` applies to each of the two lists.
 pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
     #[derive(Serialize)]
     struct Answer<'a> {

@@ -21,6 +21,7 @@ use crate::monitor::hosts::{ServedHost, ServedRoute, Share, Weight, served_hosts
 use crate::rfc3339::Time;
 use crate::{AdminState, to_json};
 
+/// All hosts that match the search, with their routes.
 pub fn hosts(state: &AdminState, query: &Query) -> String {
     #[derive(Serialize)]
     struct HostJson<'a> {
@@ -35,7 +36,7 @@ pub fn hosts(state: &AdminState, query: &Query) -> String {
     all.retain(|host| search.finds(&host.pattern));
     let mut unhealthy = PerBackend::new(all.iter().map(|host| host.routes.len()).sum());
 
-    // One host at a time, because the values take more memory than their text.
+    // Hosts are serialized one at a time, because the values take more memory than their text.
     let mut json = String::from(r#"{"hosts":["#);
     for (position, host) in all.into_iter().enumerate() {
         let routes = host
@@ -91,7 +92,7 @@ struct RouteJson<'a> {
     path: &'a str,
     /// Name of the Ingress, or of the object of `kind`.
     ingress: String,
-    /// Only for routes of the Gateway API.
+    /// The kind of the route's object. It is left out for an Ingress.
     #[serde(skip_serializing_if = "Option::is_none")]
     kind: Option<Kind>,
     /// Service and port; null if the route forwards to no backend.
@@ -140,6 +141,7 @@ impl UnhealthyJson {
 }
 
 impl<'a> RouteJson<'a> {
+    /// Describes one backend of a rule. Routes with the same backend share its list in `unhealthy`.
     fn new(
         host: &ServedHost,
         served: &'a ServedRoute,
@@ -281,6 +283,7 @@ pub fn addresses(cluster: &Cluster, configuration: &Configuration) -> Vec<Addres
             None if denial(&configuration.snapshot, cluster, endpoint, None).is_some() => {
                 AddressState::Denied
             }
+            // Other zones get requests once this one has no healthy endpoint.
             None if cluster.balancing.is_remote(at) && !has_lost_zone => AddressState::OtherZone,
             None if starting.contains(&at) => AddressState::Starting,
             None => AddressState::Ready,

@@ -51,6 +51,7 @@ pub struct VerdictJson<'a> {
 }
 
 impl<'a> VerdictJson<'a> {
+    /// Summarizes a host by its worst problem and its traffic of the last minute.
     pub fn new(verdict: &'a HostVerdict, Observed { survey, history }: &Observed) -> Self {
         let problem = verdict.problems.first();
         let series = history.of(&verdict.host.pattern);
@@ -115,6 +116,7 @@ impl Counts {
     }
 }
 
+/// One page of the hosts that pass the filters, and the relayed ports that do.
 pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
     #[derive(Serialize)]
     struct Answer<'a> {
@@ -150,6 +152,7 @@ pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, R
         query.get("sort").unwrap_or("worst"),
         &observed.history,
     )?;
+    // Each row is a host with the number of further hosts that it stands for.
     let rows = if groups {
         by_cause(found)
     } else {

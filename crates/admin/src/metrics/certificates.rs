@@ -19,16 +19,16 @@ const EXPIRING: i64 = 14 * 24 * 3600;
 
 pub(super) fn write(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
     let all = served(snapshot);
-    per_host(out, &all, &snapshot.settings.controller_class);
-    handshakes(out, &snapshot.certificates);
-    states(out, &all, snapshot, now);
-    staple_times(out, &all, snapshot, now);
-    verdicts(out, &all, &snapshot.certificates);
+    write_per_host(out, &all, &snapshot.settings.controller_class);
+    write_handshakes(out, &snapshot.certificates);
+    write_states(out, &all, snapshot, now);
+    write_staple_times(out, &all, snapshot, now);
+    write_verdicts(out, &all, &snapshot.certificates);
     expiries::write(out, &all, snapshot);
 }
 
 /// The families with one series for each certificate and host.
-fn per_host(out: &mut Exposition, all: &[Served], class: &str) {
+fn write_per_host(out: &mut Exposition, all: &[Served], class: &str) {
     let rows: Vec<_> = all.iter().flat_map(|served| rows(served, class)).collect();
 
     let mut expire = out.family(&family::EXPIRE_TIME);
@@ -36,6 +36,7 @@ fn per_host(out: &mut Exposition, all: &[Served], class: &str) {
         expire.add(&row.labels(), row.pair.not_after);
     }
 
+    // A chain only has this series if an intermediate expires before the leaf.
     let mut intermediate = out.family(&family::INTERMEDIATE_EXPIRE_TIME);
     for row in rows
         .iter()
@@ -79,7 +80,7 @@ fn per_host(out: &mut Exposition, all: &[Served], class: &str) {
 }
 
 /// Counts the certificates by validity, and by the state of their OCSP response.
-fn states(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: i64) {
+fn write_states(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: i64) {
     let mut states =
         BTreeMap::from(["valid", "expiring", "expired", "not_yet_valid"].map(|state| (state, 0)));
     let mut staples: BTreeMap<_, u64> = BTreeMap::new();
@@ -101,7 +102,8 @@ fn states(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: i64) {
     }
 }
 
-fn verdicts(out: &mut Exposition, all: &[Served], map: &CertificateMap) {
+/// Counts the certificates by what OCSP, CRL and ARI say, and names those that must be replaced.
+fn write_verdicts(out: &mut Exposition, all: &[Served], map: &CertificateMap) {
     let mut counts = BTreeMap::from(Verdict::ALL.map(|verdict| (verdict, 0)));
     let mut to_replace = BTreeSet::new();
     for Certificate { secret, pair, .. } in all.iter().map(|served| &*served.certificate) {
@@ -130,7 +132,7 @@ fn verdicts(out: &mut Exposition, all: &[Served], map: &CertificateMap) {
 }
 
 /// Counts by Secret and host, without those that are 0.
-fn handshakes(out: &mut Exposition, map: &CertificateMap) {
+fn write_handshakes(out: &mut Exposition, map: &CertificateMap) {
     let all = by_host(map).chain([(HostPattern::Any, &map.default)]);
     let counts = sum_by_key(all.flat_map(|(host, of_host)| {
         let certificates = of_host.iter().map(|binding| &binding.certificate);
@@ -144,7 +146,7 @@ fn handshakes(out: &mut Exposition, map: &CertificateMap) {
 }
 
 /// Age and remaining lifetime of the stapled OCSP responses, in seconds.
-fn staple_times(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: i64) {
+fn write_staple_times(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: i64) {
     let times: Vec<_> = all
         .iter()
         .filter_map(|Served { certificate, .. }| {
@@ -192,6 +194,7 @@ struct Row<'a> {
     pair: &'a KeyPair,
 }
 
+/// The labels of a certificate for each of its hosts. The default certificate has the host `_`.
 fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>> {
     let Served {
         certificate,
@@ -208,7 +211,7 @@ fn rows<'a>(served: &'a Served, class: &'a str) -> impl Iterator<Item = Row<'a>>
         .map(host_label)
         .chain(default.then(|| "_".to_owned()))
         .collect();
-    // The certificate of a listener without routes.
+    // The certificate of a listener without routes has no host, but expires all the same.
     if hosts.is_empty() {
         hosts.insert(String::new());
     }

@@ -19,8 +19,10 @@ fn state_of_hints(cluster: &Cluster) -> Option<&'static str> {
     })
 }
 
-pub fn endpoints(out: &mut Exposition, snapshot: &Snapshot) {
-    // Several ports or names of one Service can have the same endpoints.
+/// Writes the state of endpoints by Service.
+pub fn write_endpoints(out: &mut Exposition, snapshot: &Snapshot) {
+    // Several ports or names of one Service can have the same endpoints, so the series are merged
+    // before any is written.
     let mut unhealthy = BTreeMap::new();
     let mut starting = BTreeSet::new();
     let mut hints = BTreeSet::new();

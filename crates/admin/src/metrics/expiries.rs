@@ -18,11 +18,11 @@ struct Times {
 }
 
 pub(super) fn write(out: &mut Exposition, served: &[Served], snapshot: &Snapshot) {
-    holds(out, served);
-    expiry_times(out, served, snapshot);
+    write_holds(out, served);
+    write_expiry_times(out, served, snapshot);
 }
 
-fn holds(out: &mut Exposition, served: &[Served]) {
+fn write_holds(out: &mut Exposition, served: &[Served]) {
     let held = served.iter().filter_map(|served| {
         let secret = served.certificate.secret.as_ref()?;
         Some([&*secret.namespace, &*secret.name, served.held?])
@@ -33,8 +33,9 @@ fn holds(out: &mut Exposition, served: &[Served]) {
     }
 }
 
-/// Server certificates, and the CAs, CRLs and client certificates of the configuration.
-fn expiry_times(out: &mut Exposition, served: &[Served], snapshot: &Snapshot) {
+/// Writes when each server certificate, CA, CRL and client certificate expires, in one family, so
+/// that one alert covers them all. All but server certificates also get the time of their warning.
+fn write_expiry_times(out: &mut Exposition, served: &[Served], snapshot: &Snapshot) {
     let mut leaves = Vec::new();
     for Served { certificate, .. } in served {
         if let Some(secret) = &certificate.secret

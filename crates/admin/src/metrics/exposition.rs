@@ -21,7 +21,7 @@ const PIECE: usize = 512 * 1024;
 
 /// Metrics in text format.
 pub struct Exposition {
-    /// Not sent yet.
+    /// The text that has not been sent yet.
     text: String,
     /// Returns whether the client wants more; `None` after it did not.
     send: Option<Box<dyn FnMut(String) -> bool>>,
@@ -76,7 +76,7 @@ impl Samples<'_> {
         self.buckets(self.labels(labels), distribution);
     }
 
-    /// With two labels in addition to those of the family.
+    /// Writes a histogram with the labels for status and method, besides those of the family.
     pub fn distribution_by(
         &mut self,
         status: &str,
@@ -118,7 +118,9 @@ impl Samples<'_> {
         text
     }
 
+    /// Writes one line. Each of `labels` ends with a comma, and `bound` is that of a bucket.
     fn sample(&mut self, suffix: &str, labels: &str, bound: Option<f64>, value: impl Display) {
+        // The text leaves in pieces. Once the client takes no more, nothing further is written.
         if self.out.text.len() >= PIECE {
             let piece = std::mem::take(&mut self.out.text);
             if let Some(send) = &mut self.out.send

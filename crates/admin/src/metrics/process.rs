@@ -11,12 +11,12 @@ use super::families as family;
 pub fn process_metrics(started: i64) -> String {
     // Shorter than one piece, so nothing is sent.
     let mut out = Exposition::new(&[], |_| true);
-    process(&mut out, started, false);
+    write_process(&mut out, started, false);
     out.into_text()
 }
 
-/// `as_nginx` adds the families of ingress-nginx.
-pub(super) fn process(out: &mut Exposition, started: i64, as_nginx: bool) {
+/// Writes the use of CPU, memory and files. `as_nginx` adds the families of ingress-nginx.
+pub(super) fn write_process(out: &mut Exposition, started: i64, as_nginx: bool) {
     if let Ok(text) = fs::read_to_string("/proc/self/stat")
         && let Some(stat) = Stat::parse(&text)
     {

@@ -132,7 +132,11 @@ fn collect_traffic<'a>(snapshot: &'a Snapshot, workers: &'a [Arc<WorkerStats>]) 
 }
 
 /// Writes the families about requests, except those in `exclude-socket-metrics`.
-pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc<WorkerStats>]) {
+pub(super) fn write_requests(
+    out: &mut Exposition,
+    snapshot: &Snapshot,
+    workers: &[Arc<WorkerStats>],
+) {
     let traffic = collect_traffic(snapshot, workers);
     let settings = &snapshot.settings;
     let as_nginx = settings.has_nginx_metrics();
@@ -146,10 +150,10 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
 
     let by_class = as_nginx && settings.report_status_classes;
     if is_wanted(&family::REQUESTS) {
-        counts(out, &traffic, by_class);
+        write_counts(out, &traffic, by_class);
     }
     if is_wanted(&family::CONNECT_DURATION) {
-        connect_durations(out, &traffic);
+        write_connect_durations(out, &traffic);
     }
 
     if as_nginx {
@@ -157,7 +161,7 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
             .into_iter()
             .filter(|(family, ..)| is_wanted(family));
         for histogram in wanted {
-            nginx_histograms(out, histogram, &traffic, by_class);
+            write_nginx_histograms(out, histogram, &traffic, by_class);
         }
         return;
     }
@@ -169,6 +173,7 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
         (&family::RESPONSE_DURATION, MICROSECONDS, |c| {
             &c.response_duration
         }),
+        // Both durations end with the response head, so they share one histogram.
         (&family::HEADER_DURATION, MICROSECONDS, |c| {
             &c.response_duration
         }),
@@ -176,7 +181,7 @@ pub(super) fn requests(out: &mut Exposition, snapshot: &Snapshot, workers: &[Arc
         (&family::RESPONSE_SIZE, BYTES, |c| &c.response_size),
     ];
     for (family, divisor, pick) in all.into_iter().filter(|(family, ..)| is_wanted(family)) {
-        histograms(out, family, &traffic, divisor, pick);
+        write_histograms(out, family, &traffic, divisor, pick);
     }
 }
 
@@ -204,7 +209,7 @@ static NGINX_HISTOGRAMS: [NginxHistogram; 6] = [
     (&family::BYTES_SENT, BYTES, Measure::BytesSent),
 ];
 
-fn nginx_histograms(
+fn write_nginx_histograms(
     out: &mut Exposition,
     (family, divisor, measure): NginxHistogram,
     traffic: &Traffic<'_>,
@@ -232,7 +237,7 @@ fn status_label(mut status: String, by_class: bool) -> String {
     status
 }
 
-fn counts(out: &mut Exposition, traffic: &Traffic<'_>, by_class: bool) {
+fn write_counts(out: &mut Exposition, traffic: &Traffic<'_>, by_class: bool) {
     let mut family = out.family(&family::REQUESTS);
     for (labels, counters) in traffic {
         let all = counters.iter().flat_map(|counters| counters.requests());
@@ -252,7 +257,7 @@ fn counts(out: &mut Exposition, traffic: &Traffic<'_>, by_class: bool) {
 }
 
 /// As in nginx, requests on a reused connection count with a time of 0.
-fn connect_durations(out: &mut Exposition, traffic: &Traffic<'_>) {
+fn write_connect_durations(out: &mut Exposition, traffic: &Traffic<'_>) {
     let mut family = out.family(&family::CONNECT_DURATION);
     for (labels, counters) in traffic {
         let mut distribution = add_up(
@@ -274,7 +279,7 @@ fn connect_durations(out: &mut Exposition, traffic: &Traffic<'_>) {
 pub(super) const MICROSECONDS: f64 = 1e6;
 const BYTES: f64 = 1.0;
 
-fn histograms(
+fn write_histograms(
     out: &mut Exposition,
     family: &'static Family,
     traffic: &Traffic<'_>,

@@ -27,18 +27,18 @@ impl Workers<'_> {
 
 pub(super) fn write(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
     let all = Workers(workers);
-    connections(out, all);
-    overload(out, workers);
-    http2(out, all);
-    http3(out, all);
-    requests(out, all);
-    handshakes(out, all);
-    tunnels(out, all);
-    relays(out, all);
-    others(out, all);
+    write_connections(out, all);
+    write_overload(out, workers);
+    write_http2(out, all);
+    write_http3(out, all);
+    write_requests(out, all);
+    write_handshakes(out, all);
+    write_tunnels(out, all);
+    write_relays(out, all);
+    write_others(out, all);
 }
 
-fn connections(out: &mut Exposition, all: Workers) {
+fn write_connections(out: &mut Exposition, all: Workers) {
     out.family(&family::CONNECTIONS)
         .add(&["active"], all.gauge(|w| &w.connections));
     out.family(&family::CONNECTIONS_TOTAL)
@@ -52,7 +52,7 @@ fn connections(out: &mut Exposition, all: Workers) {
         .add(&[], all.counter(|w| &w.evicted));
 }
 
-fn http2(out: &mut Exposition, all: Workers) {
+fn write_http2(out: &mut Exposition, all: Workers) {
     let mut family = out.family(&family::HTTP2_CLOSED);
     family.add(&["http2_flood"], all.counter(|w| &w.http2_closed.flood));
     family.add(&["http2_resets"], all.counter(|w| &w.http2_closed.resets));
@@ -66,7 +66,7 @@ fn http2(out: &mut Exposition, all: Workers) {
     );
 }
 
-fn http3(out: &mut Exposition, all: Workers) {
+fn write_http3(out: &mut Exposition, all: Workers) {
     out.family(&family::HTTP3_CONNECTIONS)
         .add(&[], all.counter(|w| &w.quic.established));
     let mut family = out.family(&family::HTTP3_CLOSED);
@@ -86,14 +86,15 @@ fn http3(out: &mut Exposition, all: Workers) {
     family.add(&["misrouted"], all.counter(|w| &w.quic.misrouted));
 }
 
-fn requests(out: &mut Exposition, all: Workers) {
+fn write_requests(out: &mut Exposition, all: Workers) {
     out.family(&family::REQUESTS_TOTAL)
         .add(&[], all.counter(|w| &w.requests));
     out.family(&family::REQUESTS_IN_FLIGHT)
         .add(&[], all.gauge(|w| &w.requests_in_flight));
 }
 
-fn handshakes(out: &mut Exposition, all: Workers) {
+/// Writes the results of handshakes, and which kind of certificate and staple they got.
+fn write_handshakes(out: &mut Exposition, all: Workers) {
     let failures = all
         .0
         .iter()
@@ -106,6 +107,7 @@ fn handshakes(out: &mut Exposition, all: Workers) {
     out.family(&family::SNI_NO_MATCH)
         .add(&[], all.counter(|w| &w.sni_no_match));
     let mut family = out.family(&family::DEFAULT_CERTIFICATE);
+    // The label says whether the client asked for a configured host.
     family.add(&["true"], all.counter(|w| &w.default_for_host));
     family.add(&["false"], all.counter(|w| &w.default_for_others));
 
@@ -119,7 +121,7 @@ fn handshakes(out: &mut Exposition, all: Workers) {
         .add(&[], all.gauge(|w| &w.handshakes));
 }
 
-fn tunnels(out: &mut Exposition, all: Workers) {
+fn write_tunnels(out: &mut Exposition, all: Workers) {
     out.family(&family::TUNNELS_OPEN)
         .add(&[], all.gauge(|w| &w.tunnels.open));
     let mut family = out.family(&family::TUNNELS);
@@ -129,7 +131,8 @@ fn tunnels(out: &mut Exposition, all: Workers) {
     family.add(&["unavailable"], all.counter(|w| &w.tunnels.unavailable));
 }
 
-fn relays(out: &mut Exposition, all: Workers) {
+/// Writes the counts of TLS passthrough, and of TCP and UDP services.
+fn write_relays(out: &mut Exposition, all: Workers) {
     type Pick = fn(&WorkerStats) -> &Relayed;
     let relayed: [(_, Pick); 3] = [
         ("tls", |worker| &worker.passed_through),
@@ -173,7 +176,7 @@ fn relays(out: &mut Exposition, all: Workers) {
     );
 }
 
-fn others(out: &mut Exposition, all: Workers) {
+fn write_others(out: &mut Exposition, all: Workers) {
     out.family(&family::UPSTREAM_IDLE)
         .add(&[], all.gauge(|w| &w.upstream_idle));
     out.family(&family::PROXY_HEADERS_REFUSED)
@@ -190,14 +193,14 @@ fn others(out: &mut Exposition, all: Workers) {
         .add(&[], spans.map_or(0, |spans| spans.dropped.get()));
 }
 
-pub(super) fn handshake_failures(out: &mut Exposition, series: &BTreeMap<FailureKey, u64>) {
+pub(super) fn write_handshake_failures(out: &mut Exposition, series: &BTreeMap<FailureKey, u64>) {
     let mut family = out.family(&family::HANDSHAKE_FAILURES);
     for ((host, cause), count) in series {
         family.add(&[cause.reason(), cause.name(), &host.to_string()], count);
     }
 }
 
-fn overload(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
+fn write_overload(out: &mut Exposition, workers: &[Arc<WorkerStats>]) {
     let mut family = out.family(&family::LOAD_SHED);
     for action in Shedding::ALL {
         family.add(

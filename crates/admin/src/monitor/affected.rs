@@ -29,7 +29,8 @@ impl Default for Affected {
 }
 
 impl Affected {
-    /// `compiled` is the result of `before` and `changes`.
+    /// The hosts whose verdict a compile may have changed. `compiled` is the result of `before` and
+    /// `changes`.
     pub fn by(store: &Store, changes: &Changes, before: &Snapshot, compiled: &Compiled) -> Self {
         let after = &compiled.snapshot;
         if affects_all_hosts(changes, before, after) {
@@ -40,6 +41,7 @@ impl Affected {
             .clusters
             .iter()
             .filter(|key| is_replaced(key, before, after));
+        // `routes_to` only finds the hosts of Ingresses.
         if replaced_clusters
             .clone()
             .any(|key| store.gateways().uses(key))
@@ -59,6 +61,7 @@ impl Affected {
                 .cloned(),
         );
 
+        // A replaced listener affects the hosts that it had, and those that it has now.
         for (site, hostname) in &*compiled.replaced_listeners {
             let versions = [before, after]
                 .map(|snapshot| snapshot.gateways.site(*site)?.listeners.get(hostname));

@@ -59,6 +59,7 @@ impl Change {
         name.map_or("", |(namespace, _)| namespace)
     }
 
+    /// The entry for a changed setting. It only quotes short values.
     pub fn of_setting(change: &portcullis_settings::SettingChange, at: i64) -> Self {
         // Longer values, such as URLs and snippets, can contain credentials.
         const MAX_VALUE_LENGTH: usize = 12;

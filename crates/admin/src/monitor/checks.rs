@@ -46,15 +46,19 @@ impl<'a> Checks<'a> {
     }
 
     /// Problems that clients meet after the handshake.
-    pub fn requests(&mut self, host: &ServedHost) -> Vec<Problem> {
-        let mut problems: Vec<_> = self.settings().into_iter().chain(self.host(host)).collect();
+    pub fn check_requests(&mut self, host: &ServedHost) -> Vec<Problem> {
+        let mut problems: Vec<_> = self
+            .check_settings()
+            .into_iter()
+            .chain(self.check_host(host))
+            .collect();
 
         // Each chunk is one rule with its backends.
         let mut previous = None;
         for shares in host.routes.chunk_by(|a, b| Arc::ptr_eq(&a.rule, &b.rule)) {
             if let Some(first) = shares.first() {
-                problems.extend(self.provider(first));
-                problems.extend(self.limit_server(first));
+                problems.extend(self.check_provider(first));
+                problems.extend(self.check_limit_server(first));
             }
             problems.extend(shares.iter().find_map(|served| self.dns_outage(served)));
 
@@ -79,16 +83,20 @@ impl<'a> Checks<'a> {
                 }
             }
 
-            problems.extend(self.rule(host, shares));
+            problems.extend(self.check_rule(host, shares));
         }
         problems
     }
 
     /// Problems of the backends that share the requests of one rule.
-    fn rule(&mut self, host: &ServedHost, shares: &[ServedRoute]) -> impl Iterator<Item = Problem> {
+    fn check_rule(
+        &mut self,
+        host: &ServedHost,
+        shares: &[ServedRoute],
+    ) -> impl Iterator<Item = Problem> {
         let mut found: Vec<_> = shares
             .iter()
-            .filter_map(|served| Some((served.share, self.route(served)?)))
+            .filter_map(|served| Some((served.share, self.check_route(served)?)))
             .collect();
         let is_relayed = shares.iter().any(|served| host.relays(served));
         let failing = found
@@ -108,11 +116,11 @@ impl<'a> Checks<'a> {
         found.into_iter().map(|(_, problem)| problem)
     }
 
-    pub fn route(&mut self, served: &ServedRoute) -> Option<Problem> {
+    pub fn check_route(&mut self, served: &ServedRoute) -> Option<Problem> {
         match &served.route.action {
             RouteAction::Forward(key) => self
-                .auth_services(served)
-                .or_else(|| self.backend(served, key)),
+                .check_auth_services(served)
+                .or_else(|| self.check_backend(served, key)),
             RouteAction::Refuse(closure) => Some(self.closed(closure)),
             RouteAction::Fail => Some(self.without_backend(&served.owner(), "500 response")),
             RouteAction::NotFound => Some(self.without_backend(&served.owner(), "404 response")),
@@ -120,7 +128,7 @@ impl<'a> Checks<'a> {
         }
     }
 
-    pub fn settings(&self) -> Option<Problem> {
+    pub fn check_settings(&self) -> Option<Problem> {
         let key = self
             .configuration
             .snapshot
@@ -140,8 +148,9 @@ impl<'a> Checks<'a> {
         })
     }
 
-    /// Problems of all routes of a host.
-    pub fn host(&self, host: &ServedHost) -> Option<Problem> {
+    /// A problem that affects all routes of a host: its passthrough is closed, or the CA for its
+    /// client certificates is unusable.
+    pub fn check_host(&self, host: &ServedHost) -> Option<Problem> {
         let route = host.routes.first()?;
         if let Some(passthrough) = &host.passthrough
             && let Some(closure) = &passthrough.closed_by

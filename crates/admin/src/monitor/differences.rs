@@ -34,7 +34,8 @@ struct Differences<'a> {
     equal_policies: EqualPolicies,
 }
 
-/// Causes come before their effects. The first configuration of a generation is no change.
+/// The entries for the list of recent changes, with causes before their effects. The first
+/// configuration of a generation is no change.
 pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
     if !before.configuration.is_served {
         return Vec::new();
@@ -47,6 +48,7 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
         endpoints: BTreeMap::new(),
         equal_policies: BTreeMap::new(),
     };
+    // After a partial survey, verdicts can be older than the snapshot that it names.
     let is_reconfigured = before.is_partial
         || !Arc::ptr_eq(
             &before.configuration.snapshot,
@@ -171,9 +173,9 @@ impl<'a> Differences<'a> {
         };
 
         let (text, detail) = match (pair(old), pair(new)) {
-            (Some(old), Some(new)) if old != new => (
+            (Some(old @ (_, was)), Some(new @ (_, until))) if old != new => (
                 "Certificate replaced",
-                format!("valid until {}, was {}", date(new.1), date(old.1)),
+                format!("valid until {}, was {}", date(until), date(was)),
             ),
             (None, Some((_, until))) => {
                 ("Certificate added", format!("valid until {}", date(until)))
@@ -199,6 +201,7 @@ impl<'a> Differences<'a> {
         let [before, after] =
             [self.before, self.after].map(|survey| &survey.configuration.snapshot.settings);
         let has_same_defaults = Arc::ptr_eq(before, after);
+        // The cache is moved out for the time that `add` borrows `self`.
         let mut equal = std::mem::take(&mut self.equal_policies);
 
         let mut add = |text, route: &ServedRoute, rest: &str| {
@@ -246,6 +249,7 @@ impl<'a> Differences<'a> {
         self.equal_policies = equal;
     }
 
+    /// Records the backends of a host that have gained or lost endpoints.
     fn diff_endpoints(&mut self, verdict: &'a HostVerdict) {
         let [before, after] =
             [self.before, self.after].map(|survey| &survey.configuration.snapshot.clusters);
@@ -273,6 +277,7 @@ impl<'a> Differences<'a> {
         }
     }
 
+    /// The changes with their first hosts. Beyond a limit for each kind, one entry counts the rest.
     fn into_changes(self) -> Vec<Change> {
         let all: Vec<_> = self.found.into_values().collect();
         let mut changes = Vec::new();

@@ -51,12 +51,14 @@ impl RecentErrors {
             .flat_map(|(host, errors)| errors.iter().map(move |error| (host, error)))
     }
 
+    /// Adds the counts from the workers, and moves each error to the front of its host's list.
     pub fn add(
         &mut self,
         errors: impl IntoIterator<Item = ((HostPattern, HostError), u64)>,
         now: i64,
     ) {
         for ((host, mut error), count) in errors {
+            // The same error from another network belongs to the same entry.
             let network = error.network.take();
             let list = self.0.entry(host).or_default();
             let known = list.extract_if(.., |known| known.error == error).next();
@@ -77,6 +79,7 @@ impl RecentErrors {
             list.insert(0, entry);
         }
 
+        // The hosts with the most recent errors stay.
         if self.0.len() > HOSTS {
             let mut all: Vec<_> = self.0.drain().collect();
             all.sort_by_key(|(_, list)| list.first().map(|latest| latest.last));

@@ -35,6 +35,7 @@ impl FailureSeries {
         snapshot: &Snapshot,
         now: i64,
     ) -> BTreeMap<FailureKey, u64> {
+        // At the limit, hosts without a recent failure make room for others.
         if self.0.len() >= MAX_SERIES {
             self.0.retain(|(host, _), failures| {
                 !matches!(host, FailedHost::Configured(_)) || now - failures.last < IDLE

@@ -113,11 +113,13 @@ impl History {
         let mut requests = self.unrouted.advance(unrouted);
         for host in hosts {
             let totals = Totals::of(host.counters());
+            // A host that has never had traffic takes no memory.
             if totals != Totals::default() || self.hosts.contains_key(&host.pattern) {
                 let history = self.hosts.entry(host.pattern.clone()).or_default();
                 requests.add(history.sample(totals));
             }
         }
+        // Sampling sets the flag, so this removes the hosts that are no longer configured.
         self.hosts
             .retain(|_, host| std::mem::take(&mut host.is_configured));
 

@@ -60,7 +60,7 @@ pub struct ServedRoute {
 pub enum Share {
     Main,
     Canary,
-    /// With its position among the backends.
+    /// One of several weighted backends, with its position among them.
     Weighted(usize),
 }
 
@@ -85,6 +85,7 @@ pub fn served_hosts(snapshot: &Snapshot) -> Vec<ServedHost> {
     served_hosts_among(snapshot, &Affected::All)
 }
 
+/// The `wanted` hosts, sorted, each with its routes from Ingresses and from all listeners.
 pub(super) fn served_hosts_among(snapshot: &Snapshot, wanted: &Affected) -> Vec<ServedHost> {
     if *wanted == Affected::default() {
         return Vec::new();
@@ -138,6 +139,7 @@ struct HostList {
 }
 
 impl HostList {
+    /// Adds a listener and its routes to each `wanted` host that it serves.
     fn add_listener(&mut self, site: &Site, listener: &Arc<Listener>, wanted: &Affected) {
         for host in listener.hosts.values() {
             if !wanted.contains(&host.pattern) {

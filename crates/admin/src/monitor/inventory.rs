@@ -21,7 +21,7 @@ pub struct Inventory {
     not_ready: SharedMap<ClusterKey, Arc<[SocketAddr]>>,
     /// Only for hosts with a diagnostic about their certificate.
     secrets: SharedMap<HostPattern, ObjectName>,
-    /// By the ID of the listener.
+    /// Where each listener is defined, by its ID.
     listeners: SharedMap<Arc<str>, Arc<ListenerSource>>,
     /// The IDs of the listeners of each Gateway and ListenerSet.
     ids: SharedMap<Arc<ObjectRef>, Arc<[Arc<str>]>>,
@@ -37,7 +37,7 @@ pub struct ListenerSource {
 }
 
 impl Inventory {
-    /// `report` must include `changes`.
+    /// Reads the facts about the changed objects again. `report` must include `changes`.
     pub fn update(&mut self, store: &Store, changes: &Changes, report: &Report) {
         for key in &changes.clusters {
             let addresses = not_ready_endpoints(store, key);
@@ -49,6 +49,7 @@ impl Inventory {
             }
         }
 
+        // The name of a Secret is only kept while a problem has to name it.
         let all = changes.all_hosts.then(|| store.hosts());
         for host in changes
             .hosts
@@ -101,6 +102,7 @@ impl Inventory {
         }
     }
 
+    /// Replaces what is known about the listeners of one Gateway or ListenerSet.
     fn set_listeners(&mut self, owner: ObjectRef, listeners: &[Arc<ListenerSpec>]) {
         for id in self.ids.remove(&owner).unwrap_or_default().iter() {
             self.listeners.remove(id);

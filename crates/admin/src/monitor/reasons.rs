@@ -12,6 +12,7 @@ pub fn describe(cause: Cause) -> &'static str {
     }
 }
 
+/// The sentence for a failed request, by the machine-readable name of its failure.
 fn describe_failure(name: &str) -> &'static str {
     match name {
         "backend_limit" => Reason::BackendLimit.description(),

@@ -65,8 +65,8 @@ impl<'a> Repairs<'a> {
         relayed: Option<Transport>,
     ) -> Repair {
         let address = endpoint.to_string();
-        let code = match (endpoint, relayed.zip(address.rsplit_once(':'))) {
-            (Endpoint::Unix(path), _) => {
+        let code = match (endpoint, relayed, address.rsplit_once(':')) {
+            (Endpoint::Unix(path), ..) => {
                 return Repair {
                     text: format!(
                         "Start the backend at {endpoint}, and let the user of the gateway write to that socket. \
@@ -78,14 +78,14 @@ impl<'a> Repairs<'a> {
                     ),
                 };
             }
-            (Endpoint::Address(address), _) if self.is_cluster() => {
+            (Endpoint::Address(address), ..) if self.is_cluster() => {
                 let namespace = quote(&service.namespace);
                 let ip = address.ip();
                 format!(
                     "kubectl -n {namespace} get pods -o wide --field-selector status.podIP={ip}"
                 )
             }
-            (_, Some((transport, (host, port)))) => {
+            (_, Some(transport), Some((host, port))) => {
                 let flags = if transport == Transport::Udp {
                     "-vzu"
                 } else {
@@ -134,7 +134,8 @@ impl<'a> Repairs<'a> {
         }
     }
 
-    /// `action` is the start of a sentence, such as `Correct the backend`.
+    /// How to edit `object`, wherever it is defined. `action` is the start of a sentence, such as
+    /// `Correct the backend`.
     pub fn edit(self, object: &ObjectRef, action: &str) -> Repair {
         if self.mode() == Mode::Proxy {
             return Repair {
@@ -179,8 +180,10 @@ impl<'a> Repairs<'a> {
         self.in_settings(&format!("Correct or remove the setting {key}"), key)
     }
 
-    /// `action` is a sentence about the setting `key`, without its full stop.
+    /// How to change the setting `key`, wherever it is set. `action` is a sentence without its full
+    /// stop.
     pub fn in_settings(self, action: &str, key: &str) -> Repair {
+        // The path of the settings file is only known here if a diagnostic names it.
         let about_key = self
             .0
             .diagnostics

@@ -82,6 +82,7 @@ impl Rotations {
                 .of_certificate(host, id(replaced))
                 .map(|traffic| traffic.baseline)
                 .unwrap_or_default();
+            // If the replaced certificate was itself new, the traffic before it still counts.
             let previous = rotations
                 .iter()
                 .find(|rotation| rotation.certificate == id(replaced));
@@ -101,6 +102,7 @@ impl Rotations {
             });
         }
 
+        // Certificates that are no longer presented need no watching.
         if let Some(watched) = self.0.get_mut(&host.to_string()) {
             watched
                 .rotations

@@ -15,7 +15,7 @@ use portcullis_telemetry::host_events::CertificateId;
 
 use super::affected::Affected;
 use super::checks::Checks;
-use super::checks::certificates::{Tls, TlsState};
+use super::checks::certificates::TlsState;
 use super::configuration::Configuration;
 use super::history::History;
 use super::hosts::{ServedHost, ServedRoute, served_hosts_among};
@@ -98,11 +98,9 @@ impl Survey {
             .is_some_and(|addresses| addresses.has_outage(now));
         // If the clock was set back, any certificate may not be valid yet. Only a full survey checks
         // relays.
-        if now < self.at
-            || has_outage
-            || !self.relays.is_empty()
-            || 2 * hosts.len() >= self.verdicts.len()
-        {
+        let is_clock_set_back = now < self.at;
+        let affects_most = 2 * hosts.len() >= self.verdicts.len();
+        if is_clock_set_back || has_outage || !self.relays.is_empty() || affects_most {
             return Affected::All;
         }
         Affected::Hosts(hosts.into_iter().cloned().collect())
@@ -171,13 +169,14 @@ impl Survey {
             known: HashMap::default(),
         };
 
+        // Relayed ports have no host name, so only a full survey checks them.
         let mut relays = if *hosts == Affected::All {
             relays(&configuration.snapshot)
         } else {
             Vec::new()
         };
         for relay in &mut relays {
-            relay.problems = pool.intern(checks.relay(relay));
+            relay.problems = pool.intern(checks.check_relay(relay));
         }
 
         // With the same configuration, the hosts need not be collected from the snapshot again.
@@ -192,45 +191,16 @@ impl Survey {
 
         let mut earlier = self.in_order();
         let verdicts = hosts.into_iter().map(|host| {
-            let Tls {
-                state: tls,
-                certificate,
-                problem,
-                valid_until,
-            } = checks.tls(&host);
-            let presented = checks.presented(&host);
-
-            // Rejections by real clients come before a warning of the gate.
-            let rejections = presented.iter().filter_map(|certificate| {
-                checks.rotation(&host.pattern, certificate, history, rotations)
-            });
-            let mut problems: Vec<_> = rejections.chain(problem).collect();
-            problems.extend(checks.requests(&host));
-
-            // Errors in the traffic are a problem of their own only if no known failure explains them.
-            let mut explained_until =
-                earlier(&host.pattern).map_or(0, |verdict| verdict.explained_until);
-            if problems.iter().any(|problem| problem.state == State::Fails) {
-                explained_until = now + SETTLING;
-            } else if now >= explained_until {
-                problems.extend(traffic_problem(
-                    &checks, &host, &problems, history, rotations, now,
-                ));
-            }
-
-            let is_steady =
-                problems.is_empty() && !host.routes.iter().any(ServedRoute::needs_external_server);
-            let steady_until = if is_steady { valid_until } else { i64::MIN };
-            let problems = pool.intern(problems);
-            HostVerdict {
+            let previous = earlier(&host.pattern);
+            judge_host(
                 host,
-                tls,
-                certificate,
-                presented,
-                problems,
-                explained_until,
-                steady_until,
-            }
+                previous,
+                &mut checks,
+                &mut pool,
+                history,
+                rotations,
+                now,
+            )
         });
 
         Self {
@@ -319,6 +289,53 @@ fn ids(certificates: &[Arc<Certificate>]) -> impl Iterator<Item = CertificateId>
     certificates.iter().map(|certificate| id(certificate))
 }
 
+/// Judges one host: its certificates, then its routes, and last its traffic.
+fn judge_host(
+    host: ServedHost,
+    previous: Option<&HostVerdict>,
+    checks: &mut Checks,
+    pool: &mut ProblemPool,
+    history: &History,
+    rotations: &Rotations,
+    now: i64,
+) -> HostVerdict {
+    let tls = checks.check_tls(&host);
+    let presented = checks.presented(&host);
+
+    // Rejections by real clients come before a warning of the gate.
+    let rejections = presented.iter().filter_map(|certificate| {
+        checks.check_rotation(&host.pattern, certificate, history, rotations)
+    });
+    let mut problems: Vec<_> = rejections.chain(tls.problem).collect();
+    problems.extend(checks.check_requests(&host));
+
+    // Errors in the traffic are a problem of their own only if no known failure explains them.
+    let mut explained_until = previous.map_or(0, |verdict| verdict.explained_until);
+    if problems.iter().any(|problem| problem.state == State::Fails) {
+        explained_until = now + SETTLING;
+    } else if now >= explained_until {
+        problems.extend(traffic_problem(
+            checks, &host, &problems, history, rotations, now,
+        ));
+    }
+
+    // Later surveys can skip a healthy host until its certificate expires, unless it depends on a
+    // server that can fail at any time.
+    let is_steady =
+        problems.is_empty() && !host.routes.iter().any(ServedRoute::needs_external_server);
+    let steady_until = if is_steady { tls.valid_until } else { i64::MIN };
+
+    HostVerdict {
+        host,
+        tls: tls.state,
+        certificate: tls.certificate,
+        presented,
+        problems: pool.intern(problems),
+        explained_until,
+        steady_until,
+    }
+}
+
 /// Reports server errors, or else failed handshakes that no rejected certificate explains.
 fn traffic_problem(
     checks: &Checks,
@@ -328,11 +345,11 @@ fn traffic_problem(
     rotations: &Rotations,
     now: i64,
 ) -> Option<Problem> {
-    if let Some(problem) = checks.server_errors(host, history) {
+    if let Some(problem) = checks.check_server_errors(host, history) {
         return Some(problem);
     }
 
-    let problem = checks.handshakes(host, history)?;
+    let problem = checks.check_handshakes(host, history)?;
     let is_explained = known
         .iter()
         .any(|problem| problem.reason == Reason::CertificateRejected)

@@ -52,6 +52,7 @@ impl Question {
         Ok(question)
     }
 
+    /// A GET request for a URL as a user types it into a browser. The default scheme is HTTPS.
     fn of_url(url: &str) -> Option<Self> {
         let has_scheme = url
             .split_once("://")
@@ -65,6 +66,7 @@ impl Question {
             .scheme_str()
             .filter(|scheme| matches!(*scheme, "http" | "https"))?;
         let is_tls = scheme == "https";
+        // Credentials are dropped, because the answer repeats the URL.
         let authority = uri.authority()?.as_str().rsplit('@').next()?;
         let target = uri.query().map_or(uri.path().to_owned(), |query| {
             format!("{}?{query}", uri.path())
@@ -89,8 +91,9 @@ impl Question {
         self.port == other && !matches!(self.site(snapshot), SiteKey::Own(_))
     }
 
-    /// DNS decides which address a client connects to. Without it, the best guess is the site with the most specific
-    /// host. The shared ports always count, because load balancers map other ports to them.
+    /// Guesses the site that the request arrives at. DNS decides that for a real client; here it is
+    /// the one with the most specific host. The shared ports always count, because load balancers
+    /// map other ports to them.
     pub fn site(&self, snapshot: &Snapshot) -> SiteKey {
         let shared = if self.is_tls {
             SiteKey::Https
@@ -102,6 +105,7 @@ impl Question {
             (has_port && site.is_tls == self.is_tls).then_some(*key)
         });
 
+        // The lowest rank wins. A URL that names the address of a site leaves no doubt.
         let rank =
             |site: &SiteKey| match (site, snapshot.host_pattern(*site, Some(self.host.as_str()))) {
                 (SiteKey::Own(address), _)

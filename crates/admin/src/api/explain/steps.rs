@@ -120,7 +120,9 @@ impl<'a> Steps<'a> {
             (HandshakeError::UnrecognizedName, Some(_)) => {
                 self.add_problem(
                     Stage::Tls,
-                    self.checks.certificate(&name, None, self.listener).problem,
+                    self.checks
+                        .check_certificate(&name, None, self.listener)
+                        .problem,
                 );
             }
             _ => self.add(
@@ -152,7 +154,7 @@ impl<'a> Steps<'a> {
         let name = HostPattern::Exact(self.question.host.clone());
         let mut tls = self
             .checks
-            .certificate(&name, Some(certificate), self.listener);
+            .check_certificate(&name, Some(certificate), self.listener);
         if let Some(verdict) = self.verdict {
             // Diagnostics belong to the configured host, which can be a wildcard.
             let has_same_fault = verdict.tls == tls.state && tls.state != TlsState::Valid;
@@ -160,7 +162,7 @@ impl<'a> Steps<'a> {
             let is_worse_for_others = tls.state == TlsState::Valid
                 && matches!(verdict.tls, TlsState::Revoked | TlsState::Expired);
             if has_same_fault || is_worse_for_others {
-                tls = self.checks.tls(&verdict.host);
+                tls = self.checks.check_tls(&verdict.host);
             }
         }
 
@@ -201,6 +203,8 @@ impl<'a> Steps<'a> {
         if routing.is_relayed { None } else { status }
     }
 
+    /// Describes the stages after the handshake, up to the first that ends the request. Returns the
+    /// status, unless a backend would choose it.
     fn explain_stages(&mut self, routing: &Routing) -> Option<StatusCode> {
         let Routing {
             of_gateway,
@@ -300,6 +304,7 @@ impl<'a> Steps<'a> {
             );
         }
 
+        // The steps that were just added come from the Gateway, and not from a route.
         for step in self.list.iter_mut().skip(first) {
             step.object = Some(object.clone());
         }
@@ -378,6 +383,7 @@ impl<'a> Steps<'a> {
         self.add_about(Stage::Route, text, Some(served.owner().to_string()));
     }
 
+    /// Says why no rule matches: the host has none, has only other paths, or is unknown.
     fn explain_no_route(&mut self, state: State) {
         let Question { host, request, .. } = self.question;
         let text = match self.verdict {
@@ -425,7 +431,7 @@ impl<'a> Steps<'a> {
         if let Some(served) = served {
             self.explain_rate_limits(served);
             if admission.authenticates {
-                self.add_problem(Stage::Access, self.checks.provider(served));
+                self.add_problem(Stage::Access, self.checks.check_provider(served));
             }
         }
         if self.lacks_keys(admission) {
@@ -468,13 +474,15 @@ impl<'a> Steps<'a> {
             Reason::UnsupportedProtection | Reason::ClientAuthUnavailable => {
                 let problem = self
                     .checks
-                    .settings()
-                    .or_else(|| self.checks.host(&self.verdict?.host));
-                let problem = problem.or_else(|| self.checks.route(shares.first()?));
+                    .check_settings()
+                    .or_else(|| self.checks.check_host(&self.verdict?.host));
+                let problem = problem.or_else(|| self.checks.check_route(shares.first()?));
                 self.add_problem(Stage::Access, problem);
             }
             Reason::InvalidBackend | Reason::NoBackend => {
-                let problem = shares.iter().find_map(|served| self.checks.route(served));
+                let problem = shares
+                    .iter()
+                    .find_map(|served| self.checks.check_route(served));
                 self.add_problem(Stage::Backend, problem);
             }
             _ => {}
@@ -509,6 +517,7 @@ impl<'a> Steps<'a> {
         let location = location
             .map(|location| format!(" to {location}"))
             .unwrap_or_default();
+        // A redirect, a request to log in and a configured response are no failures.
         let is_intended = status.as_u16() < 400
             || *status == StatusCode::UNAUTHORIZED
             || *reason == Reason::FixedResponse;
@@ -643,7 +652,7 @@ impl<'a> Steps<'a> {
         let Some(stated) = &served.route.policy.limits else {
             return;
         };
-        let outage = self.checks.limit_server(served);
+        let outage = self.checks.check_limit_server(served);
         let settings = &self.survey.configuration.snapshot.settings;
         let has_server = settings.rate_limit_server.is_some() && outage.is_none();
         for text in limits::describe(stated, has_server) {
@@ -684,7 +693,8 @@ impl<'a> Steps<'a> {
         None
     }
 
-    /// Returns the status if no endpoint would get the request.
+    /// Describes the backend and its problems. Returns the status if no endpoint would get the
+    /// request: there is none (503), policies deny the client (403), or none is reachable (502).
     fn explain_backend(
         &mut self,
         forwarding: &Forwarding,
@@ -692,7 +702,7 @@ impl<'a> Steps<'a> {
     ) -> Option<StatusCode> {
         let cluster = &*forwarding.cluster.live();
         for served in shares {
-            let problem = self.checks.route(served);
+            let problem = self.checks.check_route(served);
             if served.backend() != Some(&cluster.key) {
                 // Another backend of the rule affects only its own share of the requests.
                 self.add_problem(
@@ -719,6 +729,7 @@ impl<'a> Steps<'a> {
             return Some(StatusCode::FORBIDDEN);
         }
 
+        // A relayed connection has no request target.
         let relayed = forwarding.target.is_none().then_some(Transport::Tcp);
         let service = || Some(format!("Service {}", cluster.key));
         match self.checks.unhealthy(cluster, relayed) {

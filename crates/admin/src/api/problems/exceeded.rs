@@ -49,7 +49,7 @@ pub fn diagnostics(errors: &RecentErrors, now: i64) -> Vec<Diagnostic> {
     rows
 }
 
-/// Reason and repair of the row.
+/// The reason and the repair for an error. Errors without any are not listed as problems.
 fn advice(status: StatusCode, cause: Cause) -> Option<(Reason, &'static str)> {
     if let Cause::BackendTls(fault) = cause {
         let reason = if fault == TlsFault::NotTls {

@@ -37,9 +37,10 @@ fn diagnostic(action: Shedding, workers: &[Arc<WorkerStats>], now: i64) -> Optio
 
 /// The reason, the effect on clients and the repair.
 fn describe(action: Shedding, stats: &OverloadStats) -> (Reason, &'static str, String) {
+    const MIB: u64 = 1 << 20;
     let memory = stats.memory.get().cloned().unwrap_or_default();
-    let used = memory.used() >> 20;
-    let limit = memory.limit.get() >> 20;
+    let used = memory.used() / MIB;
+    let limit = memory.limit.get() / MIB;
     let raise =
         format!("The gateway now uses {used} of {limit} MiB; raise memory-limit or add replicas.");
 

@@ -18,7 +18,7 @@ const MAX_NAMED: usize = 20;
 
 impl Checks<'_> {
     /// The worst problem of a backend: it has no endpoints, policies deny clients, or endpoints fail.
-    pub(super) fn backend(
+    pub(super) fn check_backend(
         &mut self,
         served: &ServedRoute,
         key: &Arc<ClusterKey>,
@@ -49,6 +49,7 @@ impl Checks<'_> {
             .into_iter()
             .chain(self.unhealthy(cluster, None));
         let worst = problems.min_by_key(|problem| problem.state);
+        // A single endpoint is quick to check again.
         if cluster.endpoints.len() > 1 {
             self.backends.insert(key.clone(), worst.clone());
         }
@@ -56,7 +57,7 @@ impl Checks<'_> {
     }
 
     /// The first Service of an `ExternalAuth` filter that has no endpoints.
-    pub(super) fn auth_services(&self, served: &ServedRoute) -> Option<Problem> {
+    pub(super) fn check_auth_services(&self, served: &ServedRoute) -> Option<Problem> {
         let clusters = &self.configuration.snapshot.clusters;
         let mut keys = served
             .route
@@ -90,6 +91,8 @@ impl Checks<'_> {
         })
     }
 
+    /// The problem of a backend without a ready endpoint. `owner` refers to it, and `diagnostic` is
+    /// the compiler's explanation, such as a missing Service.
     pub(super) fn without_endpoints(
         &self,
         owner: &ObjectRef,
@@ -136,6 +139,7 @@ impl Checks<'_> {
         let cluster = &*cluster.live();
         let Some((endpoint, failure)) = cluster.failing().max_by_key(|(_, failure)| failure.since)
         else {
+            // Only with HTTP is a response due, whose absence is a problem.
             return match relayed {
                 None => self.unresponsive(cluster),
                 Some(_) => None,
@@ -155,7 +159,7 @@ impl Checks<'_> {
         } else {
             String::new()
         };
-        let (state, symptom, rest) = match all.saturating_sub(cluster.failing().count()) {
+        let (state, symptom, health) = match all.saturating_sub(cluster.failing().count()) {
             0 if failure.kind == FailureKind::Connect => (State::Fails, "502 response", none_left),
             0 => (State::Fails, "Unhealthy backend", none_left),
             left => (
@@ -186,7 +190,7 @@ impl Checks<'_> {
             symptom,
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
-                "Endpoint {endpoint} of Service {service} {fault}.{others}{rest}{zone}"
+                "Endpoint {endpoint} of Service {service} {fault}.{others}{health}{zone}"
             ),
             repair,
             since: failure.since,

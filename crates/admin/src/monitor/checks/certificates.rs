@@ -98,7 +98,7 @@ impl TlsState {
 
 impl Checks<'_> {
     /// The worst result among the listeners and key algorithms of the host.
-    pub fn tls(&self, host: &ServedHost) -> Tls {
+    pub fn check_tls(&self, host: &ServedHost) -> Tls {
         // As a server name, `*.example.com` finds the wildcard of `example.com`.
         let name = host.pattern.to_string();
         let of_listeners = host
@@ -121,14 +121,17 @@ impl Checks<'_> {
         let mut results = Vec::new();
         for mut certificate in snapshot.certificates_of(listener, name) {
             if listener.uses_default_certificate {
-                certificate = snapshot
-                    .certificates
-                    .or_valid(certificate, client, true, self.now);
+                // As in a handshake, a valid certificate replaces an invalid one, but none of an Ingress.
+                let only_common = true;
+                certificate =
+                    snapshot
+                        .certificates
+                        .or_valid(certificate, client, only_common, self.now);
             }
-            results.push(self.certificate(&host.pattern, Some(certificate), Some(listener)));
+            results.push(self.check_certificate(&host.pattern, Some(certificate), Some(listener)));
         }
         let mut tls = worst_of_listener(results)
-            .unwrap_or_else(|| self.certificate(&host.pattern, None, Some(listener)));
+            .unwrap_or_else(|| self.check_certificate(&host.pattern, None, Some(listener)));
 
         // An issuer's error is the cause, so it replaces the problem that follows from it.
         if listener.uses_default_certificate {
@@ -161,17 +164,19 @@ impl Checks<'_> {
             None => return None,
         };
 
+        // As in a handshake, any valid certificate for the name replaces an invalid one.
+        let only_common = false;
         let client = (Some(name), ClientKeys::ALL);
         let mut tls = worst(certificates.iter().map(|bound| {
-            let presented = map.or_valid(&bound.certificate, client, false, self.now);
-            self.certificate(pattern, Some(presented), None)
+            let presented = map.or_valid(&bound.certificate, client, only_common, self.now);
+            self.check_certificate(pattern, Some(presented), None)
         }))?;
         tls.problem = self.not_issued(host, None, tls.state).or(tls.problem);
         Some(tls)
     }
 
     /// Judges the certificate that a listener, or else an Ingress, presents for `host`.
-    pub fn certificate(
+    pub fn check_certificate(
         &self,
         host: &HostPattern,
         certificate: Option<&Arc<Certificate>>,
@@ -206,17 +211,20 @@ impl Checks<'_> {
         listener: Option<&Listener>,
         tls: TlsState,
     ) -> Option<Problem> {
-        let parent = listener
+        // The issuer's error is on the object that asked for the certificate: a route's owner, or
+        // the listener's Gateway or ListenerSet.
+        let gateway = listener
             .and_then(|listener| self.configuration.inventory.listener(&listener.id))
             .map(|source| &source.owner);
         let owners = host
             .routes
             .iter()
             .map(|route| route.owner())
-            .chain(parent.cloned());
+            .chain(gateway.cloned());
 
-        // An object can have many hosts, and only the message says which one is meant.
-        let wildcard = if parent.is_some() {
+        // An object can have many hosts, and only the message says which one is meant. A listener's
+        // own name can be a wildcard that covers the host.
+        let wildcard = if gateway.is_some() {
             host.pattern.wildcard()
         } else {
             None
@@ -232,9 +240,9 @@ impl Checks<'_> {
                         .any(|pattern| diagnostic.message.contains(&format!(" {pattern}:")))
             })?;
 
-        let repair = match parent {
-            Some(parent) => self.repairs.edit(
-                parent,
+        let repair = match gateway {
+            Some(gateway) => self.repairs.edit(
+                gateway,
                 "Remove the cause of this error, or add certificateRefs",
             ),
             None => self.repairs.not_issued(&host.pattern),
@@ -279,6 +287,7 @@ impl Checks<'_> {
             _ => return None,
         };
 
+        // If the leaf is within its own validity period, the fault must be further up the chain.
         let is_leaf =
             state == TlsState::Revoked || !(pair.not_before..=pair.not_after).contains(&self.now);
         let subject = if is_leaf {

@@ -9,7 +9,7 @@ use crate::monitor::problem::{Problem, State};
 
 impl Checks<'_> {
     /// Reports an outage of the rate limit server, if the route has a shared limit.
-    pub fn limit_server(&self, served: &ServedRoute) -> Option<Problem> {
+    pub fn check_limit_server(&self, served: &ServedRoute) -> Option<Problem> {
         let mut limits = served
             .policies()
             .filter_map(|policy| policy.limits.as_ref());

@@ -17,7 +17,8 @@ use crate::monitor::problem::{Problem, State};
 const MAX_BOUNDARIES: usize = 200;
 
 impl Checks<'_> {
-    /// Without `client`, only endpoints that deny every client address count.
+    /// Reports a backend whose policies deny `client` at some or all endpoints. Without `client`,
+    /// only endpoints that deny every client address count.
     pub fn denied(&self, cluster: &Cluster, client: Option<IpAddr>) -> Option<Problem> {
         let snapshot = &self.configuration.snapshot;
         let service = &cluster.key.service;
@@ -144,6 +145,7 @@ pub fn denial<'a>(
             .chain([Ipv6Addr::UNSPECIFIED.into()])
             .take(MAX_BOUNDARIES + 1)
             .collect();
+        // With too many to try, some client may be allowed.
         if sources.len() > MAX_BOUNDARIES
             || sources.into_iter().any(|source| decide(source).allowed)
         {

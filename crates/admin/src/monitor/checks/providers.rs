@@ -22,7 +22,7 @@ impl Checks<'_> {
     }
 
     /// Requests cause the fetches, so a provider has no problem before the first one that needs it.
-    pub fn provider(&self, served: &ServedRoute) -> Option<Problem> {
+    pub fn check_provider(&self, served: &ServedRoute) -> Option<Problem> {
         served
             .policies()
             .flat_map(|policy| policy.authentication.providers())
@@ -30,7 +30,8 @@ impl Checks<'_> {
             .min_by_key(|problem| problem.state)
     }
 
-    /// `prefix` starts the names of the annotations that configure `provider`.
+    /// Reports that the last request to `provider` failed. `prefix` starts the names of the
+    /// annotations that configure it.
     fn provider_outage(
         &self,
         served: &ServedRoute,

@@ -10,7 +10,7 @@ use crate::monitor::relays::{Relay, RelayBackend, Transport};
 
 impl Checks<'_> {
     /// The problems of a port, of its route and of its backends.
-    pub fn relay(&self, relay: &Relay) -> Vec<Problem> {
+    pub fn check_relay(&self, relay: &Relay) -> Vec<Problem> {
         let symptom = match relay.port.transport {
             Transport::Tcp => CLOSED_CONNECTION,
             Transport::Udp => "Lost datagrams",
@@ -23,6 +23,7 @@ impl Checks<'_> {
                 .iter()
                 .filter_map(|backend| self.relay_backend(relay, owner, backend))
                 .collect();
+            // While another backend serves its share, the port is only degraded.
             let is_partial = found
                 .iter()
                 .filter(|problem| problem.state == State::Fails)
@@ -76,9 +77,10 @@ impl Checks<'_> {
             .or(passthrough.route.action.closure());
         closure
             .map(|closure| self.closed(closure))
-            .or_else(|| self.settings())
+            .or_else(|| self.check_settings())
     }
 
+    /// The worst problem of one backend of a port. The caller sets the symptom of a failure.
     fn relay_backend(
         &self,
         relay: &Relay,
@@ -86,7 +88,7 @@ impl Checks<'_> {
         backend: &RelayBackend,
     ) -> Option<Problem> {
         let Some(key) = &backend.key else {
-            // `of_route` has already reported a closed route.
+            // `closed_relay` has already reported a closed route.
             let is_closed = relay
                 .route
                 .as_ref()
@@ -100,6 +102,7 @@ impl Checks<'_> {
             .as_ref()
             .filter(|cluster| !cluster.endpoints.is_empty())
         else {
+            // For UDP, the compiler reports on the entry of the ConfigMap, not on the backend.
             let diagnostic = match transport {
                 Transport::Tcp => self.about_cluster(key),
                 Transport::Udp => self.about_entry(relay).find(|error| {

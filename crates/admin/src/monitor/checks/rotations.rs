@@ -28,11 +28,12 @@ impl Checks<'_> {
             .map(|_| map.find(&name).unwrap_or(&map.default));
 
         // The names of a wildcard can select any certificate of a listener.
-        let is_wide = !matches!(host.pattern, HostPattern::Exact(_));
-        let for_names = host
-            .tls_listeners
+        let of_wildcard = match host.pattern {
+            HostPattern::Exact(_) => &[],
+            _ => &host.tls_listeners[..],
+        };
+        let for_names = of_wildcard
             .iter()
-            .filter(|_| is_wide)
             .flat_map(|listener| &listener.certificates);
         let bound = of_ingress
             .into_iter()
@@ -55,7 +56,7 @@ impl Checks<'_> {
     }
 
     /// Reports `certificate` if clients reject it more often than the one that it replaced.
-    pub fn rotation(
+    pub fn check_rotation(
         &self,
         host: &HostPattern,
         certificate: &Certificate,

@@ -25,7 +25,8 @@ fn percent(part: u64, all: u64) -> u64 {
 }
 
 impl Checks<'_> {
-    pub fn server_errors(&self, host: &ServedHost, history: &History) -> Option<Problem> {
+    /// Reports a host if too many of its requests in the last minute got a 5xx response.
+    pub fn check_server_errors(&self, host: &ServedHost, history: &History) -> Option<Problem> {
         let minute = history.of(&host.pattern)?.last_minute();
         let errors = percent(minute.server_errors, minute.requests);
         if errors < DEGRADED {
@@ -70,7 +71,7 @@ impl Checks<'_> {
         })
     }
 
-    pub fn handshakes(&self, host: &ServedHost, history: &History) -> Option<Problem> {
+    pub fn check_handshakes(&self, host: &ServedHost, history: &History) -> Option<Problem> {
         let minute = history.of(&host.pattern)?.last_minute();
         let handshakes = percent(
             minute.handshakes_failed,

@@ -88,6 +88,7 @@ impl Repairs<'_> {
             .find(&host.to_string())
             .is_some_and(|host| host.has_tls);
 
+        // Without a missing flag, an issuer that can serve the host is already enabled.
         match (self.missing_flag(host), self.mode()) {
             (None, _) if has_tls => Repair {
                 text: "Wait until the gateway has a certificate for the host, which must be in spec.tls. To check".into(),
@@ -137,8 +138,11 @@ impl Repairs<'_> {
         let name = example_name(host);
         let certificates = self.0.snapshot.certificates.find(&name);
         let secret = certificates.and_then(|all| all.iter().next()?.certificate.secret.as_ref());
+        // Certificates of ACME and the local CA have no real Secret, and so no namespace.
         let has_no_secret = secret.is_some_and(|secret| secret.namespace.is_empty());
-        if has_no_secret && settings.local_ca && (!self.has_acme() || is_for_development(&name)) {
+        let is_of_local_ca =
+            has_no_secret && settings.local_ca && (!self.has_acme() || is_for_development(&name));
+        if is_of_local_ca {
             let folder = settings
                 .state_dir
                 .iter()
