@@ -99,6 +99,7 @@ impl AdminArgs {
 
         let mut address = self.admin.as_deref().map_or_else(default_address, address);
         let mut answer = get(&address);
+        // `proxy` and `demo` choose a free admin port, and register it for this case.
         if self.admin.is_none()
             && matches!(answer, Err(AdminError::Connect { .. }))
             && let Some(gateway) = newest_gateway()

@@ -61,6 +61,7 @@ fn of_plugin(arguments: Vec<OsString>) -> Vec<OsString> {
                 let name = words.next().unwrap_or_default();
                 rest.push(format!("--cluster={}", name.display()).into());
             }
+            // These flags take no value.
             ("-A" | "--all-namespaces" | "--insecure-skip-tls-verify", _) => rest.push(word),
             // Before the command, the value of a flag must not be mistaken for the command.
             (flag, []) if flag.starts_with('-') => {
@@ -78,6 +79,7 @@ fn of_plugin(arguments: Vec<OsString>) -> Vec<OsString> {
         }
     }
 
+    // `--admin` selects one gateway, and `certs renew` does not ask the replicas.
     let names_a_port = rest
         .iter()
         .any(|word| word.as_encoded_bytes().starts_with(b"--admin"));

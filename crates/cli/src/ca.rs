@@ -167,6 +167,7 @@ fn execute(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
     runtime::current_thread()?.block_on(dispatch(args, output))
 }
 
+/// Opens the store, and runs the subcommand on it.
 async fn dispatch(args: CaArgs, output: Printer) -> anyhow::Result<ExitCode> {
     if let Command::Serve(serve) = &*args.command {
         serve.unsupported.check()?;
@@ -210,6 +211,7 @@ struct Context {
 }
 
 impl Context {
+    /// Reads the flags that all `ca` commands share, and opens the store that they name.
     async fn new(common: Common) -> anyhow::Result<Self> {
         let trust_domain = identity::trust_domain(
             common
@@ -225,6 +227,7 @@ impl Context {
             storage_namespace: common.storage_namespace,
             trust_domain: trust_domain.clone(),
             key: common.key_algorithm.unwrap_or_default(),
+            // Only flags that were given change the next root in a rollover.
             next: NextRoot {
                 organization: common.trust_domain.map(|_| trust_domain.clone()),
                 key: common.key_algorithm,

@@ -171,6 +171,7 @@ fn staples(answer: &Value, colors: bool) -> Text {
     table.render(colors)
 }
 
+/// The table of `--revocation`: what OCSP, the CRL and ARI say about each certificate.
 fn verdicts(answer: &Value, colors: bool) -> Text {
     let mut table = Table::new([
         "NAMES", "SECRET", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS",
@@ -232,6 +233,7 @@ fn staple_cells(certificate: &CertificateRow) -> [Cell; 7] {
     ]
 }
 
+/// One row of the default table.
 fn cells(certificate: &CertificateRow, now: OffsetDateTime) -> [Cell; 7] {
     let CertificateRow {
         names,

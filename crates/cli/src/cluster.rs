@@ -107,6 +107,7 @@ pub struct Cluster {
 pub type NoAnswer = String;
 
 impl Cluster {
+    /// Connects to the API server with the user's kubeconfig and the flags of kubectl.
     pub fn connect(args: &ClusterArgs) -> anyhow::Result<Self> {
         let args = args.clone();
         let overrides = Overrides {
@@ -161,6 +162,7 @@ impl Cluster {
                 .api
                 .forward_port(&replica.pod, replica.admin_port)
                 .await?;
+            // If forwarding fails, its own error says more than that of the broken exchange.
             tokio::select! {
                 biased;
                 Some(failure) = failure => Err(Failure::Port(failure)),

@@ -72,7 +72,8 @@ fn without_values_of_variables(command: clap::Command) -> clap::Command {
         .mut_subcommands(without_values_of_variables)
 }
 
-/// On an error, the help, version or advice has been printed, and only the exit code is left.
+/// Parses the arguments. On an error, the help, version or advice has been printed, and only the
+/// exit code is left.
 fn parse() -> Result<Command, ExitCode> {
     let arguments = arguments();
     if let Some(advice) = super::arguments::misuse_of_plugin(&arguments) {
@@ -103,6 +104,7 @@ fn parse() -> Result<Command, ExitCode> {
     Err(ExitCode::from(WRONG_USAGE))
 }
 
+/// The entry point of the program: runs one command, and prints its error.
 pub fn run() -> ExitCode {
     // The command still runs after a failure, because most of its work does not depend on this.
     if let Err(error) = portcullis_net::secure_execution::undo_side_effects() {

@@ -43,7 +43,8 @@ const REFRESH: Duration = Duration::from_millis(200);
 /// A rotation that takes longer counts as failed.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns whether the demo ran without any failure.
+/// Starts backends, a gateway and clients, and rotates a certificate until the demo is stopped.
+/// Returns whether it ran without any failure.
 ///
 /// # Errors
 ///
@@ -64,7 +65,8 @@ pub async fn run(options: DemoOptions) -> anyhow::Result<bool> {
     let mut gateway = Gateway::start(&files, options.ports)?;
     let clients = Rc::new(Clients::new(gateway.https(), authority.der().clone()));
     let first_serial = gateway.until_ready(&clients).await?;
-    // Only for commands such as `problems`, so the demo also runs without a home directory.
+    // The entry lets commands such as `problems` find this gateway. It is optional, so that the
+    // demo also runs without a home directory.
     let _entry = running::default_state_dir().and_then(|folder| {
         running::Registry::lock(&folder)
             .ok()?
@@ -121,7 +123,7 @@ struct Rotations {
     /// Bad renewals, each of which stays stored until the next rotation.
     held: u64,
     not_held: u64,
-    /// Before and after the last rotation.
+    /// The serial numbers before and after the last rotation.
     serials: (u64, u64),
 }
 
@@ -138,7 +140,7 @@ impl Rotations {
         let renamed = Instant::now();
         self.serials = (self.serials.1, pair.serial);
 
-        // In a separate task, so that the other clients continue.
+        // The probe is a task of its own, so that the other clients continue.
         let clients = clients.clone();
         let probe = spawn_local(async move {
             while renamed.elapsed() < ROTATION_TIMEOUT {

@@ -210,6 +210,7 @@ impl Report {
         }
     }
 
+    /// The form for people: the changes, their totals, and the problems of the new certificates.
     fn to_table(&self) -> Text {
         if self.changes.is_empty() && self.certificates.is_empty() {
             return Text::from_line("No differences.");

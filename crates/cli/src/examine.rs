@@ -39,7 +39,9 @@ pub(super) fn read(paths: Vec<PathBuf>, settings: &Settings) -> Batch {
     .read()
 }
 
+/// Compiles the objects of `batch` once, and collects the problems of reading and compiling them.
 pub(super) fn examine_batch(batch: Batch, settings: Settings) -> anyhow::Result<Examined> {
+    // The stand-ins for unreadable objects, and loose intermediates, are no objects of the user.
     let objects = batch
         .events
         .iter()

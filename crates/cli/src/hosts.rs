@@ -56,6 +56,7 @@ impl HostsArgs {
     }
 }
 
+/// One row for each host, or group of hosts with one cause, followed by the TCP and UDP services.
 fn table(answer: &Value) -> Text {
     let mut table = Table::new([
         "HOST",
@@ -113,6 +114,7 @@ fn destination(route: &Value) -> String {
     }
 }
 
+/// The table of `--routes`: one row for each backend of each rule.
 fn route_table(answer: &Value) -> Text {
     let mut table = Table::new(["HOST", "PATH", "BACKEND", "SHARE", "ACCESS", "DEFINED BY"]);
     for host in list(answer, "hosts") {

@@ -124,7 +124,8 @@ fn about_command(word: &str) -> Option<String> {
     }
 }
 
-/// A flag of Portcullis in the wrong place.
+/// Advice for a flag that is a setting, or belongs to another command. `command` is empty before
+/// any command. `is_misspelled` says that clap has a suggestion of its own.
 fn about_flag(root: &Command, command: &str, flag: &str, is_misspelled: bool) -> Option<String> {
     let name = flag.strip_prefix("--")?;
     let has_flag = |other: &&Command| {

@@ -106,6 +106,7 @@ fn compile(args: CompileArgs, output: Format) -> anyhow::Result<ExitCode> {
     }
 }
 
+/// `policy compile`: prints the valid policies as compiled documents, and reports the others.
 fn print_documents(args: &CompileArgs, output: Format) -> anyhow::Result<ExitCode> {
     let documents = args.input.read("")?;
     let policies = documents.compile(&args.input.mesh());

@@ -11,7 +11,8 @@ use super::table::Table;
 /// The rows that a command prints.
 pub const LIMIT: usize = 100;
 
-/// Starts with an empty line. Empty without ports. `more` counts those that are left out.
+/// The table of `ports` after an empty line, or nothing if there are none. `more` counts those that
+/// are left out.
 pub fn table(ports: &[Value], more: u64) -> Text {
     if ports.is_empty() {
         return Text::default();

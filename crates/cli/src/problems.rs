@@ -46,6 +46,7 @@ fn fails(answer: &Value) -> bool {
             .any(|diagnostic| diagnostic["severity"] == "error")
 }
 
+/// Lists each problem with its effect and repair, and then the other diagnostics with their origin.
 fn table(answer: &Value) -> Text {
     let problems = list(answer, "problems");
     let diagnostics = list(answer, "diagnostics");

@@ -116,7 +116,7 @@ fn addresses(text: &str) -> Result<Addresses, AddrParseError> {
 }
 
 impl ProxyArgs {
-    /// Runs until the gateway exits.
+    /// Serves the sites until the gateway exits, or with `--save` only writes their manifests.
     ///
     /// # Errors
     /// The manifests or the local CA cannot be written.
@@ -218,6 +218,7 @@ impl ProxyArgs {
             .into_iter()
             .chain(flags.into_iter().map(Into::into))
             .collect();
+        // When the shutdown starts, the other commands are disconnected, so that one takes over.
         let on_start: Box<dyn FnOnce()> = Box::new(move || server.close());
         Serve::run_with(
             arguments,
@@ -348,6 +349,7 @@ impl ProxyArgs {
             .collect();
 
         let mut select = |first: u16| {
+            // Saved manifests are served later, so it does not matter which ports are in use now.
             let is_usable =
                 |port: &u16| !taken.contains(port) && (self.save.is_some() || is_free(*port));
             let port = (first..=first.saturating_add(99))
@@ -381,6 +383,7 @@ impl ProxyArgs {
                 .any(|site| is_for_development(&site.host.to_string()))
     }
 
+    /// What a gateway must be started with to serve `sites`, in a form that commands can compare.
     fn options(&self, sites: &[Site]) -> Options {
         let mut addresses: Vec<_> = self
             .bind_address
@@ -388,6 +391,7 @@ impl ProxyArgs {
             .flat_map(|value| &value.0)
             .copied()
             .collect();
+        // Sites stay on this machine, unless a public CA or the container's host must reach them.
         if addresses.is_empty() && self.acme_email.is_none() && !container::is_own_image() {
             addresses = loopback_addresses().to_vec();
         }

@@ -51,8 +51,9 @@ impl Serve {
         }
     }
 
+    /// Starts the log, warns about likely mistakes in the paths, and becomes the supervisor.
     fn supervise(self, arguments: Vec<OsString>, shutdown: Shutdown) -> anyhow::Result<ExitCode> {
-        // Only for the log format. The generation reports invalid settings.
+        // The settings are only read for the log and the warnings. The generation reports errors.
         let inputs = self.args.inputs(std::env::vars_os());
         let settings = inputs
             .load()

@@ -60,6 +60,7 @@ impl StatusArgs {
     }
 }
 
+/// The whole output: facts, ports and workers, and further sections only if they have news.
 fn report(status: &Value, ports: &Text, colors: bool) -> Text {
     let mut facts = Table::new(["ITEM", "VALUE"]);
     for (what, is) in facts_of(status) {
@@ -97,6 +98,7 @@ fn report(status: &Value, ports: &Text, colors: bool) -> Text {
     text
 }
 
+/// The table with the load of each worker.
 fn workers(status: &Value) -> Table<7> {
     let mut workers = Table::new([
         "WORKER",
@@ -108,17 +110,16 @@ fn workers(status: &Value) -> Table<7> {
         "FAILED",
     ]);
     for worker in list(status, "workers") {
-        let number = |key| Cell::from(number(worker, key).to_string());
-        let handshakes =
-            self::number(worker, "handshakes_full") + self::number(worker, "handshakes_resumed");
+        let cell = |key| Cell::from(number(worker, key).to_string());
+        let handshakes = number(worker, "handshakes_full") + number(worker, "handshakes_resumed");
         workers.add([
-            number("worker"),
-            number("pid"),
-            number("connections"),
-            number("requests"),
-            number("requests_in_flight"),
+            cell("worker"),
+            cell("pid"),
+            cell("connections"),
+            cell("requests"),
+            cell("requests_in_flight"),
             handshakes.to_string().into(),
-            number("handshakes_failed"),
+            cell("handshakes_failed"),
         ]);
     }
     workers
@@ -236,7 +237,7 @@ fn backends(status: &Value) -> Cell {
     }
 }
 
-/// Empty without policies.
+/// The rows about authorization policies, of which a gateway without any has none.
 fn policies(policies: &Value) -> Vec<(&'static str, Cell)> {
     let count = |key| number(policies, key);
     let dangling = count("dangling");

@@ -151,7 +151,7 @@ impl RotateArgs {
         is_named.then_some(secret)
     }
 
-    /// Replaces the file atomically.
+    /// Rotates the keys in a Secret's manifest, which is created or replaced atomically.
     fn rotate_file(&self, file: &Path) -> Result<Secret, TicketsError> {
         let failed = |source| TicketsError::File {
             file: file.to_owned(),
@@ -232,7 +232,8 @@ fn rotated(
     let mut keys: BTreeMap<_, _> = secret.data.take().unwrap_or_default();
     keys.extend(text);
 
-    // Cannot fail for years with four digits.
+    // Keys are ordered by their name, which is their time, so the new one must sort last. Formatting
+    // cannot fail for years with four digits.
     let new = now.format(NAME).unwrap_or_default();
     if let Some((last, _)) = keys.last_key_value()
         && *last >= new

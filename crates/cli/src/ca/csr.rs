@@ -54,6 +54,7 @@ pub struct CsrArgs {
     out: Option<PathBuf>,
 }
 
+/// Generates a key, has the CSR service certify it as a workload would, and writes the result.
 pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::Result<ExitCode> {
     let roots = match &args.roots {
         Some(path) => read_roots(path)?,
@@ -106,10 +107,12 @@ pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::R
     Ok(ExitCode::SUCCESS)
 }
 
+/// The gRPC request for a certificate of `key`, with the caller's token if there is one.
 fn request(
     args: &CsrArgs,
     key: &PrivateKey,
 ) -> anyhow::Result<tonic::Request<IstioCertificateRequest>> {
+    // With 0, the service chooses its default lifetime.
     let seconds = args
         .ttl
         .map_or(0, |ttl| i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));

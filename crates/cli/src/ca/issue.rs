@@ -48,6 +48,7 @@ pub struct IssuedBundle {
     pub root_cert: String,
 }
 
+/// Signs with the CA's key directly, so that no CSR service has to run.
 pub async fn issue(
     context: &Context,
     args: IssueArgs,

@@ -24,7 +24,7 @@ const TIMEOUTS: Timeouts = Timeouts {
     lifetime: Some(Duration::from_secs(120)),
 };
 
-/// Returns when the port has drained.
+/// Serves metrics and probes until `stop`, and returns when the port has drained.
 pub async fn serve(
     listener: TcpListener,
     registry: Registry,
@@ -55,6 +55,7 @@ pub async fn serve(
     .await;
 }
 
+/// Responds to one request. A CA that waits for its certificate is healthy, but not ready.
 fn answer(
     request: &Request<Incoming>,
     registry: &Registry,

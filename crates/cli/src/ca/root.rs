@@ -204,6 +204,7 @@ pub async fn rotate_key(
     print(context, output, &root.authority, Some(&root), waiting)
 }
 
+/// Adds the roots in a file to those that workloads trust, or removes them, and publishes the result.
 pub async fn trust(
     context: &Context,
     args: TrustArgs,
@@ -214,7 +215,8 @@ pub async fn trust(
     let none = RootBundle::default();
     let file = args.file.display();
 
-    let change = if args.remove {
+    let (added, removed) = if args.remove {
+        // Workloads must keep trusting the key that signs now, and the one that signs next.
         let has_signer = named.has_key_of(before.authority.signer());
         let has_next =
             matches!(&before.rollover, RolloverState::Trust { next, .. } if named.has_key_of(next));
@@ -234,7 +236,8 @@ pub async fn trust(
         (&named, &none)
     };
 
-    let root = roots::change_trusted(&context.store, &context.root, change, now()).await?;
+    let root =
+        roots::change_trusted(&context.store, &context.root, (added, removed), now()).await?;
     distribute(context, &root.authority, &before.material.roots).await?;
     print_root(context, output, &root)
 }
@@ -280,7 +283,7 @@ fn print_root(
     )
 }
 
-/// `root` is `None` for a plugged-in CA.
+/// Prints the CA's certificates, rollover and warnings. `root` is `None` for a plugged-in CA.
 fn print(
     context: &Context,
     output: Printer,
@@ -338,6 +341,7 @@ fn rollover_view(state: &RolloverState, waiting_for: Vec<String>) -> Option<Roll
     })
 }
 
+/// The form of `view` for people: one line for each certificate, step or warning.
 fn text(view: &RootView) -> Text {
     let mut lines = vec![format!("CA:       {}", view.mode)];
     if let Some(secret) = &view.secret {

@@ -339,6 +339,7 @@ fn check_combinations(context: &Context, args: &CaServeArgs) -> anyhow::Result<(
     Ok(())
 }
 
+/// Checks the flags, and translates them into the options of the CA.
 fn instance_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<InstanceOptions> {
     anyhow::ensure!(
         args.jwt_issuer.len() == args.jwks.len(),
@@ -366,6 +367,7 @@ fn instance_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Ins
             });
 
     Ok(InstanceOptions {
+        // A quarter of the file descriptors is left for everything else.
         max_connections: portcullis_net::files::FileLimit::of_process().0 / 4 * 3,
         controller: controller_options(context, args, accounts),
         source: args.citadel.ca_source(context)?,
@@ -390,6 +392,7 @@ fn instance_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Ins
     })
 }
 
+/// The options for the Secrets that the CA keeps for service accounts, as Citadel did.
 fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<AccountOptions> {
     let (dns_names, faults) = CustomDnsNames::parse(&args.custom_dns_names);
     for fault in faults {
@@ -431,6 +434,7 @@ fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Acco
     })
 }
 
+/// The options for the objects that the CA maintains: its root, and the Secrets that it issues.
 fn controller_options(
     context: &Context,
     args: &CaServeArgs,

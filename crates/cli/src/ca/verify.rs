@@ -32,6 +32,7 @@ struct Verification {
     certificate: CertificateView,
 }
 
+/// Prints whether workloads would accept the chain. The exit code is 1 if they would not.
 pub async fn verify(
     context: &Context,
     args: VerifyArgs,

@@ -72,6 +72,7 @@ impl RenewArgs {
         Ok(settings)
     }
 
+    /// Leaves a request in the ACME state, and waits until a gateway has ordered the certificate.
     async fn renew(&self) -> anyhow::Result<()> {
         let settings = self.storage_settings().await?;
         let api = if settings.acme_secret.is_some() {

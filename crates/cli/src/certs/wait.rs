@@ -59,6 +59,7 @@ struct Wanted {
 }
 
 impl WaitArgs {
+    /// Resolves the name of the Secret as kubectl would, and waits for the replicas.
     pub fn run(self) -> anyhow::Result<ExitCode> {
         let mut cluster = Cluster::connect(&self.cluster)?;
 
@@ -151,6 +152,7 @@ fn describe_failure(all: &ProgressByPod, secret: &ObjectName) -> Text {
 }
 
 impl Wanted {
+    /// Reads from the API server which certificates `secret` has now.
     async fn read(cluster: &Cluster, secret: &ObjectName) -> anyhow::Result<Self> {
         let path = Collection::new(&["v1"], "secrets")
             .in_namespace(&secret.namespace)

@@ -33,6 +33,8 @@ struct Answer {
 }
 
 impl Answer {
+    /// Requests `path` from one replica, together with what is needed to compare it with others.
+    /// The outer error ends the command; the inner one concerns only this replica.
     async fn of(
         cluster: &Cluster,
         replica: &Replica,
@@ -209,6 +211,7 @@ impl Comparison {
         text
     }
 
+    /// Lists the replicas, each with its differences from `reference`, whose answer was printed.
     fn table(&self, reference: Option<(&Replica, &Answer)>) -> Text {
         let mut table = Table::new(["REPLICA", "NODE", "STATE", "DETAILS"]);
         for (replica, answer) in &self.replicas {
@@ -235,7 +238,8 @@ impl Comparison {
         table.render(colors())
     }
 
-    /// The state of a replica, and the lines for its column of details.
+    /// The state of a replica, and the lines for its column of details. `is_shown` says that it is
+    /// the reference itself.
     fn describe(&self, answer: &Answer, reference: &Answer, is_shown: bool) -> (Cell, Vec<String>) {
         let mut details = answer.differences(reference);
         let state = match details.len() {

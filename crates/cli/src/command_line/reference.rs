@@ -50,6 +50,7 @@ fn markdown() -> String {
     page
 }
 
+/// The Markdown for one command: its purpose, usage and examples, and a table of its arguments.
 fn section(name: &str, command: &Command) -> String {
     let is_nested = name.contains(' ');
     let about = command
@@ -100,6 +101,7 @@ fn section(name: &str, command: &Command) -> String {
     text
 }
 
+/// The table row for one argument. A flag that is a setting only links to that.
 fn row(command: &str, arg: &Arg) -> String {
     let takes_value = arg.get_action().takes_values();
     let value = match arg.get_value_names() {

@@ -71,6 +71,7 @@ impl Accident {
         timeout(TIMEOUT, held).await.ok().transpose()
     }
 
+    /// Issues a certificate that has just this fault.
     fn issue(self, authority: &DemoCa) -> Result<CertificateAndKey, rcgen::Error> {
         let now = OffsetDateTime::now_utc();
         let day = time::Duration::days(1);

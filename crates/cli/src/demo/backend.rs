@@ -51,6 +51,7 @@ pub async fn start_echo(name: &str) -> std::io::Result<SocketAddr> {
 
 const MAX_BODY_SIZE: usize = 1 << 20;
 
+/// Responds with the request as text, so that the user sees what the gateway forwarded.
 async fn echo(name: Arc<str>, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (head, body) = request.into_parts();
     let Ok(body) = Limited::new(body, MAX_BODY_SIZE).collect().await else {

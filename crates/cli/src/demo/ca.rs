@@ -36,7 +36,7 @@ pub struct CertificateAndKey {
 }
 
 const FIRST_SERIAL: u64 = 0x1001;
-/// For clients whose clock is behind.
+/// Certificates are valid from this long ago, for clients whose clock is behind.
 const BACKDATED: Duration = Duration::hours(1);
 const VALID: Duration = Duration::days(30);
 
@@ -101,6 +101,7 @@ impl DemoCa {
         self.sign(host, KeyType::Ecdsa, change)
     }
 
+    /// Issues a server certificate with the next serial number, after `change` has adjusted it.
     fn sign(
         &self,
         host: &str,

@@ -27,7 +27,8 @@ pub struct DemoFiles {
 }
 
 impl DemoFiles {
-    /// `backends` are the endpoints of the Service; `responder` is the URL of the OCSP responder.
+    /// Writes one host for each kind of certificate that the demo shows. `backends` are the
+    /// endpoints of the Service, and `responder` is the URL of the OCSP responder.
     pub fn create(
         authority: &DemoCa,
         backends: &[SocketAddr],
@@ -64,7 +65,7 @@ impl DemoFiles {
         ];
         fs::write(files.manifests().join("ingresses.yaml"), ingresses.concat())?;
 
-        // The file names of certbot.
+        // This host has no Secret, but PEM files with the names that certbot uses.
         let pair = authority.issue(FILES, KeyType::Ecdsa, None)?;
         let folder = files.manifests().join(FILES);
         fs::create_dir(&folder)?;

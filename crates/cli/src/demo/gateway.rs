@@ -45,9 +45,11 @@ const START: Duration = Duration::from_secs(20);
 const END: Duration = Duration::from_secs(10);
 
 impl Gateway {
+    /// Runs this program's `serve` on the demo's files, with its output in a log file.
     pub fn start(files: &DemoFiles, ports: Ports) -> anyhow::Result<Self> {
         let ports = ports.choose().context("no free port on 127.0.0.1")?;
         let log = File::create(files.log())?;
+        // The published ports of a container do not reach its loopback address.
         let addresses: &[&str] = if container::is_own_image() {
             &["--bind-address=::", "--admin-bind-address=::"]
         } else {

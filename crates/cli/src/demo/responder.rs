@@ -59,6 +59,7 @@ async fn read(request: Request<Incoming>) -> Option<Bytes> {
     body.ok().map(|body| body.to_bytes())
 }
 
+/// Signs a response that is "good" for the demo's certificates and "unknown" for all others.
 /// `None` is an internal error.
 fn respond(authority: &DemoCa, request: &OcspRequest) -> Option<OcspResponse> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;

@@ -37,6 +37,7 @@ impl Terminal {
         }
     }
 
+    /// Prints the addresses and files of the demo, and commands to try.
     pub fn print_introduction(&self, files: &DemoFiles, gateway: &Gateway, rotate_every: Duration) {
         let http = gateway.http();
         let https = gateway.https();
@@ -108,6 +109,7 @@ impl Terminal {
         }
     }
 
+    /// Prints the totals at the end, with each number of failures in green or red.
     pub fn print_summary(&self, rotations: &Rotations, stats: &LoadStats, elapsed: Duration) {
         let mut text = String::new();
         if self.terminal {
@@ -187,7 +189,7 @@ impl Terminal {
     }
 }
 
-/// Descriptions and command lines.
+/// The commands that the user can try against the demo, each after its description.
 fn commands(files: &DemoFiles, gateway: &Gateway) -> Vec<(&'static str, String)> {
     let http = gateway.http();
     let https = gateway.https();

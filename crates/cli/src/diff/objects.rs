@@ -112,7 +112,9 @@ impl Folder {
         Ok(())
     }
 
+    /// Files an object, or each item of a list, under its kind, namespace and name.
     fn add_document(&mut self, file: &Path, mut document: Json) -> Result<(), DiffError> {
+        // An empty YAML document, such as after a final `---`, is null.
         if document.is_null() {
             return Ok(());
         }

@@ -79,6 +79,7 @@ pub(super) fn is_alike(diagnostic: &Diagnostic, ingress: Option<&Ingress>) -> bo
         // As errors, they close a path or a host.
         Reason::ClientCaMissing | Reason::MissingField => diagnostic.severity == Severity::Warning,
         Reason::ConfigMapNotFound => name == "auth-proxy-set-headers",
+        // ingress-nginx ignores a value that it cannot parse, but may accept one that we reject.
         Reason::InvalidAnnotation if INTEGERS.contains(&name) => {
             value().is_some_and(|text| text.parse::<i64>().is_err())
         }

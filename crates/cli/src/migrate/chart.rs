@@ -244,6 +244,7 @@ impl Values {
             json!(entries)
         };
         self.set("controller.config", copied(&controller.config));
+        // Log pipelines keep getting the format of ingress-nginx, which is not our default.
         if !controller.config.contains_key("log-format-upstream") {
             self.set(
                 "controller.config.log-format-upstream",

@@ -33,6 +33,7 @@ impl<'a> Closure<'a> {
     pub fn all_of(served: &Served<'a>, snapshot: &'a Snapshot) -> Vec<Self> {
         let Served { host, route, .. } = served;
         let mut all = Vec::new();
+        // ACME challenges are served in spite of such settings.
         if !route.policy.is_challenge {
             let keys = &snapshot.settings.unenforced_restrictions;
             all.extend(keys.iter().map(|key| Self::Setting(key)));

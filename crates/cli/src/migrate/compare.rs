@@ -226,6 +226,7 @@ fn differing(old: &Parts, new: &Parts) -> BTreeSet<String> {
 }
 
 impl Comparison {
+    /// One row for each part of a response that differs.
     fn table(&self) -> Table<4> {
         let mut table = Table::new(["REQUEST", "DIFFERS IN", "OLD", "NEW"]);
         let mut previous = "";
@@ -253,6 +254,7 @@ impl Comparison {
         table
     }
 
+    /// The differences, their total, and what was not compared.
     fn to_text(&self) -> Text {
         let mut text = Text::default();
         if !self.differences.is_empty() {

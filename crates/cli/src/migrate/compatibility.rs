@@ -101,6 +101,7 @@ impl<'a> Judge<'a> {
                 controller: self.controller,
             };
             let mut found = self.judge_routes(&case, &mut host_errors);
+            // A canary has no routes of its own, and a refusal already explains missing ones.
             if !set.is_canary() && found.iter().all(|row| row.verdict != Refused) {
                 found.extend(without_route(paths.missing(ingress)));
             }
@@ -180,6 +181,7 @@ impl<'a> Judge<'a> {
             .copied()
             .filter(|diagnostic| !is_alike(diagnostic, Some(case.ingress)))
             .collect();
+        // The rows share a limit of example requests, but each gets at least one.
         let listed = (MAX_REQUESTS / different.len().max(1)).max(1);
         let mut found = Vec::new();
         for diagnostic in different {

@@ -53,7 +53,7 @@ impl Controller {
             .find_map(|container| Self::of_container(container, namespace))
     }
 
-    /// `None` if the container does not run ingress-nginx.
+    /// Reads the flags and version of a container. `None` if it does not run ingress-nginx.
     fn of_container(container: &Value, namespace: &str) -> Option<Self> {
         let words = ["command", "args"]
             .into_iter()

@@ -51,6 +51,7 @@ impl Input {
         }
     }
 
+    /// The data of one ConfigMap, which is needed before the other objects can be read.
     pub async fn config_map(
         &self,
         name: &ObjectName,

@@ -26,8 +26,8 @@ pub(super) struct Installation {
 }
 
 impl Installation {
-    /// A Deployment in the input takes precedence over `values`, and the classes that the user gave
-    /// over both.
+    /// Derives the gateway's settings from the installation of ingress-nginx. A Deployment in the
+    /// input takes precedence over `values`, and the classes that the user gave over both.
     pub async fn read(
         input: &Input,
         values: Option<Values>,

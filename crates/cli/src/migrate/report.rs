@@ -89,6 +89,7 @@ impl Report {
             .collect()
     }
 
+    /// The report for `--output markdown`. Text from the input is escaped.
     pub fn to_markdown(&self) -> String {
         let mut out = format!(
             "# From ingress-nginx to Portcullis\n\n{}.\n",
@@ -135,9 +136,9 @@ impl Report {
             .map(|general| format!("{}: {}", general.request, general.message));
         section(&mut out, "For every Ingress", general);
 
-        for ([_, title], diagnostics) in self.notes() {
+        for ([_text_title, markdown_title], diagnostics) in self.notes() {
             let notes = diagnostics.iter().map(|note| escaped(&note.to_string()));
-            section(&mut out, title, notes);
+            section(&mut out, markdown_title, notes);
         }
         out
     }

@@ -51,6 +51,7 @@ pub(super) struct EvaluateArgs {
 /// Default for missing addresses.
 const UNSPECIFIED: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
+/// Prints the decision of one workload's policies on the connection in the flags, or on each in a file.
 pub(super) fn run(args: EvaluateArgs, output: Format) -> anyhow::Result<ExitCode> {
     if args.connections.as_deref() == Some(Path::new("-")) && args.input.is_stdin() {
         return Ok(wrong_usage(

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::workload::Workload;
 use crate::output::Text;
 
+/// Describes which ports of `workload` require mTLS, and then which connections its policies allow.
 pub(super) fn explain(
     policies: &Policies,
     workload: &Workload,
@@ -38,6 +39,7 @@ pub(super) fn explain(
     out
 }
 
+/// The content of [`explain`] for `--output json`.
 pub(super) fn to_json(
     policies: &Policies,
     workload: &Workload,
@@ -51,10 +53,12 @@ pub(super) fn to_json(
     let ports = transport
         .ports()
         .map(|(policy, port, mode)| entry(Some(port), mode == MtlsMode::Strict, Some(policy)));
+    // The last entry has no port, and applies to all others.
     let ports: Value = ports
         .chain([entry(None, transport.strict(), transport.base)])
         .collect();
 
+    // Policies that were derived from PeerAuthentications are already covered by `transport`.
     let listed = applicable
         .policies()
         .filter(|policy| !is_in_transport_section(policies, policy));
@@ -133,6 +137,7 @@ fn is_in_transport_section(policies: &Policies, policy: &Authorization) -> bool 
     converted && policies.authorizations().contains_key(&policy.name)
 }
 
+/// A heading for one policy, and a line for each kind of connection that it matches.
 fn authorization(policies: &Policies, policy: &Authorization) -> Text {
     let kind = if policies.authorizations().contains_key(&policy.name) {
         "AuthorizationPolicy"
@@ -194,6 +199,7 @@ fn describe_match(one: &Match) -> String {
     conditions.join(" and ")
 }
 
+/// A condition as a clause, such as "the port is neither 80 nor 443".
 fn describe_condition(condition: &Condition) -> String {
     let (attribute, values) = match &condition.values {
         Values::SourceIps(networks) => ("the source address", words(networks)),

@@ -130,6 +130,7 @@ impl Reading<'_> {
         Ok(())
     }
 
+    /// Reads a policy, or each item of a list. Objects of other kinds are only counted.
     fn read_document(&mut self, document: &Element<'_>) {
         if let Element::List(documents) = document {
             for document in documents.iter() {
@@ -155,11 +156,13 @@ impl Reading<'_> {
                     format!("unknown apiVersion '{version}' of {kind}: use security.istio.io/v1");
                 self.add_diagnostic("apiVersion", Reason::UnknownVersion, message);
             }
+            // A compiled policy need not have a kind.
             (_, None | Some("Authorization")) => self.read_authorization(document),
             (_, Some(kind)) => *self.ignored.entry(kind.to_owned()).or_default() += 1,
         }
     }
 
+    /// Decodes one of Istio's policies with the gateway's code, and keeps it unless it is a duplicate.
     fn read_policy(&mut self, version: &str, kind: &str, document: &Element<'_>) {
         if document
             .text_at(["metadata", "name"])

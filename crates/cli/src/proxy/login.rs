@@ -39,7 +39,8 @@ pub struct Login {
 }
 
 impl LoginArgs {
-    /// The name of the Secret ends with `suffix`.
+    /// Checks the flags, reads the client secret, and generates a key for cookies. Returns `None`
+    /// without a login. The name of the Secret ends with `suffix`.
     pub fn read(&self, suffix: &str) -> Result<Option<Login>, String> {
         let name = format!("login{suffix}");
         let (Some(id), Some(file)) = (&self.oidc_client_id, &self.oidc_client_secret_file) else {

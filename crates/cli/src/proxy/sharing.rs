@@ -98,6 +98,7 @@ impl Server {
         Self::start_for(geteuid(), folder, offer, own)
     }
 
+    /// Writes this command's `own` sites, and starts to accept those of other commands of `user`.
     fn start_for(user: Uid, folder: &Path, offer: Offer, own: Sites) -> io::Result<Arc<Self>> {
         let members = Mutex::new(Some(BTreeMap::new()));
         let server = Arc::new(Self {
@@ -106,6 +107,7 @@ impl Server {
             user,
             members,
         });
+        // This command is member 0, and has no connection.
         server.add(0, own, None)?;
 
         // Some file systems have no sockets. There, each command runs a gateway of its own.

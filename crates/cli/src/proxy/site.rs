@@ -63,7 +63,7 @@ pub fn parse(words: &[String]) -> Result<Vec<Site>, String> {
     for [host, target] in pairs {
         let (host, prefix) =
             parse_place(host).map_err(|reason| format!("host {}: {reason}", quoted(host)))?;
-        // Not quoted, because a URL can contain a password.
+        // The target is not quoted in errors, because a URL can contain a password.
         let target = match socket_path(target) {
             Some(path) => path
                 .map_err(|error| error.to_string())
@@ -98,20 +98,24 @@ fn misplaced(words: &[String]) -> Option<String> {
     };
 
     match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        // `3000 app.localhost`
         [target, host, ..]
             if !is_host(target) && is_target(target) && is_host(host) && !is_target(host) =>
         {
             write("expected a name first, then its target", host, target)
         }
+        // `app.localhost to 3000`
         [host, "to" | "->" | "=>" | "=", target, ..] if is_host(host) && is_target(target) => {
             write("the target follows its host directly", host, target)
         }
+        // `a.localhost b.localhost 3000`
         [first, second, target] if is_host(first) && is_host(second) && is_target(target) => write(
             "each host needs its own target",
             first,
             &format!("{target} {second} {target}"),
         ),
         [word] => match word.rsplit_once([':', '=']) {
+            // `app.localhost:3000`. With `localhost` or an address, the word is a target.
             Some((host, port))
                 if host != "localhost"
                     && is_host(host)
@@ -120,11 +124,13 @@ fn misplaced(words: &[String]) -> Option<String> {
             {
                 write("the host and its target are two words", host, port)
             }
+            // `8443:3000`, as Docker publishes ports.
             Some((outer, port)) if outer.parse::<u16>().is_ok() && is_target(port) => write(
                 "the host name is missing",
                 "app.localhost",
                 &format!("{port} --https-port {outer}"),
             ),
+            // `3000`
             _ if is_target(word) && !is_host(word) => {
                 write("the host name is missing", "app.localhost", word)
             }
@@ -189,6 +195,7 @@ fn parse_host(text: &str) -> Result<HostPattern, String> {
 }
 
 impl ProxyTarget {
+    /// Parses `PORT`, `:PORT`, `HOST:PORT` or a URL. An error says what to write instead.
     fn parse(text: &str) -> Result<Self, &'static str> {
         const EXPECTED: &str =
             "expected a port from 1 to 65535, HOST:PORT, an http:// or https:// URL, or unix:/PATH";
@@ -203,7 +210,8 @@ impl ProxyTarget {
 
         // Every form becomes a URL, so that one parser checks them all.
         let url = match text.strip_prefix(':').unwrap_or(text) {
-            // A name, because development servers listen on either 127.0.0.1 or ::1.
+            // The host is a name, because development servers listen on either 127.0.0.1 or ::1.
+            // The leading zero turns an empty port into 0, which is rejected below.
             port if port.bytes().all(|byte| byte.is_ascii_digit()) => {
                 format!("http://localhost:0{port}")
             }
@@ -231,6 +239,7 @@ impl ProxyTarget {
             );
         }
 
+        // A port that is present but invalid must not become the default.
         let port = if authority.as_str() == host {
             Some(default_port)
         } else {

@@ -153,7 +153,8 @@ impl Values {
         fields
     }
 
-    /// Rules that spread the pods of ingress-nginx would keep the new pods off its nodes, and not spread them.
+    /// Points the selectors of scheduling rules at the new pods. Rules that spread the pods of
+    /// ingress-nginx would keep the new pods off its nodes, and not spread them.
     fn replace_selectors(&mut self) -> Vec<Diagnostic> {
         let name = string(self.get("nameOverride"));
         let labels = self.get("controller.podLabels").clone();
@@ -272,6 +273,7 @@ fn selects_controller(selector: &Value, name: &str, pod_labels: &Value, spreads:
         return true;
     }
 
+    // Helm expands a template for the new release, so such a selector can stay.
     if all.is_empty() || all.iter().any(|(_, value)| is_template(value)) {
         return false;
     }

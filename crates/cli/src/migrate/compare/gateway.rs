@@ -89,6 +89,8 @@ impl Gateway {
             .unwrap_or_else(|error| Parts::from([(NO_RESPONSE.to_owned(), error.to_string())]))
     }
 
+    /// Sends `request` on a new connection to this gateway's address. The request's own host, if it
+    /// has one, is the server name and the `Host` header.
     async fn attempt(
         &self,
         request: &SafeRequest,
@@ -122,6 +124,7 @@ impl Gateway {
 /// Part with the reason for a missing response.
 pub const NO_RESPONSE: &str = "no response";
 
+/// Sends one HTTP/1.1 request, and returns the status, the `fields` and a digest of the body.
 async fn exchange<S>(
     stream: S,
     request: &SafeRequest,

@@ -278,6 +278,8 @@ pub fn alias_of_one_label(case: &Case<'_>) -> Option<String> {
     Some(format!("http://{}/", alias.to_string().replace('*', "a.b")))
 }
 
+/// Finds an Ingress that the gateway serves although ingress-nginx fails on it: for an invalid buffer
+/// size, custom headers without an allowlist, or an IP address as an ExternalName.
 pub fn served_where_nginx_fails(case: &Case<'_>) -> Option<String> {
     let is_size = |text: &str| {
         let number = text
@@ -475,6 +477,8 @@ pub fn server_header_rules(case: &Case<'_>) -> Option<String> {
     })
 }
 
+/// Finds a host on which lists of header fields, such as `proxy_hide_header`, are set at several
+/// levels. The gateway applies all of them, and nginx only the innermost.
 pub fn field_lists_add_up(case: &Case<'_>) -> Option<String> {
     let of_settings: Vec<HeaderName> = case
         .settings
@@ -487,7 +491,7 @@ pub fn field_lists_add_up(case: &Case<'_>) -> Option<String> {
         let inner: HashSet<_> = inner.iter().collect();
         !inner.is_empty() && outer.iter().any(|name| !inner.contains(name))
     };
-    let ignores = case
+    let has_own_ignore_list = case
         .annotation("configuration-snippet")
         .is_some_and(|text| text.contains("proxy_ignore_headers"));
     let none = HeaderRules::default();
@@ -508,7 +512,7 @@ pub fn field_lists_add_up(case: &Case<'_>) -> Option<String> {
         drops(&of_settings, innermost)
             || drops(&host.hidden, &route.hidden)
             || drops(&host.passed_accel, &route.passed_accel)
-            || ignores && host.ignores_accel_redirect && !route.ignores_accel_redirect
+            || has_own_ignore_list && host.ignores_accel_redirect && !route.ignores_accel_redirect
     })
 }
 

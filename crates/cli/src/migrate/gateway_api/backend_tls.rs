@@ -17,7 +17,8 @@ pub(super) struct Validation {
     pub authorities: Option<String>,
 }
 
-/// A policy applies to all routes to its Service, so they must agree.
+/// The Services that can get a BackendTLSPolicy. It applies to all routes to its Service, so their
+/// annotations must agree.
 pub(super) fn by_service(store: &Store, snapshot: &Snapshot) -> BTreeMap<ObjectName, Validation> {
     let mut services = BTreeMap::new();
     for main in sorted_hosts(snapshot)
@@ -44,7 +45,7 @@ pub(super) fn by_service(store: &Store, snapshot: &Snapshot) -> BTreeMap<ObjectN
         .collect()
 }
 
-/// `None` if the route uses an option that a policy does not have.
+/// The policy that equals the route's `proxy-ssl-*`. `None` if they use an option that it lacks.
 fn validation(store: &Store, route: &Route) -> Option<Validation> {
     if route.canary.is_some() {
         return None;

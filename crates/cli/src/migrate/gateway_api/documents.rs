@@ -42,6 +42,7 @@ impl Documents {
         documents
     }
 
+    /// Adds the listener, routes and policies of one host to the output.
     pub fn add(&mut self, host: &HostPattern, converted: ConvertedHost) -> anyhow::Result<()> {
         let ConvertedHost {
             listener,
@@ -74,6 +75,8 @@ impl Documents {
             if *host != HostPattern::Any {
                 spec["hostnames"] = json!([host.to_string()]);
             }
+            // Routes are never merged, so no existing object has room. Taking the object leaves a
+            // null, which reserves its name.
             let name = self.free_name(route.kind, &route.ingress, |_| false);
             let mut object = self.object(route.kind, &name, &route.annotations).take();
             object["spec"] = spec;
@@ -148,7 +151,7 @@ impl Documents {
             json!({ "targetRefs": reference(Kind::Service, service), "validation": validation });
     }
 
-    /// `wanted`, with a number if an object without room has that name.
+    /// The name `wanted`, with a number if it is taken by an object that has no room for more.
     fn free_name(
         &mut self,
         kind: Kind,
@@ -159,6 +162,7 @@ impl Documents {
         loop {
             let mut name = wanted.clone();
             if *number > 1 {
+                // A name has at most 253 characters, including the number.
                 name = ObjectName::new(
                     wanted.namespace.clone(),
                     format!("{:.240}-{number}", wanted.name),

@@ -92,6 +92,7 @@ pub(super) struct Converter<'a> {
 }
 
 impl<'a> Converter<'a> {
+    /// Indexes the annotations of all Ingresses once, because many hosts can share one.
     pub fn new(examined: &'a Examined) -> Self {
         let store = &examined.store;
         let snapshot = &examined.compiled.snapshot;
@@ -106,6 +107,7 @@ impl<'a> Converter<'a> {
             .map(|(name, all)| (*name, supported(all, prefix)))
             .collect();
 
+        // Each path can become a route with its own copy of the annotations.
         let is_oversized = |(name, routes): &(&ObjectName, Vec<Served<'_>>)| {
             let all = annotations.get(name).copied().into_iter().flatten();
             let copied = all.filter(|(key, _)| !key.ends_with("/server-alias"));
@@ -168,6 +170,7 @@ impl<'a> Converter<'a> {
         Ok(())
     }
 
+    /// Adds the `rules` of one path with their annotations, and warns about what does not carry over.
     fn add_http_route(
         &self,
         converted: &mut ConvertedHost,
@@ -249,7 +252,8 @@ impl<'a> Converter<'a> {
         )
     }
 
-    /// Annotations for a whole host need a route that carries them, and must not depend on the age of Ingresses.
+    /// Refuses a host whose host-wide annotations cannot be converted. They need a route that
+    /// carries them, and must not depend on the age of Ingresses.
     fn check_host_annotations(&self, host: &Host) -> Result<(), String> {
         let aliasing = self.store.routes_with_alias(&host.pattern);
         let names = aliasing
@@ -258,7 +262,7 @@ impl<'a> Converter<'a> {
             .chain([&host.pattern]);
         let sets = names.flat_map(|name| self.store.routes_for(name));
 
-        let mut first = None;
+        let mut first_verification = None;
         for set in sets
             .filter(|set| !set.is_canary() && is_served(self.store, &self.snapshot.settings, set))
         {
@@ -280,7 +284,7 @@ impl<'a> Converter<'a> {
             }
 
             let verifies = *certificates != ClientCertificates::default();
-            if verifies && *first.get_or_insert(certificates) != certificates {
+            if verifies && *first_verification.get_or_insert(certificates) != certificates {
                 return Err(format!(
                     "auth-tls-* of Ingress {name} differs from another Ingress of the host: remove one"
                 ));
@@ -309,6 +313,8 @@ impl<'a> Converter<'a> {
             return Ok(None);
         }
 
+        // The ListenerSet gets the name of the first Secret. Without one it uses the default
+        // certificate, in the namespace of the oldest route.
         let secrets = self.secrets(&host.pattern);
         let Some(&(ingress, set)) = secrets.first() else {
             if host.pattern == HostPattern::Any {
@@ -384,6 +390,7 @@ impl<'a> Converter<'a> {
     fn route_annotations(&self, host: &Host, route: &Route) -> Annotations {
         let generated = self.generated_redirect(host, route);
         let applies = |name: &&str| match *name {
+            // These two are derived from the compiled route below.
             "app-root" | "ssl-redirect" => false,
             "rewrite-target" => route
                 .rewrite
@@ -433,6 +440,7 @@ impl<'a> Converter<'a> {
         };
 
         let location = match &host.pattern {
+            // The annotation of this redirect is copied as it is.
             _ if comes_from(&set.effects.redirect) => return None,
             _ if comes_from(&set.host_effects.app_root) => {
                 self.value(&route.owner, "app-root")?.clone()

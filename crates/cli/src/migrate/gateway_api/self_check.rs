@@ -61,11 +61,15 @@ pub(super) fn problems(examined: Examined, yaml: &str, class: &str) -> Vec<Diagn
     found
 }
 
+/// Prints the problems of the output. Those about objects that are missing from the input can be
+/// many, so only the first few of each reason are printed.
 pub(super) fn print(problems: &[Diagnostic]) {
     let mut counts = BTreeMap::<_, usize>::new();
     for problem in problems {
         let count = counts.entry(problem.reason).or_default();
-        *count += usize::from(OF_MISSING_OBJECTS.contains(&problem.reason));
+        if OF_MISSING_OBJECTS.contains(&problem.reason) {
+            *count += 1;
+        }
         if *count <= MAX_REPEATED {
             let severity = if problem.severity == Severity::Error {
                 "error"

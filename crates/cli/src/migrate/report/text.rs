@@ -12,6 +12,7 @@ const WIDTH: usize = 120;
 const MARGIN: usize = 11;
 
 impl Report {
+    /// The report for a terminal, with the summary in the last line.
     pub fn to_text(&self, colors: bool) -> Text {
         let mut page = Page {
             text: Text::default(),
@@ -25,8 +26,8 @@ impl Report {
                 &row.cause.title(),
             );
         });
-        for ([title, _], diagnostics) in self.notes() {
-            page.section(title, "", diagnostics, |page, note| {
+        for ([text_title, _markdown_title], diagnostics) in self.notes() {
+            page.section(text_title, "", diagnostics, |page, note| {
                 page.item(&note.to_string())
             });
         }

@@ -31,6 +31,7 @@ struct Backend<'a> {
     alpn: Alpn,
 }
 
+/// Reports one handshake for each combination of Ingress, TLS backend and server name.
 pub async fn try_all(snapshot: &Snapshot) -> Vec<Diagnostic> {
     let mut ingresses: Vec<_> = Served::by_ingress(snapshot).into_iter().collect();
     ingresses.sort_by_key(|(name, _)| *name);
@@ -70,6 +71,8 @@ pub async fn try_all(snapshot: &Snapshot) -> Vec<Diagnostic> {
 }
 
 impl<'a> Backend<'a> {
+    /// How the gateway would connect for a route. `None` without TLS, and for mesh TLS, for which
+    /// this command has no identity.
     fn of(snapshot: &'a Snapshot, served: &Served<'_>, unverified: &ClientTls) -> Option<Self> {
         let policy = &served.route.policy;
         let RouteAction::Forward(key) = &served.route.action else {

@@ -22,7 +22,7 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 #[derive(Default)]
 struct Counts {
     with_tls: u64,
-    /// By version and suite.
+    /// The requests of each unsupported pair of version and suite.
     unsupported: BTreeMap<String, Row>,
     clients: usize,
 }
@@ -33,6 +33,7 @@ struct Row {
     clients: HashSet<IpAddr>,
 }
 
+/// Reads an access log of ingress-nginx, and reports the clients that the gateway may lose.
 pub fn count(path: &Path) -> anyhow::Result<Vec<Diagnostic>> {
     let failed = || format!("cannot read {}", path.display());
     let mut file = BufReader::new(File::open(path).with_context(failed)?);
@@ -66,6 +67,7 @@ pub fn count(path: &Path) -> anyhow::Result<Vec<Diagnostic>> {
 }
 
 impl Counts {
+    /// Counts one line of the log, if it names a TLS version and a cipher suite.
     fn add(&mut self, line: &str) {
         let words =
             || line.split(|char: char| !char.is_ascii_alphanumeric() && !"._:-".contains(char));
@@ -79,12 +81,14 @@ impl Counts {
         };
 
         self.with_tls += 1;
+        // OpenSSL's names start with `TLS_` only for TLS 1.3, of which we lack just the CCM suites.
         let is_supported =
             SUITES.contains(&suite) || suite.starts_with("TLS_") && !suite.contains("CCM");
         if is_supported && !OLD_VERSIONS.contains(&version) {
             return;
         }
 
+        // The limits bound the memory for any log. The first address in a line is the client's.
         let name = format!("{version} {suite}");
         let has_room = self.unsupported.len() < MAX_ROWS || self.unsupported.contains_key(&name);
         let row = self
@@ -100,6 +104,7 @@ impl Counts {
         }
     }
 
+    /// A warning for each unsupported pair of version and suite, or else a note that there is none.
     fn report(&self) -> Vec<Diagnostic> {
         let all = self.with_tls;
         if self.unsupported.is_empty() {
