@@ -13,7 +13,7 @@ pub fn seconds() -> u64 {
     since_epoch().as_secs()
 }
 
-/// In seconds, signed like the times in certificates.
+/// The Unix time in seconds. It is signed, like the times in certificates.
 pub fn now() -> i64 {
     i64::try_from(seconds()).unwrap_or(i64::MAX)
 }

@@ -300,6 +300,8 @@ impl Mark {
         _thread: PhantomData,
     };
 
+    /// Marks `version` as the work of this thread until the result is dropped. Marks nest: an inner
+    /// one uses the slot of the outer one, and restores it afterwards.
     pub fn new(version: Version, blame: Blame) -> Self {
         let Some(marks) = MARKS.get() else {
             return Self::NONE;

@@ -69,8 +69,9 @@ impl Fields {
         }
     }
 
-    /// `parsed` must be the result of httparse for `head`, which has validated the values. Returns `None` for a name
-    /// that is too long.
+    /// Copies an HTTP/1 `head`, and indexes its lines. Returns `None` for a name that is too long.
+    ///
+    /// `parsed` must be the result of httparse for `head`, which has validated the values.
     pub fn parsed(head: &[u8], parsed: &[httparse::Header<'_>]) -> Option<Self> {
         let mut fields = Self::with_capacity(parsed.len(), head.len());
         fields.text.extend_from_slice(head);

@@ -66,6 +66,7 @@ where
     send_and_read(stream, request, |response| ready(Ok(response.status()))).await
 }
 
+/// Sends `request`, and keeps the connection running while `read` takes the response.
 async fn send_and_read<S, T, F>(
     stream: S,
     request: Request<Full<Bytes>>,
@@ -91,6 +92,7 @@ where
     tokio::pin!(answer);
 
     // The connection is driven here instead of in a task, so that it closes with this future.
+    // If it ends first, what it has received can still be read.
     tokio::select! {
         biased;
         answer = &mut answer => answer,

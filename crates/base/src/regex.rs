@@ -138,6 +138,8 @@ impl BoundedRegex {
         Self::parse(text, options, bounds, Dialect::WithLookAhead)
     }
 
+    /// Checks an expression against `bounds`, and prepares its prefilters. The size of the
+    /// automaton is only estimated: it is built later, so a rejected expression never gets one.
     fn parse(
         text: &str,
         options: Options,
@@ -158,7 +160,9 @@ impl BoundedRegex {
         };
         let hir = syntax::parse(outer_text, options)?;
 
-        let size = syntax::size(&hir).saturating_add(2 * text.len() + inner_size);
+        // The text is kept, and so is the prefix, which is at most as long.
+        let size_of_texts = 2 * text.len();
+        let size = syntax::size(&hir).saturating_add(size_of_texts + inner_size);
         if size > bounds.automaton {
             return Err(RegexError::TooLarge(bounds.automaton));
         }

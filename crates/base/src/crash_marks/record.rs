@@ -27,7 +27,7 @@ const STAGGER: i64 = 5;
 pub enum Exit {
     /// It exited, or the supervisor killed it.
     Intended,
-    /// By `SIGKILL` from the kernel or a user, or in an unknown way.
+    /// It got `SIGKILL` from the kernel or a user, or ended in an unknown way.
     Killed,
     /// It aborted, or made an invalid memory access.
     Fault,
@@ -189,6 +189,7 @@ impl<'a> Record<'a> {
     /// The refusals for the next process: those of this one, and those that follow from its marks. `now` is in Unix
     /// seconds.
     pub fn refusals_after(self, exit: Exit, now: i64) -> Vec<Refusal> {
+        // The process never initialized the record, or used another layout.
         if self.0[0].load(Relaxed) != FORMAT {
             return Vec::new();
         }
@@ -203,7 +204,8 @@ impl<'a> Record<'a> {
         let is_sole = suspects.len() == 1;
         suspects.retain(|slot| slot.version().id != NO_OBJECT);
 
-        // A version that is known to be the cause is refused for good. The others get a retry.
+        // A version that is known to be the cause is refused for good. The others get a retry, each
+        // at its own time, so that another crash has a single suspect.
         for (place, slot) in (0..).zip(suspects) {
             let version = slot.version();
             let is_repeated = refusals.iter().any(|known| known.version == version);

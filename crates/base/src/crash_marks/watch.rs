@@ -88,7 +88,8 @@ impl MarkWatch {
         std::thread::park_timeout(IDLE);
     }
 
-    /// `elapsed` is the time since the last sample.
+    /// Compares each slot with its last sample, `elapsed` ago. Blames a mark that has made no
+    /// progress for too long, and records how much memory has grown during each of the others.
     pub fn sample(&mut self, elapsed: Duration, memory: impl Fn() -> MemoryUse) -> Activity {
         let mut activity = Activity::Idle;
         for (slot, seen) in self.record.slots().zip(&mut self.seen) {

@@ -50,7 +50,7 @@ impl DiagnosticSet {
         }
     }
 
-    /// Without duplicates, the most severe first.
+    /// Returns each diagnostic once, the most severe first.
     pub fn iter(&self) -> impl Iterator<Item = &Diagnostic> {
         self.counts.keys().map(|(_, diagnostic)| &**diagnostic)
     }

@@ -10,7 +10,7 @@ use http::uri::PathAndQuery;
 
 use super::{MAX_LABEL_LENGTH, MAX_NAME_LENGTH};
 
-/// In bytes.
+/// The maximum length of a URL, in bytes.
 pub const MAX_URL: usize = 1024;
 /// The lowest unprivileged port. Of the privileged ports, only 80 and 443 are allowed.
 const FIRST_FREE_PORT: u16 = 1024;
@@ -105,7 +105,7 @@ impl HttpUrl {
         })
     }
 
-    /// Without brackets, for DNS and TLS.
+    /// The host for DNS and TLS. An IPv6 address has no brackets.
     pub fn host(&self) -> String {
         match &self.host {
             ResponderHost::Name(name) => name.clone(),
@@ -113,7 +113,7 @@ impl HttpUrl {
         }
     }
 
-    /// For URLs and the Host header: IPv6 in brackets, no default port.
+    /// The authority for URLs and the Host header: IPv6 in brackets, and no default port.
     pub fn authority(&self) -> String {
         let usual = if self.https { 443 } else { 80 };
         if self.port == usual {
@@ -123,7 +123,7 @@ impl HttpUrl {
         }
     }
 
-    /// For CONNECT, which has no default port.
+    /// The target of a CONNECT request, which has no default port.
     pub fn host_and_port(&self) -> String {
         format!("{}:{}", self.bracketed_host(), self.port)
     }
@@ -180,6 +180,7 @@ fn parse_port(text: &str) -> Result<u16, UrlError> {
         .ok_or(UrlError::PortNumber)
 }
 
+/// Parses an IPv6 address in brackets, an IPv4 address or a DNS name.
 fn parse_host(text: &str) -> Result<ResponderHost, UrlError> {
     if let Some(inner) = text
         .strip_prefix('[')

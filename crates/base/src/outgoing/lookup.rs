@@ -20,16 +20,16 @@ pub fn loopback_addresses() -> &'static [IpAddr] {
 
 pub async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let found = tokio::net::lookup_host((host, port)).await;
-    completed(host, port, found.map(Iterator::collect))
+    with_loopback(host, port, found.map(Iterator::collect))
 }
 
 pub fn addresses_blocking(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     let found = (host, port).to_socket_addrs();
-    completed(host, port, found.map(Iterator::collect))
+    with_loopback(host, port, found.map(Iterator::collect))
 }
 
 /// Adds the missing loopback addresses to what the system `found` for a name within `localhost`.
-fn completed(
+fn with_loopback(
     host: &str,
     port: u16,
     found: io::Result<Vec<SocketAddr>>,
@@ -81,7 +81,7 @@ mod tests {
     fn local_names_get_the_loopback_addresses_that_the_system_omits() {
         let complete = |host, found: Option<&str>| {
             let found = found.map(|address| vec![address.parse().unwrap()]);
-            let all = completed(host, 80, found.ok_or(io::ErrorKind::NotFound.into())).ok()?;
+            let all = with_loopback(host, 80, found.ok_or(io::ErrorKind::NotFound.into())).ok()?;
             Some(all.iter().map(SocketAddr::ip).collect::<Vec<_>>())
         };
         for (host, found) in [

@@ -69,6 +69,8 @@ impl Proxy {
 
     /// Turns a connection to the proxy into one to `target`, which is `host:port` (RFC 9110, section 9.3.6).
     pub async fn tunnel(&self, stream: &mut TcpStream, target: &str) -> Result<(), ProxyError> {
+        const MAX_RESPONSE_FIELDS: usize = 64;
+
         let mut request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n").into_bytes();
         if let Some(value) = &self.authorization {
             request.extend([b"Proxy-Authorization: ", value.as_bytes(), b"\r\n"].concat());
@@ -86,7 +88,7 @@ impl Proxy {
                 break;
             }
 
-            let mut headers = [httparse::EMPTY_HEADER; 64];
+            let mut headers = [httparse::EMPTY_HEADER; MAX_RESPONSE_FIELDS];
             let mut response = httparse::Response::new(&mut headers);
             match (response.parse(&head), response.code) {
                 (Ok(httparse::Status::Partial), _) => {}

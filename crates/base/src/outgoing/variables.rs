@@ -86,6 +86,8 @@ enum Hosts {
 }
 
 impl Exception {
+    /// Parses an entry of `NO_PROXY`: a network, or an address, a domain or `*` with an optional
+    /// port. A domain that starts with `.` or `*.` covers only the names below it.
     fn parse(entry: &str) -> Option<Self> {
         let address = entry.trim_matches(['[', ']']).parse::<IpAddr>();
         if let Ok(network) = entry.parse::<IpNet>().or(address.map(IpNet::from)) {

@@ -5,7 +5,7 @@ use regex_syntax::hir::{Class, Hir, HirKind};
 use super::{BoundedRegex, syntax};
 use crate::work;
 
-/// In bytes.
+/// The maximum length of an example, in bytes.
 const MAX_LENGTH: usize = 1024;
 
 /// Work units to parse one byte of an expression.

@@ -16,9 +16,9 @@ use regex_automata::nfa::thompson::NFA;
 use super::{BoundedRegex, Parsed};
 use crate::work;
 
-/// In bytes, for one expression. Beyond it, its states are discarded.
+/// The bytes of states for one expression. Beyond this, its states are discarded.
 const MAX_SIZE: usize = 512 << 10;
-/// In bytes, for one thread. Beyond it, all states are discarded.
+/// The bytes of states for one thread. Beyond this, all states are discarded.
 pub(super) const MAX_TOTAL_SIZE: usize = 4 << 20;
 const BYTE_COST: usize = 3;
 /// From this length, a simulation is so costly that half of the allowance itself may go into new states.
@@ -43,7 +43,8 @@ struct Automaton {
     ends: HashSet<LazyStateID>,
 }
 
-/// `None` if the search gave up.
+/// Searches with this thread's DFA for `regex`, which keeps its states for later requests.
+/// Returns `None` if the search gave up, because the request cannot afford further states.
 pub(super) fn is_match(regex: &BoundedRegex, nfa: &NFA, text: &[u8]) -> Option<bool> {
     if work::is_exhausted() {
         return None;
@@ -108,7 +109,8 @@ impl Automaton {
         size_of::<Self>() + self.cache.memory_usage() + self.regex.size()
     }
 
-    /// Runs the DFA over `text`. `rest` keeps the unread bytes, which are not charged.
+    /// Returns whether `text` matches, or `None` if a missing transition cannot be afforded. `rest`
+    /// keeps the unread bytes, which are not charged.
     fn search(&mut self, text: &[u8], rest: &mut std::slice::Iter<'_, u8>) -> Option<bool> {
         let Self {
             regex,
@@ -120,6 +122,8 @@ impl Automaton {
         let mut state = dfa.start_state_forward(cache, &Input::new(text)).ok()?;
         while !state.is_tagged() {
             let Some(&byte) = rest.next() else {
+                // The end of the text is a transition too. The cache does not reveal whether it is
+                // built, so `ends` remembers the states for which it was charged.
                 if !ends.contains(&state) {
                     charge_transitions(regex, 1, text)?;
                     ends.insert(state);
@@ -136,7 +140,7 @@ impl Automaton {
             };
         }
 
-        // Without quit bytes, the only other tag is that of the dead state.
+        // A tag ends the search. Without quit bytes, it marks either a match or the dead state.
         Some(state.is_match())
     }
 }

@@ -20,6 +20,11 @@ const FIXED_SIZE: usize = 1024;
 const STATE_SIZE: usize = 32;
 /// Bytes for each range of a class, or each alternative.
 const EDGE_SIZE: usize = 8;
+/// A range of Unicode characters takes up to four bytes, and splits at their boundaries.
+const STATES_PER_UNICODE_RANGE: usize = 16;
+/// Bytes for a capture group without its content, and for its name without the text.
+const GROUP_SIZE: usize = 3 * STATE_SIZE;
+const GROUP_NAME_SIZE: usize = 128;
 
 pub(super) fn parse(text: &str, options: Options) -> Result<Hir, RegexError> {
     let ast = Parser::new()
@@ -86,7 +91,8 @@ pub(super) fn size(hir: &Hir) -> usize {
     size_of_states(hir).saturating_add(FIXED_SIZE)
 }
 
-/// Estimates the bytes of the states that Thompson's construction builds for `hir`.
+/// Estimates the bytes of the states that Thompson's construction builds for `hir`, so that a large
+/// expression can be rejected without building them.
 fn size_of_states(hir: &Hir) -> usize {
     let sum = |parts: &[Hir]| {
         parts
@@ -100,15 +106,22 @@ fn size_of_states(hir: &Hir) -> usize {
         HirKind::Empty | HirKind::Look(_) => STATE_SIZE,
         HirKind::Literal(literal) => STATE_SIZE * literal.0.len(),
         HirKind::Class(Class::Bytes(class)) => branch(class.ranges().len()),
-        // From alternatives of single characters. A range takes up to four bytes, and splits at their boundaries.
-        HirKind::Class(Class::Unicode(class)) => 16 * branch(2) * class.ranges().len(),
+        // Unicode is off, but alternatives of single characters still become such a class.
+        HirKind::Class(Class::Unicode(class)) => {
+            STATES_PER_UNICODE_RANGE * branch(2) * class.ranges().len()
+        }
         HirKind::Capture(group) => {
-            let name = group.name.as_ref().map_or(0, |name| 128 + name.len());
-            size_of_states(&group.sub).saturating_add(3 * STATE_SIZE + name)
+            let name = group
+                .name
+                .as_ref()
+                .map_or(0, |name| GROUP_NAME_SIZE + name.len());
+            size_of_states(&group.sub).saturating_add(GROUP_SIZE + name)
         }
         HirKind::Concat(parts) => sum(parts),
         HirKind::Alternation(parts) => sum(parts).saturating_add(branch(2 * parts.len())),
         HirKind::Repetition(repetition) => {
+            // `x{2,5}` is five copies of `x`, with a branch before each optional one. Without an
+            // upper bound, the last copy is a loop.
             let copies = repetition.max.unwrap_or(repetition.min).max(1) as usize;
             let branches = repetition.max.map_or(2, |max| max - repetition.min) as usize;
             let size = size_of_states(&repetition.sub).saturating_mul(copies);
