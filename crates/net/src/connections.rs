@@ -161,8 +161,10 @@ impl Connections {
         true
     }
 
-    /// Closes a connection that was idle before `now`. `false` if there is none.
+    /// Makes room for a new connection: closes the longest idle one of the client network that has
+    /// the most. Returns `false` if none was idle before `now`.
     pub fn evict(&self, now: Tick) -> bool {
+        // The search visits all connections, so the evictions of one tick share its result.
         let mut candidates = self.candidates.borrow_mut();
         if candidates.at != Some(now) {
             *candidates = Candidates {

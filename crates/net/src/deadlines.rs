@@ -103,6 +103,7 @@ impl Deadlines {
 
         loop {
             interval.tick().await;
+            // A worker that was blocked must read what has arrived before its peers time out.
             let passed = self.0.passed().clamp(1, MAX_TICKS_AT_ONCE);
             self.0.known.set(Some(Instant::now()));
             let due = self.advance(passed);

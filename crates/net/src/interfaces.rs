@@ -5,9 +5,10 @@ use std::net::IpAddr;
 use std::{io, ptr};
 
 /// kube-proxy in IPVS mode assigns all ClusterIPs to this interface of the node, although they lead to other pods.
-const SERVICES: &CStr = c"kube-ipvs0";
+const CLUSTER_IP_INTERFACE: &CStr = c"kube-ipvs0";
 
-/// Asks the kernel, which can take milliseconds on a node with many interfaces.
+/// Returns the addresses of all interfaces, except the ClusterIPs that kube-proxy assigns to a
+/// node: those lead to other pods. This can take milliseconds on a node with many interfaces.
 #[allow(unsafe_code)]
 pub fn addresses() -> io::Result<Vec<IpAddr>> {
     let mut first = ptr::null_mut();
@@ -24,7 +25,7 @@ pub fn addresses() -> io::Result<Vec<IpAddr>> {
         while let Some(entry) = next.as_ref() {
             next = entry.ifa_next;
             let address = entry.ifa_addr;
-            if address.is_null() || CStr::from_ptr(entry.ifa_name) == SERVICES {
+            if address.is_null() || CStr::from_ptr(entry.ifa_name) == CLUSTER_IP_INTERFACE {
                 continue;
             }
 

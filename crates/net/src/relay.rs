@@ -184,6 +184,7 @@ impl Direction {
                 self.written += written;
                 self.passed += written as u64;
             }
+            // The buffer is freed, so that an idle relay holds none.
             if self.written > 0 {
                 self.waiting = Vec::new();
                 self.written = 0;

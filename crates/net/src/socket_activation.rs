@@ -48,7 +48,8 @@ pub fn take_sockets() -> io::Result<Vec<ActivatedSocket>> {
     Ok(sockets)
 }
 
-/// Adds sockets to those with `SO_REUSEPORT` until each address has `count`.
+/// Adds sockets to those with `SO_REUSEPORT` until each address has `count`, so that each worker
+/// can accept on its own.
 fn add_shared(sockets: &mut Vec<ActivatedSocket>, count: usize) -> io::Result<()> {
     let mut added = Vec::new();
     for (index, first) in sockets.iter().enumerate() {

@@ -22,8 +22,14 @@ pub struct Stall {
 struct Wait {
     next_sample: Deadline,
     started: Tick,
-    /// The position and the time of the last sample that showed progress.
-    mark: Option<(u64, Tick)>,
+    /// The last sample that showed progress.
+    last_progress: Option<Sample>,
+}
+
+#[derive(Clone, Copy)]
+struct Sample {
+    position: u64,
+    at: Tick,
 }
 
 impl Stall {
@@ -47,17 +53,18 @@ impl Stall {
             Box::new(Wait {
                 next_sample: deadlines.deadline(Duration::ZERO),
                 started: deadlines.now(),
-                mark: None,
+                last_progress: None,
             })
         });
         ready!(wait.next_sample.poll_passed(cx));
 
+        // A few bytes are no progress, or a peer could keep the wait alive at no cost.
         let position = progress();
         let now = deadlines.now();
-        let last_progress = match wait.mark {
-            Some((marked, since)) if position < marked.saturating_add(MIN_PROGRESS) => since,
+        let last_progress = match wait.last_progress {
+            Some(last) if position < last.position.saturating_add(MIN_PROGRESS) => last.at,
             _ => {
-                wait.mark = Some((position, now));
+                wait.last_progress = Some(Sample { position, at: now });
                 now
             }
         };

@@ -125,6 +125,7 @@ impl Growth {
         let others_of_thread = LENT_BY_THREAD.get() - before;
         let left_in_thread = MAX_BUDGET.saturating_sub(others_of_thread) as usize;
 
+        // All workers share the total, so the share is computed again if another one changes it.
         LENT_BY_ALL.with_borrow(|lent_by_all| {
             loop {
                 let total = lent_by_all.load(Relaxed);

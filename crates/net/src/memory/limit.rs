@@ -10,6 +10,8 @@ pub fn limit() -> Option<u64> {
     limit_with(|path| fs::read_to_string(path).ok())
 }
 
+/// The lowest of the machine's memory and the limits of the process's cgroups and their ancestors,
+/// in bytes. `read` returns the content of a file.
 fn limit_with(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let machine =
         read("/proc/meminfo".as_ref()).and_then(|text| numbers_after(&text, "MemTotal:").next());

@@ -86,9 +86,11 @@ impl QuicConnection {
     /// Handles timeouts and the events of received packets. Fails once the connection is closed.
     pub fn update(&mut self) -> Result<(), ConnectionError> {
         let mut state = self.state.borrow_mut();
+        // The task is running, so nothing needs to wake it until `flush` registers it again.
         state.task = None;
         if self.timer.is_elapsed() {
             let now = Instant::now();
+            // The timer can be early. Only packets for a timeout that is due must not be held back.
             state.bundling.is_urgent |= state.quic.poll_timeout().is_some_and(|due| due <= now);
             state.quic.handle_timeout(now);
         }
@@ -113,6 +115,7 @@ impl QuicConnection {
 
     /// Sends pending packets, and registers the task to be woken for further work.
     pub fn flush(&mut self, cx: &mut Context<'_>) {
+        // Acknowledgements can wait briefly, to share a packet with the next response.
         let now = Instant::now();
         let may_wait_until = self.state.borrow_mut().may_wait(now);
         // Datagrams that the socket has refused do not wait for a response as well.
@@ -123,6 +126,7 @@ impl QuicConnection {
         };
         let has_more = waits_until.is_none() && self.send_for_one_turn(now);
 
+        // The task must run again for the packets that wait, or for the next timeout of QUIC.
         let mut state = self.state.borrow_mut();
         state.task = Some(cx.waker().clone());
         let wake_at = if let Some(until) = waits_until {

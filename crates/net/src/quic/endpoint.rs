@@ -89,6 +89,8 @@ pub struct Losses {
 }
 
 impl QuicEndpoint {
+    /// Starts a QUIC server on one socket of a group. Its connection IDs have the number of the
+    /// socket, by which the kernel steers later packets to it.
     pub fn new(socket: EndpointSocket, tls: Arc<dyn crypto::ServerConfig>) -> io::Result<Self> {
         let EndpointSocket {
             socket,
@@ -98,6 +100,8 @@ impl QuicEndpoint {
         let socket = Socket::new(socket)?;
         let ids = Ids(number);
 
+        // The keys come from the secret of the group, so all its sockets agree on resets and
+        // tokens.
         let mut endpoint = EndpointConfig::new(Arc::new(secret.reset_key()));
         endpoint
             .cid_generator(move || Box::new(ids))
@@ -171,6 +175,8 @@ impl QuicEndpoint {
         }
     }
 
+    /// Passes a datagram to its connection, or to `admit` if it starts one. QUIC answers some
+    /// others itself, such as those of an unknown version.
     fn handle(&self, now: Instant, metadata: &RecvMeta, datagram: &[u8], admit: impl Fn(Attempt)) {
         let ecn = metadata
             .ecn

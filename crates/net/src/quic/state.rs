@@ -117,7 +117,8 @@ impl QuicState {
             .clamp(MIN_SEND_BUFFER, most)
     }
 
-    /// Wakes the streams that can continue.
+    /// Takes the events of QUIC, and wakes the streams that can continue. Unidirectional streams
+    /// have no task of their own: `has_uni_event` makes the task of the connection check them.
     pub fn dispatch_events(&mut self) {
         self.quic.set_send_window(self.send_buffer());
 
@@ -144,9 +145,9 @@ impl QuicState {
                 Event::Stream(StreamEvent::Stopped { id, error_code }) => {
                     self.has_uni_event |= id.dir() == Dir::Uni;
                     self.has_stops = true;
+                    // STOP_SENDING is answered with RESET_STREAM (RFC 9000, section 3.5), without
+                    // waiting for a response. The reset fails if there was an earlier one.
                     self.bundling.is_urgent = true;
-                    // STOP_SENDING is answered with RESET_STREAM (RFC 9000, section 3.5). This
-                    // fails if the stream was reset before.
                     let _ = self.quic.send_stream(id).reset(error_code);
                     writers.extend(self.writers.remove(&id));
                 }
@@ -155,7 +156,7 @@ impl QuicState {
             }
         }
 
-        // The first one may fill the send buffer again, so they take turns.
+        // The first writer may fill the send buffer again, so they take turns.
         if writers.len() > 1 {
             self.turns.order(&mut writers, |writer| writer.place);
         }

@@ -14,6 +14,8 @@ use crate::turns::{Place, Priority, SMALL};
 
 /// The data of several packets is merged up to this length, so that it can be forwarded in one system call.
 const MAX_READ: usize = 16 * 1024;
+/// The QUIC priority of responses that are not small. Streams start with 0, which is sent first.
+const BULK_PRIORITY: i32 = -1;
 
 /// The stream was reset or stopped, or its connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +92,8 @@ impl RecvStream {
 
         // The first chunk is kept apart, because a single one needs neither a list nor a copy.
         let mut stream = state.quic.recv_stream(self.id);
-        let mut chunks = stream.read(true).map_err(|_| Aborted)?;
+        let in_order = true;
+        let mut chunks = stream.read(in_order).map_err(|_| Aborted)?;
         let mut first = Bytes::new();
         let mut others = Vec::new();
         let mut room = MAX_READ;
@@ -110,6 +113,7 @@ impl RecvStream {
             }
         }
 
+        // Reading has freed flow-control credit, which QUIC may want to announce.
         if chunks.finalize().should_transmit() {
             // At the end of a request, the frame is usually stream credit, which can wait.
             if self.is_finished {
@@ -182,14 +186,16 @@ impl SendStream {
         // QUIC sends small responses first, and all others in turns. It must not know their urgencies, because the
         // data of a stream that never gets a turn would stay in the send buffer.
         self.place.wanted = data.len();
-        if self.place.sent <= SMALL && !self.place.is_small() {
+        let outgrows_small = self.place.sent <= SMALL && !self.place.is_small();
+        if outgrows_small {
             // Fails if the stream is closed, which the write reports.
-            let _ = state.quic.send_stream(self.id).set_priority(-1);
+            let _ = state.quic.send_stream(self.id).set_priority(BULK_PRIORITY);
         }
 
         let mut stream = state.quic.send_stream(self.id);
         match stream.write_chunks(slice::from_mut(data)) {
             Ok(written) => {
+                // The write counts as a turn, with the priority that the client has set last.
                 let had_response = self.has_response();
                 if let Some(priority) = state.priorities.get(&self.id) {
                     self.place.priority = *priority;
@@ -199,7 +205,8 @@ impl SendStream {
 
                 state.written += written.bytes as u64;
                 self.position = state.written;
-                state.streams_without_response -= usize::from(self.has_response() && !had_response);
+                let starts_response = self.has_response() && !had_response;
+                state.streams_without_response -= usize::from(starts_response);
                 state.send_now();
                 Poll::Ready(Ok(written.bytes))
             }
