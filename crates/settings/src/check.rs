@@ -364,6 +364,7 @@ pub(super) fn unsupported_variables(settings: &Settings) -> Vec<(&'static str, S
     let own = settings.snippet_variables();
     let mut found = Vec::new();
     for field in FIELDS {
+        // A setting such as `global-auth-url` takes the variables of the annotation `auth-url`.
         let name = field.key.strip_prefix("global-").unwrap_or(field.key);
         let place = match Place::of_annotation(name) {
             Some(place) => place,

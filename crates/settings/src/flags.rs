@@ -204,6 +204,7 @@ fn path(text: &str) -> Result<String, String> {
     }
 }
 
+/// Builds the command-line flag of a setting.
 fn flag(field: &'static Field) -> Arg {
     // The value is parsed here only to reject it early. `load` gets the text.
     let set = field.set;
@@ -225,7 +226,8 @@ fn flag(field: &'static Field) -> Arg {
 
     match field.key {
         "manifests" | "bind-address" => arg.action(ArgAction::Append),
-        // Like in Kubernetes, the last one applies. The Helm chart appends `extraArgs` to its own.
+        // As in Kubernetes, the last of repeated flags applies. The Helm chart relies on that when
+        // it appends `extraArgs` to its own.
         _ if (field.get)(&Settings::default()).is_boolean() => {
             switch(arg).overrides_with(field.key)
         }

@@ -48,22 +48,26 @@ enum Rule {
 }
 
 impl Rule {
+    /// Decides what to report for `value`. One that asks for what the gateway does anyway needs no
+    /// warning.
     fn apply(self, value: &Raw) -> Treatment {
         match self {
             Self::NotNeeded(why) => Treatment::NotNeeded(why),
-            Self::Differs(ours, _)
-                if is(value, "") || ours.iter().any(|default| is(value, default)) =>
+            Self::Differs(own_behavior, _)
+                if is(value, "") || own_behavior.iter().any(|own| is(value, own)) =>
             {
                 Treatment::NotNeeded("this is the default behavior")
             }
             Self::Differs(_, why) => Treatment::Unsupported(why.into()),
             // For the remaining rules, switching a missing feature off needs no warning.
             _ if is_off(value) => Treatment::NotNeeded("it is always off"),
-            Self::Unsupported(ours, _) if is(value, ours) => {
+            Self::Unsupported(own_behavior, _) if is(value, own_behavior) => {
                 Treatment::NotNeeded("this is the default behavior")
             }
             Self::Unsupported(_, why) => Treatment::Unsupported(why.into()),
             Self::Expects(expected) => Treatment::Invalid(expected),
+            // ModSecurity never runs. Rules that only log can be ignored, but ignoring any others
+            // could allow requests that they deny.
             Self::Firewall(why, _) if modsecurity::only_detects(&value.to_string()) => {
                 Treatment::Unsupported(why.into())
             }

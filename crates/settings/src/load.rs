@@ -28,7 +28,7 @@ pub use report::{LoadError, Notice, Origin, SettingError, SettingProblem};
 /// The sources of settings. Each [`load`](Self::load) reads the file again.
 #[derive(Clone, Debug, Default)]
 pub struct Inputs {
-    /// From the command line, by settings key.
+    /// The values from the command line, by settings key.
     pub flags: Vec<(&'static str, Raw)>,
     /// Includes variables of other programs, which are ignored.
     pub environment: Vec<(String, String)>,
@@ -87,17 +87,17 @@ impl Inputs {
         if let Some(config_map) = &self.config_map {
             let origin = Origin::ConfigMap(config_map.name.clone());
             for (key, value) in &config_map.data {
-                merge.config_map_entry(&origin, key, &Raw::Text(value.clone()));
+                merge.add_config_map_entry(&origin, key, &Raw::Text(value.clone()));
             }
         }
         if let Some(file) = &self.file {
-            merge.file(file)?;
+            merge.add_file(file)?;
         }
         for (name, value) in &self.environment {
-            merge.variable(name, value);
+            merge.add_variable(name, value);
         }
         for (key, value) in &self.flags {
-            merge.entry(&Origin::Flag, key, value);
+            merge.add_entry(&Origin::Flag, key, value);
         }
 
         merge.finish()
@@ -132,7 +132,7 @@ enum Fallback {
 }
 
 impl Merge<'_> {
-    fn file(&mut self, file: &Path) -> Result<(), LoadError> {
+    fn add_file(&mut self, file: &Path) -> Result<(), LoadError> {
         let text = text::read_to_string(file).map_err(|source| LoadError::Read {
             file: file.to_owned(),
             source,
@@ -146,13 +146,13 @@ impl Merge<'_> {
             } else {
                 Origin::File(name.clone(), entry.line)
             };
-            self.entry(&origin, &entry.key, &entry.value);
+            self.add_entry(&origin, &entry.key, &entry.value);
         }
         Ok(())
     }
 
     /// Adds a key that is a setting, a key or flag of ingress-nginx, or unknown.
-    fn entry(&mut self, origin: &Origin, key: &str, value: &Raw) {
+    fn add_entry(&mut self, origin: &Origin, key: &str, value: &Raw) {
         if let Some(field) = field(key) {
             self.set(origin, field, value);
             return;
@@ -168,6 +168,7 @@ impl Merge<'_> {
         }
     }
 
+    /// Handles a key of ingress-nginx: sets the equivalent setting, or reports why there is none.
     fn treat(&mut self, origin: &Origin, key: &str, treatment: Treatment) {
         match treatment {
             Treatment::SameAs(key, value) => {
@@ -201,16 +202,16 @@ impl Merge<'_> {
         }
     }
 
-    fn config_map_entry(&mut self, origin: &Origin, key: &str, value: &Raw) {
+    fn add_config_map_entry(&mut self, origin: &Origin, key: &str, value: &Raw) {
         if NEEDED_FOR_CONFIG_MAP.contains(&key) {
             let message = "cannot be set in the ConfigMap, because it is needed to read it: use a flag or an environment variable";
             self.warn(Reason::InvalidSetting, origin, key, message.into());
             return;
         }
-        self.entry(origin, key, value);
+        self.add_entry(origin, key, value);
     }
 
-    fn variable(&mut self, name: &str, value: &str) {
+    fn add_variable(&mut self, name: &str, value: &str) {
         let Some(suffix) = name.strip_prefix(ENVIRONMENT_PREFIX) else {
             return;
         };
@@ -323,13 +324,13 @@ impl Merge<'_> {
         (field.copy)(self.in_force.unwrap_or(&default), &mut self.settings);
 
         let is_unenforced = match self.in_force {
-            // The last value cannot be enforced if it never was, or if it has lost a variable.
             Some(in_force) => {
-                in_force
+                let was_unenforced = in_force
                     .unenforced_restrictions
                     .iter()
-                    .any(|key| key == field.key)
-                    || self.settings.lacks_definition(field.key)
+                    .any(|key| key == field.key);
+                // The last good snippet may read a variable that `http-snippet` no longer defines.
+                was_unenforced || self.settings.lacks_definition(field.key)
             }
             // The default could allow what the invalid value was meant to deny.
             None => RESTRICTIONS.contains(&field.key),
@@ -386,7 +387,7 @@ impl Merge<'_> {
     fn finish(mut self) -> Result<Loaded, LoadError> {
         self.apply_snippets();
 
-        // Only the rules that no key of a ConfigMap breaks fail the load.
+        // A ConfigMap must not fail the load, so its keys that break a rule fall back first.
         self.remove_invalid_combinations();
         for broken in broken_rules(&self.settings) {
             let fault = self.rule_error(broken.key, &broken);

@@ -105,6 +105,7 @@ variables! {
 }
 
 impl LogLineFormat {
+    /// Splits a format into literal text and variables. A `$` without a name stands for itself.
     fn parse(text: &str) -> Self {
         let mut pieces = Vec::new();
         // Each request must be a single line.

@@ -59,7 +59,8 @@ pub(super) struct Filtered<'a> {
     pub ignored: Option<String>,
 }
 
-/// Removes unsupported entries if `key` is one of these lists.
+/// Removes the unsupported entries if `key` is a list of TLS versions, cipher suites or groups.
+/// Fails if none is left. The values of other keys stay as they are.
 pub(super) fn remove_unsupported<'a>(key: &str, value: &'a Raw) -> Result<Filtered<'a>, Invalid> {
     let list = || Vec::<String>::parse(value, Unit::OpenSslNames);
     let (kept, ignored, expected) = match key {
@@ -77,6 +78,7 @@ pub(super) fn remove_unsupported<'a>(key: &str, value: &'a Raw) -> Result<Filter
             let (kept, ignored) = list()?
                 .into_iter()
                 .partition(|name| is_one_of(&GROUPS, name));
+            // The names after the first four are aliases.
             (kept, ignored, GROUPS[..4].join(", "))
         }
         _ => {
@@ -129,7 +131,8 @@ pub fn lacking_in_groups(list: &str) -> Vec<String> {
     lacking
 }
 
-/// Like [`select`], among the given `suites`.
+/// Evaluates an OpenSSL cipher list among `suites`. Returns the selected suites, and the words that
+/// select none.
 fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<String>) {
     let mut selected: Vec<&str> = Vec::new();
     let mut excluded: Vec<&str> = Vec::new();

@@ -13,6 +13,9 @@ use super::http_snippet::HttpSnippet;
 use super::ingress_nginx::is_harmless;
 use super::value::{Invalid, Raw, Unit, Value};
 
+/// The characters of an invalid snippet that its error message quotes.
+const MAX_QUOTED: usize = 80;
+
 /// A server or location snippet. Snippets with the same text are equal.
 #[derive(Clone, Debug, Default)]
 pub struct SettingSnippet<const FOR_SERVERS: bool> {
@@ -48,7 +51,7 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
         }
 
         let invalid = |error: &dyn Display| Invalid {
-            value: written.chars().take(80).collect(),
+            value: written.chars().take(MAX_QUOTED).collect(),
             expected: format!("a snippet that can be applied: {error}"),
         };
         let origin = Origin::Setting {
@@ -58,7 +61,8 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
         let mut snippet = Snippet::parse(&format!("{inherited}{written}"), Self::CONTEXT, origin)
             .map_err(|error| invalid(&error))?;
 
-        // The inherited text is parsed alone to count the rules that came from it.
+        // As in nginx, a block's own rules replace the inherited ones of their kind. The inherited
+        // text is parsed alone to count those.
         let of_http = Snippet::parse(&inherited, Self::CONTEXT, origin).unwrap_or_default();
         replace_inherited(&mut snippet.rates.rules, of_http.rates.rules.len());
         replace_inherited(&mut snippet.error_rules, of_http.error_rules.len());
@@ -69,6 +73,7 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
             )));
         }
 
+        // If this snippet outlives a change of `http-snippet`, these variables must still exist.
         let is_read =
             |name: &str| variable_names(&written).any(|read| read.eq_ignore_ascii_case(name));
         let defined = variables
@@ -76,6 +81,8 @@ impl<const FOR_SERVERS: bool> SettingSnippet<FOR_SERVERS> {
             .filter(|name| is_read(name))
             .cloned()
             .collect();
+
+        // An Ingress may provide the missing targets of `error_page`, so they only cause a warning.
         let foreign_pages = snippet
             .missing_pages()
             .filter(|name| server.is_none_or(|server| server.page(name).is_none()))

@@ -31,6 +31,7 @@ impl Scalar for UserAgents {
             ignores_case: true,
             ..Options::default()
         };
+        // In nginx, `msie6` stands for Internet Explorer 4 to 6, except with Service Pack 2.
         let pattern = if text == "msie6" {
             r"MSIE [4-6]\.(?!.*SV1)"
         } else {

@@ -87,6 +87,8 @@ pub struct HttpParts<'a> {
 }
 
 impl<'a> HttpParts<'a> {
+    /// Sorts the top-level directives of `http-snippet` into definitions, directives that servers
+    /// inherit, and the rest, which is only reported.
     pub fn of(snippet: &'a str) -> Self {
         let mut parts = Self::default();
         let mut rest = String::new();
@@ -98,6 +100,7 @@ impl<'a> HttpParts<'a> {
                 | ["limit_req_dry_run", "on" | "off", ";"] => parts.definitions.push(text),
                 ["limit_req" | "error_page", .., ";"] => parts.inherited += text,
                 _ => match https_redirect(&words) {
+                    // There is only one `redirect-port`, so a second such server is unsupported.
                     Some((port, code)) if parts.treatments.is_empty() => {
                         parts.treatments = vec![
                             same_as("redirect-port", port),
@@ -228,14 +231,16 @@ struct Outline<'a> {
     is_safe: bool,
 }
 
+/// Lists the top-level directives, each with whether it is safe to ignore. A block is only safe if
+/// it is a mere definition, so its content is skipped.
 fn outlines(snippet: &str) -> Vec<Outline<'_>> {
     let mut found = Vec::new();
     let mut depth = 0_usize;
-    let mut current = None;
+    let mut directive_name = None;
     for word in Words(snippet) {
         match word {
             "{" => {
-                if let Some(name) = current.take()
+                if let Some(name) = directive_name.take()
                     && depth == 0
                 {
                     let is_safe = DEFINITIONS.contains(&name);
@@ -244,23 +249,24 @@ fn outlines(snippet: &str) -> Vec<Outline<'_>> {
                 depth += 1;
             }
             ";" => {
-                if let Some(name) = current.take()
+                if let Some(name) = directive_name.take()
                     && depth == 0
                 {
+                    // `more_*_input_headers` can keep a forged field of the client from backends.
                     let is_safe = is_harmless(name) && !name.ends_with("_input_headers");
                     found.push(Outline { name, is_safe });
                 }
             }
             "}" => {
-                current = None;
+                directive_name = None;
                 depth = depth.saturating_sub(1);
             }
-            _ => current = current.or(Some(word)),
+            _ => directive_name = directive_name.or(Some(word)),
         }
     }
 
     // An incomplete directive counts as unknown.
-    if let Some(name) = current {
+    if let Some(name) = directive_name {
         found.push(Outline {
             name,
             is_safe: false,
