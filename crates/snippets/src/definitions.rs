@@ -62,10 +62,7 @@ impl Definitions {
     /// Returns the definitions, and the names of those that are not supported with the reason.
     /// `assigned` are the variables that the snippets of the settings assign.
     pub fn read(directives: Vec<Directive>, mut assigned: Vec<Box<str>>) -> (Self, Refused) {
-        let mut waiting: Vec<_> = directives
-            .into_iter()
-            .flat_map(one_for_each_variable)
-            .collect();
+        let mut waiting: Vec<_> = directives.into_iter().flat_map(split_geoip_block).collect();
 
         // A name that is both assigned and defined counts as defined. Otherwise a definition could
         // read itself through it, or one that is refused.
@@ -167,6 +164,8 @@ impl Definitions {
         needs
     }
 
+    /// Applies one of the `limit_req_*` directives of `http-snippet`. An error is the reason for
+    /// which it is refused.
     fn add_rate(&mut self, directive: &Directive) -> Result<(), &'static str> {
         let Directive {
             name, arguments, ..
@@ -204,6 +203,7 @@ impl Definitions {
         Ok(())
     }
 
+    /// Adds the variable of a `map`, `geo` or `geoip2`. An error is the reason for refusing it.
     fn add(&mut self, directive: &Directive) -> Result<(), &'static str> {
         let name = variable(directive)
             .strip_prefix('$')
@@ -219,13 +219,14 @@ impl Definitions {
 
         let entries = directive.block.as_deref().unwrap_or_default();
         let table = match (&*directive.name, &*directive.arguments) {
-            ("map", [source, _]) => self.map(source, entries),
-            ("geo", [source, _]) => self.geo(source, entries),
-            ("geo", [_]) => self.geo("$remote_addr", entries),
-            ("geoip2", [file, words @ .., _]) => self.geoip(file, words),
+            ("map", [source, _]) => self.read_map(source, entries),
+            ("geo", [source, _]) => self.read_geo(source, entries),
+            ("geo", [_]) => self.read_geo("$remote_addr", entries),
+            ("geoip2", [file, words @ .., _]) => self.read_geoip(file, words),
             _ => Err("it needs a source and a name"),
         }?;
 
+        // With needs, the variable only exists for an Ingress whose snippets assign them.
         if needs.is_empty() {
             self.names.push(name.clone());
         }
@@ -258,7 +259,8 @@ impl Definitions {
         text.ok_or("it can read only variables of the request, of definitions and of snippets")
     }
 
-    fn geoip(&mut self, file: &str, words: &[String]) -> Result<Table, &'static str> {
+    /// Reads one variable of a `geoip2` block. `words` are its options and the path of its value.
+    fn read_geoip(&mut self, file: &str, words: &[String]) -> Result<Table, &'static str> {
         let option = |name| words.iter().find_map(|word| word.strip_prefix(name));
         let source = self.text(option("source=").unwrap_or("$remote_addr"))?;
         let default = RequestText::literal(option("default=").unwrap_or_default());
@@ -277,6 +279,7 @@ impl Definitions {
                 "its only options are `source=` and `default=`, and `metadata` is not supported",
             );
         }
+        // Without a semicolon, the variable of the next entry has become part of the path.
         if steps.is_empty() || steps.iter().any(|step| step.starts_with('$')) {
             return Err(
                 "it needs the path of a value, such as `country iso_code`, and a semicolon",
@@ -309,7 +312,8 @@ impl Definitions {
         file
     }
 
-    fn map(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
+    /// Reads the entries of `map SOURCE $variable { … }`.
+    fn read_map(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
         let mut map = Map::default();
         let mut default = RequestText::literal("");
         for entry in entries {
@@ -319,7 +323,7 @@ impl Definitions {
                 ("volatile", [], None) => {}
                 ("default", [value], None) => default = self.text(value)?,
                 (key, [value], None) if key.starts_with('~') => {
-                    map.patterns.push(self.pattern_entry(key, value)?);
+                    map.patterns.push(self.read_pattern_entry(key, value)?);
                 }
                 (key, [value], None) if key != "include" => map.insert_text(key, self.text(value)?),
                 _ => {
@@ -338,7 +342,7 @@ impl Definitions {
     }
 
     /// Reads an entry of a `map` whose key starts with `~` or `~*`.
-    fn pattern_entry(
+    fn read_pattern_entry(
         &self,
         key: &str,
         value: &str,
@@ -363,7 +367,7 @@ impl Definitions {
         Ok((pattern, self.text(&value)?))
     }
 
-    fn geo(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
+    fn read_geo(&self, source: &str, entries: &[Directive]) -> Result<Table, &'static str> {
         let mut networks = HashMap::new();
         let mut default = RequestText::literal("");
         for entry in entries {
@@ -406,8 +410,9 @@ fn remove_replaced(directives: &mut Vec<Directive>, refused: &mut Refused) {
     directives.reverse();
 }
 
-/// Turns each entry of a `geoip2` block into a directive with the file, its arguments and its variable.
-fn one_for_each_variable(directive: Directive) -> Vec<Directive> {
+/// Splits `geoip2 FILE { $variable WORDS; … }` into one `geoip2 FILE WORDS $variable` for each
+/// entry. Like `map` and `geo`, each directive then defines one variable, in its last argument.
+fn split_geoip_block(directive: Directive) -> Vec<Directive> {
     let ("geoip2", [file], Some(entries)) =
         (&*directive.name, &*directive.arguments, &directive.block)
     else {
@@ -427,6 +432,8 @@ fn one_for_each_variable(directive: Directive) -> Vec<Directive> {
             block: None,
         }
     };
+
+    // `auto_reload` is an option of the block, and defines no variable.
     entries
         .iter()
         .filter(|entry| entry.name != "auto_reload")

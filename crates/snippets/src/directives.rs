@@ -35,7 +35,7 @@ use super::variables::is_reserved;
 use super::{Context, Origin, Snippet, SnippetError};
 use crate::modsecurity;
 
-/// In one block.
+/// The most `limit_req` directives in one block.
 const MAX_RATE_RULES: usize = 8;
 
 /// What holds for all blocks of a snippet.
@@ -103,10 +103,11 @@ impl Case {
     }
 }
 
-/// A method that reads one group of directives.
+/// A method that reads one group of directives. It returns `None` for those of other groups too.
 type Group<'a> = fn(&mut Reader<'a>, &str, &[&str]) -> Option<()>;
 
-/// Reads one block.
+/// Reads one block. Its `read_*` methods return `None` for a directive that is not supported as it
+/// is written, and `read_directive` then decides whether that makes the snippet invalid.
 struct Reader<'a> {
     snippet: Snippet,
     context: Context,
@@ -124,6 +125,7 @@ struct Reader<'a> {
     excess: Option<Cause>,
 }
 
+/// Interprets a whole snippet. The error lists all unsupported parts, not only the first.
 pub(super) fn read(
     directives: &[Directive],
     context: Context,
@@ -254,8 +256,8 @@ impl<'a> Reader<'a> {
         }
 
         let applied = match &directive.block {
-            Some(block) => self.with_block(name, &arguments, block),
-            None => self.without_block(name, &arguments),
+            Some(block) => self.read_with_block(name, &arguments, block),
+            None => self.read_without_block(name, &arguments),
         };
         if applied.is_some() {
             self.record_gaps(name, &arguments);
@@ -342,33 +344,41 @@ impl<'a> Reader<'a> {
     /// The groups of directives that are allowed in this block, for a directive called `name`.
     fn allowed_groups(&self, name: &str) -> &'a [Group<'a>] {
         match (self.context, self.level()) {
-            (Context::If, Context::Login) => &[Self::statement],
-            (Context::If, Context::Server) => &[Self::statement, Self::response_field, Self::pass],
+            (Context::If, Context::Login) => &[Self::read_statement],
+            (Context::If, Context::Server) => &[
+                Self::read_statement,
+                Self::read_response_field,
+                Self::read_proxy_pass,
+            ],
             (Context::If, _) => &[
-                Self::statement,
-                Self::response_field,
-                Self::input_field,
-                Self::pass,
+                Self::read_statement,
+                Self::read_response_field,
+                Self::read_input_field,
+                Self::read_proxy_pass,
             ],
             (Context::Login, _) if name.ends_with("_input_headers") => &[],
-            (Context::Login, _) => &[Self::statement, Self::request_field, Self::tls],
+            (Context::Login, _) => &[
+                Self::read_statement,
+                Self::read_request_field,
+                Self::read_tls,
+            ],
             (Context::Server | Context::Route | Context::Location, _) => &[
-                Self::statement,
-                Self::response_field,
-                Self::request_field,
-                Self::backend_field,
-                Self::body,
-                Self::pass,
-                Self::access,
-                Self::limit,
-                Self::tls,
-                Self::rate,
-                Self::error_page,
+                Self::read_statement,
+                Self::read_response_field,
+                Self::read_request_field,
+                Self::read_backend_field,
+                Self::read_body_rule,
+                Self::read_proxy_pass,
+                Self::read_access,
+                Self::read_limit,
+                Self::read_tls,
+                Self::read_rate_limit,
+                Self::read_error_page,
             ],
         }
     }
 
-    fn without_block(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    fn read_without_block(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         match (name, arguments) {
             // These state what the gateway does anyway.
             ("proxy_http_version", ["1.1"])
@@ -391,17 +401,22 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn with_block(&mut self, name: &str, arguments: &[&str], block: &[Directive]) -> Option<()> {
+    fn read_with_block(
+        &mut self,
+        name: &str,
+        arguments: &[&str],
+        block: &[Directive],
+    ) -> Option<()> {
         match (name, self.context) {
-            ("if", _) => self.branch(arguments, block),
+            ("if", _) => self.read_if(arguments, block),
             ("location", Context::Server) if matches!(arguments, [name] if name.starts_with('@')) =>
             {
-                self.named_location(&arguments.concat(), block);
+                self.read_named_location(&arguments.concat(), block);
                 Some(())
             }
-            ("location", _) => self.location(arguments, block),
+            ("location", _) => self.read_location(arguments, block),
             ("limit_except", Context::Route | Context::Location) => {
-                self.limit_except(arguments, block)
+                self.read_limit_except(arguments, block)
             }
             _ => None,
         }
@@ -433,7 +448,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a nested block.
-    fn block(
+    fn read_block(
         &mut self,
         directives: &[Directive],
         context: Context,
@@ -449,14 +464,17 @@ impl<'a> Reader<'a> {
         .read(directives)
     }
 
-    fn branch(&mut self, arguments: &[&str], block: &[Directive]) -> Option<()> {
+    /// Reads `if (CONDITION) { … }`. Returns `None` for an unsupported condition, and inside
+    /// another `if`, where nginx does not allow it.
+    fn read_if(&mut self, arguments: &[&str], block: &[Directive]) -> Option<()> {
         // The block is read first, so that its problems are reported even if the `if` is refused.
-        let block = self.block(block, Context::If, None);
+        let block = self.read_block(block, Context::If, None);
         let condition = condition(arguments, self)?;
         if self.context == Context::If {
             return None;
         }
 
+        // The named groups of a match are variables, so the block starts by assigning them.
         let mut statements = match &condition {
             Condition::Matches {
                 pattern,
@@ -479,7 +497,8 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    fn location(&mut self, arguments: &[&str], block: &[Directive]) -> Option<()> {
+    /// Reads `location [MODIFIER] PATH { … }`. Returns `None` if it is invalid or not allowed here.
+    fn read_location(&mut self, arguments: &[&str], block: &[Directive]) -> Option<()> {
         // nginx does not require a space after the modifier.
         let written = arguments.concat();
         let modifier = ["=", "^~", "~*", "~", ""]
@@ -489,7 +508,7 @@ impl<'a> Reader<'a> {
         let is_pattern = modifier.starts_with('~');
 
         // The block is read first, so that its problems are reported even if the path is refused.
-        let mut snippet = self.block(block, Context::Location, (!is_pattern).then_some(text));
+        let mut snippet = self.read_block(block, Context::Location, (!is_pattern).then_some(text));
         let is_allowed = matches!(
             self.context,
             Context::Server | Context::Route | Context::Location
@@ -500,6 +519,7 @@ impl<'a> Reader<'a> {
         }
 
         let path = self.location_path(modifier, text)?;
+        // The named groups of a match are variables, so the block starts by assigning them.
         if is_pattern {
             snippet.statements.splice(..0, assign_groups(text));
         }
@@ -542,7 +562,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn rate(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    fn read_rate_limit(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         match (name, arguments) {
             ("limit_req", _) if self.snippet.rates.rules.len() < MAX_RATE_RULES => {
                 let rule = RateRule::parse(arguments)?;
@@ -563,7 +583,9 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    fn limit_except(&mut self, methods: &[&str], block: &[Directive]) -> Option<()> {
+    /// Reads `limit_except METHOD… { … }`, whose access rules apply to all other methods. Returns
+    /// `None` if the methods are invalid. An unsupported rule is reported under its own name.
+    fn read_limit_except(&mut self, methods: &[&str], block: &[Directive]) -> Option<()> {
         let mut rule = MethodRule::default();
         for Directive {
             name, arguments, ..

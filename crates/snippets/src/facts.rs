@@ -40,7 +40,7 @@ pub enum ConnectionFact {
 }
 
 impl ConnectionFact {
-    /// `name` is in lower case.
+    /// The fact that the nginx variable `name` reads. `name` is in lower case.
     pub(super) fn of(name: &str) -> Option<Self> {
         Some(match name {
             "req_id" => Self::ForwardedId,
@@ -195,6 +195,7 @@ impl ResponseFact {
         Some(Self::UpstreamCookie(cookie.into()))
     }
 
+    /// Appends the value of this variable, formatted as by nginx.
     pub fn write(&self, out: &mut Vec<u8>, response: &ResponseValues<'_>) {
         let seconds = |duration: Duration| format!("{:.3}", duration.as_secs_f64());
         // As in nginx, the values of several backends are listed as `200 : 206`.

@@ -107,6 +107,7 @@ impl RecordField {
             return Ok(None);
         }
 
+        // A number in the path indexes an array, in which -1 is the last element.
         let steps = Vec::from_iter(self.steps.iter().map(|step| match step.parse::<isize>() {
             Ok(index @ 0..) => PathElement::Index(index.unsigned_abs()),
             Ok(index) => PathElement::IndexFromEnd(index.unsigned_abs() - 1),
@@ -211,6 +212,7 @@ pub fn block_for(edition: &str, folder: &Path) -> Option<Directive> {
         .iter()
         .find(|(end, _)| edition.ends_with(end) && !edition.contains('/'))?;
 
+    // A row is the name of a variable, followed by the path of its value in a record.
     let entry = |row: &&str| {
         let mut words = row.split(' ').map(str::to_owned);
         Some(Directive {

@@ -51,6 +51,7 @@ impl CompetingRoute<'_> {
 /// Whether `pattern` matches a value of `$uri` as in nginx, where no escape remains and `$` also matches before a final
 /// line feed.
 pub(super) fn matches_path(pattern: &BoundedRegex, path: &str) -> bool {
+    // The client chooses the path, so its length is charged: decoding costs far more than the scan.
     let is_escaped = path.contains('%');
     let cost = if is_escaped {
         4 * path.len()

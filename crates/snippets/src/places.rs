@@ -105,7 +105,8 @@ impl Place {
         }
     }
 
-    /// For an annotation, or the setting with the same name. `None` if its value takes no variables, or is a snippet.
+    /// The place of an annotation, or of the setting with the same name. Returns `None` if its
+    /// value takes no variables, or is a snippet.
     pub fn of_annotation(name: &str) -> Option<Self> {
         Some(match name {
             "app-root"
@@ -161,26 +162,16 @@ pub fn unknown(text: &str, own: &[Box<str>]) -> Causes {
     named(unknown_variables(text, own), UNKNOWN)
 }
 
-/// The variables for which the value of an annotation in `place` was rejected. `is_for_variable` if the parser said
-/// that one is the cause.
+/// Names the variables for which `text`, the value of an annotation, was rejected.
+///
+/// `own` are the variables that snippets assign. Known variables are only blamed if
+/// `is_for_variable`, which means that the parser of the annotation failed at a variable.
 pub fn rejected(
     place: Option<Place>,
     text: &str,
     own: &[Box<str>],
     is_for_variable: bool,
 ) -> Causes {
-    /// The variables that the scheme and the host of a URL may have.
-    const IN_ORIGIN: [&str; 8] = [
-        "best_http_host",
-        "host",
-        "http_host",
-        "ingress_name",
-        "namespace",
-        "pass_access_scheme",
-        "scheme",
-        "server_name",
-    ];
-
     if place.is_none() {
         return named(variable_names(text), "this annotation takes no variables");
     }
@@ -190,20 +181,9 @@ pub fn rejected(
         return unknown;
     }
 
-    // All variables are known, so one is in a place where it is not allowed. `$request_uri` and
-    // `$uri` start with a slash, and thus end the host.
-    let authority = text
-        .split_once("://")
-        .and_then(|(_, rest)| rest.split(['/', '?']).next());
-    let in_host = variable_names(authority.unwrap_or_default())
-        .take_while(|name| !matches!(*name, "request_uri" | "uri"))
-        .filter(|name| {
-            !IN_ORIGIN
-                .iter()
-                .any(|allowed| allowed.eq_ignore_ascii_case(name))
-        });
+    // All variables are known, so one is in a place where it is not allowed.
     let in_host = named(
-        in_host,
+        forbidden_in_host(text),
         "it cannot choose the host of a URL; use it in the path or the query",
     );
     if !in_host.listed.is_empty() {
@@ -215,6 +195,32 @@ pub fn rejected(
         assigned,
         "this annotation is read without the variables of snippets",
     )
+}
+
+/// The variables in the host of `url` that are not allowed there.
+fn forbidden_in_host(url: &str) -> impl Iterator<Item = &str> {
+    const ALLOWED: [&str; 8] = [
+        "best_http_host",
+        "host",
+        "http_host",
+        "ingress_name",
+        "namespace",
+        "pass_access_scheme",
+        "scheme",
+        "server_name",
+    ];
+
+    // `$request_uri` and `$uri` start with a slash, and thus end the host.
+    let authority = url
+        .split_once("://")
+        .and_then(|(_, rest)| rest.split(['/', '?']).next());
+    variable_names(authority.unwrap_or_default())
+        .take_while(|name| !matches!(*name, "request_uri" | "uri"))
+        .filter(|name| {
+            !ALLOWED
+                .iter()
+                .any(|allowed| allowed.eq_ignore_ascii_case(name))
+        })
 }
 
 fn is_among(name: &str, own: &[Box<str>]) -> bool {

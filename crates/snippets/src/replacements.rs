@@ -118,6 +118,8 @@ impl Replacement {
         self.to.set_response(response);
     }
 
+    /// Returns the new value, or `None` if this rule does not match. A plain text matches the start
+    /// of a URL or a path, but a domain only as a whole.
     fn replace(&self, value: &str) -> Option<String> {
         let from = match &self.from {
             Search::Pattern(pattern) => return Some(self.to.fill_groups(&pattern.groups(value)?)),

@@ -147,12 +147,13 @@ pub struct Run<'a> {
 
 impl Run<'_> {
     pub fn run(&mut self, statements: &[Statement]) -> ScriptOutcome {
-        self.steps(statements)
+        self.run_statements(statements)
             .unwrap_or(ScriptOutcome::Continue { stays: false })
     }
 
-    /// `None` if execution continues after these statements.
-    fn steps(&mut self, statements: &[Statement]) -> Option<ScriptOutcome> {
+    /// Runs `statements` until one ends the script, and returns its outcome. Returns `None` if none
+    /// does, or if the work allowance is used up.
+    fn run_statements(&mut self, statements: &[Statement]) -> Option<ScriptOutcome> {
         for statement in statements {
             if !work::spend(STATEMENT_COST) {
                 break;
@@ -211,7 +212,7 @@ impl Run<'_> {
         self.course.input.extend(branch.input.iter().cloned());
         self.course.pass.clone_from(&branch.pass);
 
-        self.steps(&branch.statements)
+        self.run_statements(&branch.statements)
     }
 
     #[inline]
@@ -289,13 +290,15 @@ impl Run<'_> {
         })
     }
 
-    /// `None` if the script continues: the pattern does not match, or the directive has no flag.
+    /// Replaces the target if its path matches. Returns `None` if the script continues: the pattern
+    /// does not match, or the directive has no flag.
     fn rewrite(&mut self, rewrite: &RewriteDirective) -> Option<ScriptOutcome> {
         self.assigned.groups = rewrite.pattern.groups(self.current_path())?;
         self.course.is_rewritten = true;
         self.course.is_undecoded |= rewrite.replacement.is_target();
         self.course.written = Some(rewrite.replacement.without_variables());
 
+        // As in nginx, the old query is appended to the replacement.
         let mut target = self.fill(&rewrite.replacement);
         let sent = self
             .assigned

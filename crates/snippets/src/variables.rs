@@ -343,7 +343,9 @@ impl Variable {
         }
     }
 
-    /// Work units to find the value. They grow with the part of the request that is searched.
+    /// Estimates the work to find the value, so that many variables and a large request cannot
+    /// stall a worker. The numbers are about nanoseconds: per byte or line that is searched, or per
+    /// call.
     fn search_cost(&self, request: &RequestValues<'_>) -> usize {
         let assigned = request.assigned;
         let target_length = assigned
@@ -360,6 +362,7 @@ impl Variable {
             Self::Cookie(_) => 5 * cost_of_lines(&COOKIE),
             Self::User => 2 * cost_of_lines(&AUTHORIZATION),
             Self::Field(name) if request.has_underscores => {
+                // `$http_a_b` reads both `a-b` and `a_b`, so all names are compared.
                 let names = request.headers.names();
                 let aliases: usize = names.map(|other| 80 + 8 * other.as_str().len()).sum();
                 cost_of_lines(name) + aliases
@@ -384,6 +387,8 @@ impl Variable {
         100 + target_length / 8 + specific
     }
 
+    /// Appends the value for `request`. As in nginx, a rewrite changes `$uri` and `$args`, but not
+    /// `$request_uri`.
     fn write_value(&self, out: &mut Vec<u8>, request: &RequestValues<'_>) {
         let rewritten = request
             .assigned

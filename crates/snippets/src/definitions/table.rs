@@ -97,7 +97,8 @@ impl Map {
         }
     }
 
-    /// A plain key precedes the wildcards, and those precede the regular expressions, whose groups are returned too.
+    /// Returns the value for `source`, with the groups of the regular expression that chose it. As
+    /// in nginx, a plain key precedes the wildcards, and those precede the regular expressions.
     fn find(&self, source: &str, is_path: bool) -> Option<(&RequestText, Vec<String>)> {
         if let Some(value) = self.by_text(&source.to_ascii_lowercase()) {
             return Some((value, Vec::new()));

@@ -3,13 +3,15 @@
 use super::{Reader, units};
 use crate::body_rules::MediaTypes;
 
-/// In one block, as in nginx.
+/// The most `sub_filter` directives in one block, as in nginx.
 const MAX_SUBSTITUTIONS: usize = 255;
 /// A request copies them.
 const MAX_TYPES: usize = 100;
 
 impl Reader<'_> {
-    pub(super) fn body(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    /// Reads `sub_filter*`, `gzip*` and `default_type`. Returns `None` for any other directive, and
+    /// for invalid arguments.
+    pub(super) fn read_body_rule(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         let body = &mut self.snippet.headers.body;
         match (name, arguments) {
             ("sub_filter", [from, to])

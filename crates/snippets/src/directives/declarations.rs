@@ -45,7 +45,8 @@ impl Declarations {
             .position(|known| known.eq_ignore_ascii_case(name))
     }
 
-    /// `parent` is the name of the directive in whose block the `directives` are.
+    /// Adds the variables that `directives` and their blocks assign. `parent` is the name of the
+    /// directive in whose block they are.
     fn collect(
         &mut self,
         directives: &[Directive],
@@ -59,6 +60,8 @@ impl Declarations {
         {
             match (&**name, &**arguments) {
                 ("set" | "auth_request_set", [variable, value]) => {
+                    // A constant has the same value for each request, so `proxy_pass` can resolve
+                    // it.
                     let is_constant = name == "set" && parent != Some("if") && !value.contains('$');
                     if let Some(variable) = variable.strip_prefix('$') {
                         self.add(variable, is_constant.then(|| value.clone()))?;

@@ -15,13 +15,15 @@ use crate::{Context, Snippet};
 const MAX_RULES: usize = 16;
 
 impl Reader<'_> {
-    /// Reads `error_page STATUS… [=[STATUS]] TARGET`.
-    pub(super) fn error_page(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    /// Reads `error_page STATUS… [=[STATUS]] TARGET`, where the target is a named location or a
+    /// URL. Returns `None` for any other directive or target, and in a location.
+    pub(super) fn read_error_page(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         if name != "error_page" || self.context == Context::Location {
             return None;
         }
 
         let (target, words) = arguments.split_last()?;
+        // As in nginx, `=200` replaces the status of the error, and `=` takes that of the page.
         let (status, statuses) = match words.split_last()? {
             (&"=", statuses) => (PageStatus::OfPage, statuses),
             (word, statuses) if word.starts_with('=') => {
@@ -55,7 +57,7 @@ impl Reader<'_> {
     }
 
     /// Keeps a location that responds by itself. Others are only a fault where `error_page` names them.
-    pub(super) fn named_location(&mut self, name: &str, directives: &[Directive]) {
+    pub(super) fn read_named_location(&mut self, name: &str, directives: &[Directive]) {
         let mut findings = Findings::default();
         let block = Reader::new(Context::Location, self.context, self.scope, &mut findings)
             .read(directives);

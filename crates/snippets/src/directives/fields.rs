@@ -12,12 +12,13 @@ use crate::variables::is_reserved;
 use crate::{Context, replacements};
 
 impl Reader<'_> {
-    /// The directives for responses that are also allowed inside `if`.
-    pub(super) fn response_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    /// Reads the directives that change the fields of any response; these are also allowed in `if`.
+    /// Returns `None` for other directives, and for unsupported arguments.
+    pub(super) fn read_response_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         // The rules are collected first, so that an unsupported argument adds none of them.
         let mut rules = Vec::new();
         match (name, arguments) {
-            ("more_set_headers", fields) if is_plain(fields) => {
+            ("more_set_headers", fields) if has_only_fields(fields) => {
                 for field in fields {
                     let (name, value) = name_and_value(field)?;
                     rules.push(if value.is_empty() {
@@ -27,7 +28,7 @@ impl Reader<'_> {
                     });
                 }
             }
-            ("more_clear_headers", names) if is_plain(names) => {
+            ("more_clear_headers", names) if has_only_fields(names) => {
                 for name in names.iter().map(|name| name.trim_end_matches(':')) {
                     rules.push(match name.strip_suffix('*') {
                         Some(start) => {
@@ -57,8 +58,9 @@ impl Reader<'_> {
         Some(())
     }
 
-    /// The directives for the fields of backends.
-    pub(super) fn backend_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    /// Reads the directives for the response fields that a backend has sent. Returns `None` for
+    /// other directives, and for unsupported arguments.
+    pub(super) fn read_backend_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         let headers = &mut self.snippet.headers;
         match (name, arguments) {
             ("proxy_hide_header", [name]) => headers.hidden.push(name.parse().ok()?),
@@ -76,11 +78,13 @@ impl Reader<'_> {
                     .left_out
                     .extend(others.map(|field| format!("{name} {field}").into()));
             }
-            ("proxy_redirect", _) => self.replacement(ResponsePart::Redirect, arguments)?,
+            ("proxy_redirect", _) => self.read_replacement(ResponsePart::Redirect, arguments)?,
             ("proxy_cookie_domain", _) => {
-                self.replacement(ResponsePart::CookieDomain, arguments)?
+                self.read_replacement(ResponsePart::CookieDomain, arguments)?
             }
-            ("proxy_cookie_path", _) => self.replacement(ResponsePart::CookiePath, arguments)?,
+            ("proxy_cookie_path", _) => {
+                self.read_replacement(ResponsePart::CookiePath, arguments)?
+            }
             ("proxy_cookie_flags", ["off"]) => headers.cookie_flags = Some(Vec::new().into()),
             ("proxy_cookie_flags", [cookies, flags @ ..]) if !flags.is_empty() => {
                 let flags = CookieFlags::new(self.cookies(cookies)?, flags)?;
@@ -102,7 +106,7 @@ impl Reader<'_> {
         }
     }
 
-    fn replacement(&mut self, part: ResponsePart, arguments: &[&str]) -> Option<()> {
+    fn read_replacement(&mut self, part: ResponsePart, arguments: &[&str]) -> Option<()> {
         match arguments {
             [off] if replacements::is_off(off) => {}
             [from, to] => {
@@ -116,21 +120,23 @@ impl Reader<'_> {
         Some(())
     }
 
-    /// The directives for the fields of requests.
-    pub(super) fn request_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    /// Reads the directives for the fields of requests. Returns `None` for other directives, and
+    /// for unsupported arguments.
+    pub(super) fn read_request_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         match (name, arguments) {
             ("proxy_set_header", [name, value]) => {
                 let name: HeaderName = name.parse().ok()?;
+                // If a block sets fields but not Host, nginx sends the authority of `proxy_pass`.
                 let sets_host = &mut self.snippet.proxy.sets_host;
                 *sets_host = Some(name == HOST || *sets_host == Some(true));
-                if !self.is_usual(&name, value) {
+                if !self.is_sent_anyway(&name, value) {
                     let value = self.text(value)?;
                     self.snippet.headers.request.push((name, value));
                 }
             }
             ("grpc_set_header", [name, value]) => {
                 let name = name.parse().ok()?;
-                if !self.is_usual(&name, value) {
+                if !self.is_sent_anyway(&name, value) {
                     let value = self.text(value)?;
                     self.snippet.grpc_fields.push((name, value));
                 }
@@ -145,22 +151,22 @@ impl Reader<'_> {
                     .login_variables
                     .push((name.into(), value));
             }
-            _ => return self.input_field(name, arguments),
+            _ => return self.read_input_field(name, arguments),
         }
         Some(())
     }
 
     /// The directives for requests that are also allowed inside an `if` of a location.
-    pub(super) fn input_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    pub(super) fn read_input_field(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         match (name, arguments) {
-            ("more_set_input_headers", fields) if is_plain(fields) => {
+            ("more_set_input_headers", fields) if has_only_fields(fields) => {
                 for field in fields {
                     let (name, value) = name_and_value(field)?;
                     let rule = InputRule::Set(name, self.text(value)?);
                     self.snippet.headers.input.push(rule);
                 }
             }
-            ("more_clear_input_headers", names) if is_plain(names) => {
+            ("more_clear_input_headers", names) if has_only_fields(names) => {
                 for name in names {
                     self.snippet
                         .headers
@@ -174,7 +180,7 @@ impl Reader<'_> {
     }
 
     /// Whether the gateway already sends this field.
-    fn is_usual(&self, name: &HeaderName, value: &str) -> bool {
+    fn is_sent_anyway(&self, name: &HeaderName, value: &str) -> bool {
         let is_host = matches!(value, "$host" | "$http_host" | "$best_http_host");
         matches!(*name, UPGRADE | CONNECTION)
             || (name == HOST && is_host && self.context != Context::Location)
@@ -262,6 +268,6 @@ fn removal(name: &str) -> Option<InputRule> {
 }
 
 /// Whether there are arguments, and no options among them that narrow a directive.
-fn is_plain(arguments: &[&str]) -> bool {
+fn has_only_fields(arguments: &[&str]) -> bool {
     !arguments.is_empty() && !arguments.iter().any(|argument| argument.starts_with('-'))
 }

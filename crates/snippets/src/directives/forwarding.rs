@@ -12,7 +12,7 @@ const SYSTEM_ROOTS: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/ssl
 impl Reader<'_> {
     /// Reads `proxy_pass`. It is only allowed in a location, or in an `if` of one: the location of
     /// a route already has a `proxy_pass`.
-    pub(super) fn pass(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    pub(super) fn read_proxy_pass(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         let ("proxy_pass", [written]) = (name, arguments) else {
             return None;
         };
@@ -33,6 +33,7 @@ impl Reader<'_> {
         let (authority, target) = rest.split_at(rest.find(['/', '?', '$']).unwrap_or(rest.len()));
         let is_https = scheme == "https";
 
+        // A setting has no namespace in which to find the Service, so it cannot forward.
         let namespace = self.scope.namespace?;
         let server = match authority {
             BALANCER => None,
@@ -76,7 +77,7 @@ impl Reader<'_> {
         }
     }
 
-    pub(super) fn access(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    pub(super) fn read_access(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         let proxy = &mut self.snippet.proxy;
         let is_location = self.context == Context::Location;
         match (name, arguments) {
@@ -93,7 +94,7 @@ impl Reader<'_> {
     }
 
     /// Limits and timeouts. The settings have their own keys for them.
-    pub(super) fn limit(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    pub(super) fn read_limit(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         let ([value], Some(_)) = (arguments, self.scope.namespace) else {
             return None;
         };
@@ -113,14 +114,15 @@ impl Reader<'_> {
         Some(())
     }
 
-    /// Directives for TLS, which have the effect of an annotation.
-    pub(super) fn tls(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    /// Translates a TLS directive into the annotation with the same effect. Returns `None` if there
+    /// is none, or if it would not apply in this block.
+    pub(super) fn read_tls(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         let is_for_grpc = name.starts_with("grpc_");
         let name = &*name.replacen("grpc_ssl_", "proxy_ssl_", 1);
         let is_number = |text: &str| text.parse::<u8>().is_ok_and(|number| number > 0);
 
         let annotation = match (name, arguments) {
-            // The default behavior.
+            // These state what the gateway does anyway.
             ("proxy_ssl_verify" | "ssl_verify_client", ["off"])
             | (
                 "proxy_ssl_name",
@@ -147,10 +149,11 @@ impl Reader<'_> {
             _ => return None,
         };
 
+        // Only the snippet of an Ingress has a namespace, and can stand for its annotations.
         let applies = match (self.context, self.scope.namespace) {
             (Context::Server, Some(_)) => true,
             (Context::Route, Some(_)) => name.starts_with("proxy_"),
-            // They have no effect, but were always accepted.
+            // These two have no effect here, but were always accepted.
             (Context::Route | Context::Login, _) => {
                 matches!(name, "proxy_ssl_name" | "proxy_ssl_server_name")
             }

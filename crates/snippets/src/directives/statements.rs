@@ -11,14 +11,14 @@ use crate::script::{Reply, RewriteDirective, RewriteFlag, Statement};
 use crate::variables::is_reserved;
 
 impl Reader<'_> {
-    pub(super) fn statement(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
+    pub(super) fn read_statement(&mut self, name: &str, arguments: &[&str]) -> Option<()> {
         let is_login = self.level() == Context::Login;
         let statement = match (name, arguments) {
-            ("set", [name, value]) => self.assignment(name.strip_prefix('$')?, value)?,
+            ("set", [name, value]) => self.read_assignment(name.strip_prefix('$')?, value)?,
             ("break", []) if !is_login => Statement::Break,
-            ("return", _) => Statement::Return(self.reply(arguments)?),
+            ("return", _) => Statement::Return(self.read_return(arguments)?),
             ("rewrite", [pattern, replacement, flag @ ..]) if !is_login => {
-                Statement::Rewrite(self.rewrite(pattern, replacement, flag)?)
+                Statement::Rewrite(self.read_rewrite(pattern, replacement, flag)?)
             }
             _ => return None,
         };
@@ -27,7 +27,7 @@ impl Reader<'_> {
     }
 
     /// Reads the arguments of `return`.
-    fn reply(&mut self, arguments: &[&str]) -> Option<Reply> {
+    fn read_return(&mut self, arguments: &[&str]) -> Option<Reply> {
         let (status, text) = match arguments {
             [url] if is_url(url) => (StatusCode::FOUND, Some(url)),
             // nginx closes the connection for 444. An error response denies access too.
@@ -49,7 +49,7 @@ impl Reader<'_> {
         Some(Reply { status, text })
     }
 
-    fn assignment(&mut self, name: &str, value: &str) -> Option<Statement> {
+    fn read_assignment(&mut self, name: &str, value: &str) -> Option<Statement> {
         match (&*name.to_ascii_lowercase(), self.level()) {
             ("args", Context::Server | Context::Route | Context::Location) => {
                 Some(Statement::SetQuery(self.text(value)?))
@@ -64,7 +64,8 @@ impl Reader<'_> {
         }
     }
 
-    fn rewrite(
+    /// Reads `rewrite PATTERN REPLACEMENT [FLAG]`. Returns `None` if a part is not supported.
+    fn read_rewrite(
         &mut self,
         pattern: &str,
         replacement: &str,
@@ -73,6 +74,7 @@ impl Reader<'_> {
         let then = match flag {
             ["permanent"] => RewriteFlag::Redirect(StatusCode::MOVED_PERMANENTLY),
             ["redirect"] => RewriteFlag::Redirect(StatusCode::FOUND),
+            // As in nginx, a replacement that is a URL always redirects.
             [] | ["last" | "break"] if is_url(replacement) => {
                 RewriteFlag::Redirect(StatusCode::FOUND)
             }
