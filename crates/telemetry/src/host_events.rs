@@ -114,7 +114,8 @@ impl HostEvents {
         }
     }
 
-    /// `certificate` is `None` if the gateway presented none, as in a resumed session.
+    /// Counts a handshake for its host and certificate, and a failed one as an error of the host
+    /// too. `certificate` is `None` if the gateway presented none, as in a resumed session.
     pub fn add_handshake(
         &mut self,
         host: HostPattern,

@@ -77,27 +77,29 @@ impl Logging {
         Ok(logging)
     }
 
+    /// Starts the writer for `out`. Returns the subscriber to install, and the handle that changes
+    /// its level and format later.
     fn new(
         settings: &Settings,
         out: impl Write + Send + 'static,
         destination: Destination,
     ) -> Result<(impl Subscriber + Send + Sync + 'static, Self), LoggingError> {
         let out = Out::start(out, destination)?;
-        let (lines, format): (Lines, _) =
+        let (lines, format_handle): (Lines, _) =
             reload::Layer::new(format_layer(settings.log_format, &out));
-        let (level, handle) = reload::Layer::new(targets(settings.log_level));
+        let (level_filter, level_handle) = reload::Layer::new(targets(settings.log_level));
         let subscriber = Registry::default()
             .with(lines)
-            .with(level)
+            .with(level_filter)
             .with(Repeats::default());
 
-        let level = move |targets| {
+        let set_level = move |targets| {
             // Fails only if the subscriber has been dropped.
-            let _ = handle.reload(targets);
+            let _ = level_handle.reload(targets);
         };
         let logging = Self {
-            level: Box::new(level),
-            format,
+            level: Box::new(set_level),
+            format: format_handle,
             out,
         };
         Ok((subscriber, logging))
@@ -274,16 +276,19 @@ impl Window {
 }
 
 impl Repeats {
-    /// Returns whether to write the line, and how many lines of this statement were suppressed before it.
+    /// Limits a log statement to `burst` lines per window. Returns whether to write this line, and
+    /// how many suppressed lines to report before it.
     fn admit(
         &self,
-        line: Identifier,
+        statement: Identifier,
         burst: u32,
         namespace: impl FnOnce() -> Option<String>,
         now: Instant,
     ) -> (bool, u64) {
         let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let window = windows.entry(line).or_insert_with(|| Window::new(now));
+        let window = windows.entry(statement).or_insert_with(|| Window::new(now));
+
+        // The first line of a new window reports what the last window has suppressed.
         if now.saturating_duration_since(window.started) >= WINDOW {
             let held_back = window.held_back;
             *window = Window {
@@ -293,6 +298,7 @@ impl Repeats {
             return (true, held_back);
         }
 
+        // After the burst, each namespace has a small reserve, so that a noisy one hides no other.
         let admitted = window.written < burst
             || namespace().is_some_and(|namespace| window.take_reserve(namespace));
         if admitted {

@@ -85,7 +85,7 @@ impl OverloadStats {
         self.counts[shedding as usize].0.get()
     }
 
-    /// In Unix seconds; 0 if it has not happened.
+    /// When this kind of shedding last happened, in Unix seconds; 0 if it never has.
     pub fn last(&self, shedding: Shedding) -> i64 {
         self.counts[shedding as usize].1.load(Ordering::Relaxed)
     }

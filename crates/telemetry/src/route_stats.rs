@@ -255,13 +255,15 @@ impl Counters {
         count.map_or(0, |count| count.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// The slot for a method and status, or after the slots that of the status class.
+    /// Returns the index of the counter for a method and a status, without a lock. When all slots
+    /// are taken, further pairs share one counter for each status class, which follow the slots.
     #[inline]
     fn position(&self, method: &Method, status: StatusCode) -> usize {
         let method = METHODS
             .iter()
             .position(|known| known == method)
             .unwrap_or(METHODS.len());
+        // The key 0 marks a free slot.
         let key = ((method as u64) << 16 | u64::from(status.as_u16())) + 1;
 
         // The first request with a key claims the first free slot. Slots are never released.

@@ -68,7 +68,7 @@ pub struct WorkerStats {
 /// Datagrams of UDP services that were not relayed, in both directions.
 #[derive(Debug, Default)]
 pub struct DroppedDatagrams {
-    /// By the kernel, because the receive buffer of a socket was full.
+    /// The kernel dropped these, because the receive buffer of a socket was full.
     pub buffer_full: Counter,
     pub queue_full: Counter,
     /// No session could be opened because of `max-connections`.

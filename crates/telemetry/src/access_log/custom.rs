@@ -56,11 +56,13 @@ pub(super) fn write(
     let mut line = Line { out, escape };
     for piece in &format.pieces {
         match piece {
-            Piece::Text(text) => line.literal(text),
-            Piece::Variable(variable) => line.variable(*variable, time, entry, details),
-            Piece::Field(name) => line.text(details.named.map_or(&[], |named| named.field(name))),
+            Piece::Text(text) => line.write_literal(text),
+            Piece::Variable(variable) => line.write_variable(*variable, time, entry, details),
+            Piece::Field(name) => {
+                line.write_escaped(details.named.map_or(&[], |named| named.field(name)))
+            }
             Piece::Other(name) => {
-                line.text(details.named.map_or(&[], |named| named.variable(name)))
+                line.write_escaped(details.named.map_or(&[], |named| named.variable(name)))
             }
         }
     }
@@ -81,14 +83,17 @@ struct Line<'a> {
 }
 
 impl Line<'_> {
+    /// Appends the value of `variable`. What a client or a tenant controls is escaped.
     #[inline]
-    fn variable(
+    fn write_variable(
         &mut self,
         variable: Variable,
         time: &Time,
         entry: &AccessLogEntry<'_>,
         details: &Details<'_>,
     ) {
+        // These are closures because most variables need none of them. An object without a
+        // namespace is no Ingress.
         let ingress = || {
             entry
                 .ingress
@@ -99,48 +104,50 @@ impl Line<'_> {
 
         match variable {
             Variable::Client => digits::address(self.out, entry.client),
-            Variable::User => self.text(details.user),
+            Variable::User => self.write_escaped(details.user),
             Variable::LocalTime => time.local(self.out),
             Variable::IsoTime => time.iso(self.out),
             Variable::UnixTime => time.unix(self.out),
-            Variable::Request => self.request_line(entry),
-            Variable::Method => self.literal(entry.method.as_str()),
-            Variable::Target => self.text(entry.path),
-            Variable::Path => self.text(details.path.unwrap_or_else(|| split_target(entry.path).0)),
-            Variable::Query => self.text(split_target(entry.path).1),
-            Variable::Protocol => self.literal(entry.protocol.name()),
-            Variable::Scheme => self.literal(if entry.tls { "https" } else { "http" }),
-            Variable::TlsCipher => self.text(details.tls_cipher.as_bytes()),
-            Variable::TlsVersion => self.text(details.tls_version.as_bytes()),
-            Variable::ServerName => self.text(details.sni.as_bytes()),
-            Variable::Https => self.text(if entry.tls { b"on" } else { b"" }),
-            Variable::Host => self.text(entry.host),
-            Variable::Status => self.literal(entry.status.as_str()),
+            Variable::Request => self.write_request_line(entry),
+            Variable::Method => self.write_literal(entry.method.as_str()),
+            Variable::Target => self.write_escaped(entry.path),
+            Variable::Path => {
+                self.write_escaped(details.path.unwrap_or_else(|| split_target(entry.path).0))
+            }
+            Variable::Query => self.write_escaped(split_target(entry.path).1),
+            Variable::Protocol => self.write_literal(entry.protocol.name()),
+            Variable::Scheme => self.write_literal(if entry.tls { "https" } else { "http" }),
+            Variable::TlsCipher => self.write_escaped(details.tls_cipher.as_bytes()),
+            Variable::TlsVersion => self.write_escaped(details.tls_version.as_bytes()),
+            Variable::ServerName => self.write_escaped(details.sni.as_bytes()),
+            Variable::Https => self.write_escaped(if entry.tls { b"on" } else { b"" }),
+            Variable::Host => self.write_escaped(entry.host),
+            Variable::Status => self.write_literal(entry.status.as_str()),
             Variable::SentBody => digits::number(self.out, entry.bytes),
             Variable::Sent => {
                 digits::number(self.out, entry.bytes.saturating_add(details.response_head))
             }
             Variable::Received => digits::number(self.out, details.received),
             Variable::Duration => digits::seconds(self.out, entry.duration),
-            Variable::RequestId => self.text(entry.request_id),
+            Variable::RequestId => self.write_escaped(entry.request_id),
             Variable::ForwardedFor => {
                 if let Some(before) = details.forwarded_for {
-                    self.text(before);
-                    self.literal(", ");
+                    self.write_escaped(before);
+                    self.write_literal(", ");
                 }
                 digits::address(self.out, entry.client);
             }
             Variable::Endpoint => match entry.upstream {
-                // It is also known if the client left before the response.
+                // Unlike `upstreams`, the entry also has it if the client left before the response.
                 Some(endpoint) if details.earlier_upstreams.is_empty() => {
                     endpoint.write(self.out, |out, name| self.escape.write(out, name))
                 }
-                _ => self.list(
+                _ => self.write_list(
                     upstreams().filter_map(|upstream| upstream.address),
                     digits::socket,
                 ),
             },
-            Variable::EndpointStatus => self.list(
+            Variable::EndpointStatus => self.write_list(
                 upstreams().map(|upstream| upstream.status.as_u16().into()),
                 digits::number,
             ),
@@ -150,82 +157,86 @@ impl Line<'_> {
                 let last = details
                     .upstream
                     .map(|_| details.original_length.unwrap_or(entry.bytes));
-                self.list(earlier.chain(last), digits::number);
+                self.write_list(earlier.chain(last), digits::number);
             }
-            Variable::EndpointDuration => self.list(
+            Variable::EndpointDuration => self.write_list(
                 upstreams().filter_map(|upstream| upstream.duration),
                 digits::seconds,
             ),
             Variable::Backend => match details.service {
-                Some((service, port)) => self.backend(namespace(), service, port),
-                None => self.text(b""),
+                Some((service, port)) => self.write_backend(namespace(), service, port),
+                None => self.write_escaped(b""),
             },
-            Variable::Namespace => self.text(namespace()),
+            Variable::Namespace => self.write_escaped(namespace()),
             Variable::Ingress => {
-                self.text(ingress().map_or(&[], |ingress| ingress.name.as_bytes()))
+                self.write_escaped(ingress().map_or(&[], |ingress| ingress.name.as_bytes()))
             }
             Variable::Service => {
-                self.text(details.service.map_or(&[], |(name, _)| name.as_bytes()))
+                self.write_escaped(details.service.map_or(&[], |(name, _)| name.as_bytes()))
             }
             Variable::Port => match details.service {
-                Some((_, port)) => self.port(port),
-                None => self.text(b""),
+                Some((_, port)) => self.write_port(port),
+                None => self.write_escaped(b""),
             },
             Variable::AlternativeBackend => match details.canary {
                 Some(name) => self.escape.write(self.out, name.as_bytes()),
-                None => self.text(b""),
+                None => self.write_escaped(b""),
             },
         }
     }
 
     #[inline]
-    fn request_line(&mut self, entry: &AccessLogEntry<'_>) {
-        self.literal(entry.method.as_str());
+    fn write_request_line(&mut self, entry: &AccessLogEntry<'_>) {
+        self.write_literal(entry.method.as_str());
         self.out.push(b' ');
-        self.text(entry.path);
+        self.write_escaped(entry.path);
         self.out.push(b' ');
-        self.literal(entry.protocol.name());
+        self.write_literal(entry.protocol.name());
     }
 
     /// Writes `NAMESPACE-SERVICE-PORT`.
     #[inline]
-    fn backend(&mut self, namespace: &[u8], service: &str, port: &ServicePortRef) {
+    fn write_backend(&mut self, namespace: &[u8], service: &str, port: &ServicePortRef) {
         for part in [namespace, service.as_bytes()] {
             self.escape.write(self.out, part);
             self.out.push(b'-');
         }
         if *port != ServicePortRef::First {
-            self.port(port);
+            self.write_port(port);
         }
     }
 
-    fn port(&mut self, port: &ServicePortRef) {
+    fn write_port(&mut self, port: &ServicePortRef) {
         match port {
             ServicePortRef::Number(number) => digits::number(self.out, (*number).into()),
-            ServicePortRef::Name(name) => self.text(name.as_bytes()),
-            ServicePortRef::First => self.text(b""),
+            ServicePortRef::Name(name) => self.write_escaped(name.as_bytes()),
+            ServicePortRef::First => self.write_escaped(b""),
         }
     }
 
     /// Writes one value for each backend.
-    fn list<T>(&mut self, mut values: impl Iterator<Item = T>, write: impl Fn(&mut Vec<u8>, T)) {
+    fn write_list<T>(
+        &mut self,
+        mut values: impl Iterator<Item = T>,
+        write: impl Fn(&mut Vec<u8>, T),
+    ) {
         let Some(first) = values.next() else {
-            self.text(b"");
+            self.write_escaped(b"");
             return;
         };
         write(self.out, first);
         for value in values {
-            self.literal(" : ");
+            self.write_literal(" : ");
             write(self.out, value);
         }
     }
 
-    fn literal(&mut self, text: &str) {
+    fn write_literal(&mut self, text: &str) {
         self.out.extend_from_slice(text.as_bytes());
     }
 
     /// Writes an untrusted value. With the default escaping, an empty one is `-`, as in nginx.
-    fn text(&mut self, text: &[u8]) {
+    fn write_escaped(&mut self, text: &[u8]) {
         if text.is_empty() && self.escape == Escape::Default {
             self.out.push(b'-');
         }

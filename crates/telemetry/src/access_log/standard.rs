@@ -16,6 +16,7 @@ pub fn text(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
     out.push(b' ');
     out.extend_from_slice(entry.protocol.scheme(entry.tls).as_bytes());
     out.extend_from_slice(b"://");
+    // `escape_default` also escapes `'`, so a host with one cannot be copied.
     if escape::is_plain(entry.host) && !entry.host.contains(&b'\'') {
         out.extend_from_slice(entry.host);
     } else {
@@ -42,14 +43,15 @@ pub fn text(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
         escape: escape::text,
         end: b"",
     };
-    line.object(b" ingress=", entry.ingress);
-    line.endpoint(b" upstream=", entry);
-    line.value(b" reason=", entry.reason.as_bytes());
-    line.value(b" source=", entry.source_principal.as_bytes());
-    line.value(b" destination=", entry.destination_principal.as_bytes());
-    line.object(b" policy=", entry.policy);
-    line.value(b" id=", entry.request_id);
-    Optional { end: b"\"", ..line }.value(b" \"", entry.user_agent);
+    line.write_object(b" ingress=", entry.ingress);
+    line.write_endpoint(b" upstream=", entry);
+    line.write_value(b" reason=", entry.reason.as_bytes());
+    line.write_value(b" source=", entry.source_principal.as_bytes());
+    line.write_value(b" destination=", entry.destination_principal.as_bytes());
+    line.write_object(b" policy=", entry.policy);
+    line.write_value(b" id=", entry.request_id);
+    let mut quoted = Optional { end: b"\"", ..line };
+    quoted.write_value(b" \"", entry.user_agent);
     out.push(b'\n');
 }
 
@@ -86,21 +88,21 @@ pub fn json(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
         escape: escape::json,
         end: b"\"",
     };
-    line.object(br#","ingress":""#, entry.ingress);
-    line.endpoint(br#","upstream":""#, entry);
+    line.write_object(br#","ingress":""#, entry.ingress);
+    line.write_endpoint(br#","upstream":""#, entry);
     line.out.extend_from_slice(br#","request_id":""#);
     escape::json(line.out, entry.request_id);
     line.out.push(b'"');
-    line.value(br#","reason":""#, entry.reason.as_bytes());
-    line.value(
+    line.write_value(br#","reason":""#, entry.reason.as_bytes());
+    line.write_value(
         br#","source_principal":""#,
         entry.source_principal.as_bytes(),
     );
-    line.value(
+    line.write_value(
         br#","destination_principal":""#,
         entry.destination_principal.as_bytes(),
     );
-    line.object(br#","policy":""#, entry.policy);
+    line.write_object(br#","policy":""#, entry.policy);
 
     out.extend_from_slice(br#","user_agent":""#);
     escape::json(out, entry.user_agent);
@@ -116,7 +118,7 @@ struct Optional<'a, E> {
 
 impl<E: Fn(&mut Vec<u8>, &[u8])> Optional<'_, E> {
     #[inline(always)]
-    fn value(&mut self, start: &[u8], value: &[u8]) {
+    fn write_value(&mut self, start: &[u8], value: &[u8]) {
         if !value.is_empty() {
             self.out.extend_from_slice(start);
             (self.escape)(self.out, value);
@@ -125,12 +127,12 @@ impl<E: Fn(&mut Vec<u8>, &[u8])> Optional<'_, E> {
     }
 
     #[inline(always)]
-    fn object(&mut self, start: &[u8], object: Option<&ObjectName>) {
+    fn write_object(&mut self, start: &[u8], object: Option<&ObjectName>) {
         let Some(object) = object else { return };
         let namespace = &object.namespace;
         let name = &object.name;
         if namespace.is_empty() {
-            self.value(start, name.as_bytes());
+            self.write_value(start, name.as_bytes());
             return;
         }
 
@@ -142,7 +144,7 @@ impl<E: Fn(&mut Vec<u8>, &[u8])> Optional<'_, E> {
     }
 
     #[inline(always)]
-    fn endpoint(&mut self, start: &[u8], entry: &AccessLogEntry<'_>) {
+    fn write_endpoint(&mut self, start: &[u8], entry: &AccessLogEntry<'_>) {
         if let Some(endpoint) = entry.upstream {
             self.out.extend_from_slice(start);
             endpoint.write(self.out, &self.escape);

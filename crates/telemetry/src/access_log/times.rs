@@ -43,7 +43,7 @@ impl Time {
         self.local = text(LOCAL);
     }
 
-    /// With microseconds, like the gateway's own log.
+    /// Writes the time with microseconds, like the gateway's own log.
     pub fn timestamp(&self, out: &mut Vec<u8>) {
         let micros = self.since_epoch.subsec_micros();
         let [a, b, c] = digits::three(micros / 1000);

@@ -20,7 +20,8 @@ pub struct Counts {
     pub dropped: AtomicU64,
 }
 
-/// Each buffer has whole lines. After an error, serving continues, and each further buffer is tried.
+/// Writes the buffers of the workers until all senders are dropped. Each has whole lines. An error
+/// loses only the rest of its buffer: serving continues, and the next one is tried.
 pub fn run(receiver: &Receiver<Vec<u8>>, out: impl Write, write_size: usize, counts: &Counts) {
     let mut output = Output {
         out,

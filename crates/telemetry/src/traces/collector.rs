@@ -41,6 +41,8 @@ impl Collector {
         })
     }
 
+    /// Makes one gRPC call; an error means that no reply arrived. The connection is only put back
+    /// after a success, so that a failed or cancelled call is followed by a new one.
     async fn call(&mut self, authority: &str, message: &ExportRequest) -> anyhow::Result<Reply> {
         let mut sender = match self.connection.take() {
             Some((connected, sender)) if connected == authority && !sender.is_closed() => sender,

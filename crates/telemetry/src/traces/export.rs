@@ -146,7 +146,7 @@ impl Exporter {
         Some(batch)
     }
 
-    /// Returns the number of spans that the collector has accepted.
+    /// Sends one batch, with retries. Returns the number of spans that the collector has accepted.
     async fn export(&mut self, spans: Vec<Span>) -> u64 {
         let settings = self.settings.borrow().clone();
         let count = spans.len() as u64;

@@ -11,7 +11,7 @@ use tonic::Code;
 
 /// A collector cannot pause the export for longer.
 pub const MAX_DELAY: Duration = Duration::from_secs(300);
-/// In characters, before they are escaped.
+/// The characters of a collector's message that are kept, before they are escaped.
 const MAX_MESSAGE: usize = 200;
 
 /// What a collector did with a batch. The texts are short and have no control characters.
@@ -70,7 +70,8 @@ struct Delay {
 }
 
 impl Reply {
-    /// `fields` are the trailers, or the header of a response without any.
+    /// Decides whether a batch was accepted, may be sent again, or is refused for good. `fields`
+    /// are the trailers, or the header of a response without any.
     pub fn parse(status: StatusCode, fields: &HeaderMap, body: &[u8], now: SystemTime) -> Self {
         let field = |name: &str| fields.get(name).map(|value| value.as_bytes());
         let delay = retry_after(fields, now);
