@@ -32,7 +32,7 @@ impl Bodies {
         Self(Semaphore::new(MAX_TOTAL))
     }
 
-    /// Stops reading a large body until there is room for all of it.
+    /// Reads a whole body. A large one waits for its share of the memory of all connections.
     pub async fn read(&self, body: impl Body<Data = Bytes>) -> Result<ReadBody<'_>, BodyError> {
         let declared = body
             .size_hint()

@@ -103,6 +103,8 @@ pub fn judge(
     }
 }
 
+/// Compiles the Ingress on trial, and denies it for the errors and conflicts that it introduces.
+/// One that this gateway does not serve is allowed, because it may be another controller's.
 fn judge_ingress(
     candidate: IngressCandidate,
     store: &mut Store,
@@ -122,7 +124,7 @@ fn judge_ingress(
         return AdmissionDecision::default();
     }
 
-    // Compile the store as it would be with this Ingress.
+    // `source` is set if the routes need variables that only the store knows.
     let routes = match source {
         Some(ingress) => store.translate(&ingress),
         None => routes,

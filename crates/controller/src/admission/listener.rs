@@ -22,7 +22,8 @@ const TIMEOUTS: Timeouts = Timeouts {
     lifetime: None,
 };
 
-/// Returns when the port has drained.
+/// Serves `answer` over TLS, with the latest certificate for each new connection. Returns when the
+/// port has drained.
 pub async fn serve<F>(
     listener: TcpListener,
     tls: watch::Receiver<ServiceTls>,
@@ -39,6 +40,7 @@ pub async fn serve<F>(
     };
 
     port.serve(|stream, stop| {
+        // A large body can wait for memory, and the kernel must not hold it all meanwhile.
         let _ = rustix::net::sockopt::set_socket_recv_buffer_size(&stream, RECEIVE_BUFFER);
         let tls = tls.borrow().clone();
         let answer = answer.clone();

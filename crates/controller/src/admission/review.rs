@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 
 use super::AdmissionDecision;
 
-/// In characters; the API server truncates longer warnings.
+/// The API server truncates warnings of more characters.
 const MAX_WARNING_LENGTH: usize = 256;
 /// The API server limits all warnings together to some 4000 characters.
 const MAX_WARNINGS: usize = 12;
-/// In characters.
+/// The most characters in the message of a denial.
 const MAX_MESSAGE_LENGTH: usize = 2000;
-/// In bytes, for the uid and the namespace, which outlive the body.
+/// The most bytes of the uid and of the namespace, which outlive the body.
 const MAX_NAME_LENGTH: usize = 256;
 
 /// An AdmissionReview with a request.
@@ -93,6 +93,7 @@ impl<'a> Review<'a> {
             .unwrap_or_default()
     }
 
+    /// Reads a request of the API server. The objects in it are decoded later.
     pub fn parse(text: &'a [u8]) -> Result<Self, ReviewError> {
         let envelope: Envelope =
             serde_json::from_slice(text).map_err(|_| ReviewError::Malformed)?;
@@ -100,6 +101,7 @@ impl<'a> Review<'a> {
             return Err(ReviewError::Version);
         }
         let request = envelope.request.ok_or(ReviewError::NoRequest)?;
+        // The uid is kept for the response, outside the memory limit for bodies.
         if request.uid.len() > MAX_NAME_LENGTH {
             return Err(ReviewError::Malformed);
         }
@@ -116,9 +118,9 @@ impl<'a> Review<'a> {
         };
 
         // Other kinds and operations are no error. They get no candidate, and are thus allowed.
-        let ours = kind.is_some() && matches!(&*request.operation, "CREATE" | "UPDATE");
+        let is_reviewed = kind.is_some() && matches!(&*request.operation, "CREATE" | "UPDATE");
         let present = |element: Option<Element<'a>>| {
-            element.filter(|element| ours && *element != Element::Null)
+            element.filter(|element| is_reviewed && *element != Element::Null)
         };
         Ok(Self {
             uid: request.uid,

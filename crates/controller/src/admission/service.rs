@@ -71,6 +71,8 @@ impl Service {
         }
     }
 
+    /// Reads a review, and responds with the decision of the control loop. A denial has the status
+    /// 200 too; any other status means that no decision was made.
     async fn review(&self, body: impl Body<Data = Bytes>) -> Answer {
         let body = match self.bodies.read(body).await {
             Ok(body) => body,

@@ -52,7 +52,8 @@ impl Addresses {
         }
     }
 
-    /// Sorted, without duplicates. Empty if nothing is published or the addresses are unknown.
+    /// Returns the addresses to publish, sorted and without duplicates. Those from the API server
+    /// are cached. The list is empty if nothing is published or the addresses are unknown.
     pub async fn current(&mut self, client: &Client, settings: &Settings) -> Vec<Address> {
         if !settings.update_status {
             return Vec::new();

@@ -40,6 +40,9 @@ const REFILL: Duration = Duration::from_secs(2);
 /// Limits of the API server for notes and names of the reporting pod, in bytes.
 const MAX_NOTE_LENGTH: usize = 1024;
 const MAX_INSTANCE_LENGTH: usize = 128;
+/// The start of an object's name that, with a hash, fits into the 253 characters of an Event's
+/// name.
+const MAX_NAME_PREFIX: usize = 200;
 
 pub(super) struct EventWriter {
     /// Name of the reporting pod.
@@ -145,6 +148,8 @@ impl EventWriter {
         has_diagnostics || has_rotations
     }
 
+    /// Creates Events for diagnostics, as far as the rate limit allows. Returns whether some are
+    /// left for a later pass.
     async fn write_diagnostics(
         &mut self,
         client: &Client,
@@ -226,6 +231,8 @@ impl EventWriter {
     }
 }
 
+/// The diagnostics that need an Event: new ones, and those whose last Event was for an earlier
+/// period or for an object that has been re-created since.
 fn pending_events(
     diagnostics: &mut HashMap<Diagnostic, Tracked>,
     known_uid: impl Fn(&ObjectRef) -> Option<Arc<str>>,
@@ -319,6 +326,7 @@ fn is_terminating(status: &Status) -> bool {
         .any(|cause| cause.reason == "NamespaceTerminating")
 }
 
+/// Builds the Event that reports `diagnostic` for the object `about` in one `period`.
 fn event(
     diagnostic: &Diagnostic,
     about: &ObjectRef,
@@ -328,7 +336,7 @@ fn event(
 ) -> Event {
     // The same content gives the same name, so the API server rejects duplicates.
     let hash = hash_of(&(hash_of(diagnostic), period, &uid));
-    let short: String = about.name.chars().take(200).collect();
+    let short: String = about.name.chars().take(MAX_NAME_PREFIX).collect();
     let metadata = ObjectMeta {
         name: Some(format!(
             "{}.{hash:016x}",

@@ -238,7 +238,8 @@ impl GatewayStatus {
         }
     }
 
-    /// Returns `None` while the status is not known yet. `shared` are the addresses of Ingresses.
+    /// The desired status of a Gateway, or `None` while it is not known yet. A Gateway with neither
+    /// addresses nor a Service of its own has the `shared` addresses of the Ingresses.
     pub fn wanted(
         assessments: &Assessments,
         record: &Record<Self>,

@@ -24,6 +24,8 @@ pub(super) struct Adoption {
 }
 
 impl Adoption {
+    /// Marks each class of the chart as owned by the release, once. Otherwise `helm upgrade` would
+    /// refuse a class that a user has created.
     pub async fn reconcile(&mut self, client: &Client, wanted: &DesiredStatus) {
         let Some(release) = &wanted.settings.helm_release else {
             return;

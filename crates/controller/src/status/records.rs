@@ -225,8 +225,8 @@ impl<S: Status> StatusWriter<S> {
         let outcomes: Vec<_> = writes.buffer_unordered(CONCURRENT).collect().await;
 
         let now = Instant::now();
-        for (record, wanted, outcome) in outcomes.into_iter().flatten() {
-            self.record_outcome(record, wanted, outcome, now);
+        for (record, wanted_hash, outcome) in outcomes.into_iter().flatten() {
+            self.record_outcome(record, wanted_hash, outcome, now);
         }
         forbidden.get()
     }
@@ -256,25 +256,28 @@ impl<S: Status> StatusWriter<S> {
             return true;
         }
 
-        let is_observed = last.version != record.version;
+        let has_new_version = last.version != record.version;
         let wait = match last.outcome {
             // With the same `resourceVersion`, the write would conflict again.
-            WriteOutcome::Conflict if !is_observed => return false,
+            WriteOutcome::Conflict if !has_new_version => return false,
             // The first conflict is usually a concurrent change of the object.
             WriteOutcome::Conflict if last.count == 1 => return true,
-            WriteOutcome::Written if !is_observed => RETRY.max(pause(last.count)),
+            // The watch has not delivered the last write yet, so the status only looks outdated.
+            WriteOutcome::Written if !has_new_version => RETRY.max(pause(last.count)),
             _ => pause(last.count),
         };
         now >= last.at + wait
     }
 
+    /// Remembers a write of the object `before`, from which `is_due` derives the back-off.
     fn record_outcome(
         &mut self,
         before: &Record<S>,
-        wanted: u64,
+        wanted_hash: u64,
         outcome: WriteOutcome,
         now: Instant,
     ) {
+        // A missing permission pauses the whole namespace instead.
         let name = &before.name;
         if let WriteOutcome::Forbidden(message) = outcome {
             self.missing.record_forbidden(&name.namespace, message, now);
@@ -282,19 +285,19 @@ impl<S: Status> StatusWriter<S> {
         }
         self.missing.record_permitted(&name.namespace);
 
-        // The count grows with each attempt after an error, and with each one for the same status.
+        // The back-off grows after an error, and when the same status must be written again.
         let last = self
             .attempts
             .get(name)
             .filter(|last| now < last.at + FORGET);
-        let again = last.filter(|last| !last.outcome.is_final() || last.wanted == wanted);
+        let again = last.filter(|last| !last.outcome.is_final() || last.wanted == wanted_hash);
         let count = again.map_or(1, |last| last.count.saturating_add(1));
 
         let attempt = Attempt {
             kind: before.kind,
             uid: before.uid.clone(),
             version: before.version.clone(),
-            wanted,
+            wanted: wanted_hash,
             outcome,
             at: now,
             count,
@@ -367,7 +370,10 @@ async fn apply<S: Status>(
     }
 }
 
-/// Returns the object after the write. Not generic, so that it is compiled once.
+/// Writes a status by server-side apply, and returns the object after the write. With a `version`,
+/// it fails if the object has changed. With `force`, it takes over the fields of other managers.
+///
+/// It is not generic, so that it is compiled once.
 async fn patch(
     client: &Client,
     kind: Kind,
@@ -386,6 +392,7 @@ async fn patch(
     if let Some(version) = version {
         document["metadata"]["resourceVersion"] = version.into();
     }
+    // Applying a document without a status removes the fields that the gateway owns.
     if !status.is_null() {
         document["status"] = status;
     }

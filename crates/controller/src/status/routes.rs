@@ -109,6 +109,8 @@ impl Status for RouteStatus {
 }
 
 impl RouteStatus {
+    /// The desired status: the entries of other controllers as they are, and one of `controller`
+    /// for each parent. Returns `None` for an object that was not assessed, which keeps its status.
     pub fn wanted(
         assessments: &Assessments,
         kind: Kind,

@@ -52,14 +52,17 @@ struct ServiceState {
 }
 
 impl Services {
-    /// `assessments` must be those of a complete compile: Services without a Gateway are deleted. Returns whether
-    /// another pass must follow.
+    /// Updates the Services if the Gateways have changed, and periodically. Returns whether another
+    /// pass must follow.
+    ///
+    /// `assessments` must be those of a complete compile: Services without a Gateway are deleted.
     pub async fn reconcile(
         &mut self,
         client: &Client,
         settings: &Settings,
         assessments: &Assessments,
     ) -> bool {
+        // After the setting is switched off, the remaining Services must still be deleted.
         let is_used =
             settings.gateway_addresses == GatewayAddresses::Service || !self.states.is_empty();
         // Without a class, the permission to read the Gateway API may be missing.
@@ -91,7 +94,8 @@ impl Services {
         has_more
     }
 
-    /// Makes the Services in the cluster match `wanted`. Returns whether some had to wait.
+    /// Makes the Services in the cluster match `wanted`, with the gateway's own Service,
+    /// `published`, as their template. Returns whether some must wait for the next pass.
     async fn write(
         &mut self,
         api: &Api<Service>,
@@ -101,6 +105,7 @@ impl Services {
         let template = request(api.get(&published.name)).await?;
         let ours = ListParams::default().labels(&format!("{SERVICE_LABEL}={}", published.name));
         let existing = request(api.list(&ours)).await?.items;
+        // All these Services lead to the same pods, so each target port may be used only once.
         let mut taken_ports = existing
             .iter()
             .flat_map(ports)
@@ -129,6 +134,7 @@ impl Services {
                 continue;
             }
             *state = apply(api, &service.name.name, desired, observed).await;
+            // Failures do not count, or Services that always fail would block those after them.
             if state.error.is_none() {
                 *writes += 1;
             }
@@ -143,7 +149,8 @@ impl Services {
         Ok(has_more)
     }
 
-    /// `None` until the Service has been read.
+    /// The addresses of a Gateway's Service, or why the Gateway is not programmed. Returns `None`
+    /// until the Service has been read.
     pub fn addresses(&self, service: &GatewayService) -> Option<Result<Vec<Address>, Unassigned>> {
         let name = &service.name;
         let state = self.states.get(&service.name)?;
@@ -235,7 +242,8 @@ fn allocate(taken: &mut BTreeSet<i32>) -> Option<i32> {
         .find(|port| taken.insert(*port))
 }
 
-/// A port keeps the target port that it has. Returns `None` if it needs one and none is free.
+/// Builds the Service port for a listener. An existing one keeps its target port, and a new one
+/// gets a free one. Returns `None` if none is free.
 fn desired_port(
     protocol: PortProtocol,
     number: u16,

@@ -109,7 +109,7 @@ struct GatewayWriters {
 }
 
 impl GatewayWriters {
-    /// Returns whether another pass must follow.
+    /// Writes all kinds of the Gateway API. Returns whether another pass must follow.
     async fn write(&mut self, pass: Pass<'_>) -> bool {
         let Pass {
             client,
@@ -159,27 +159,33 @@ impl GatewayWriters {
             .await
     }
 
+    /// Notes the Gateways that are no longer served, so that their addresses are removed.
+    fn track_departures(&mut self, wanted: &DesiredStatus) {
+        let is_served = |name: &ObjectName| wanted.gateway_assessments.gateways.contains_key(name);
+        for (name, addresses) in &self.published {
+            if !is_served(name) {
+                self.departures.add(name.clone(), addresses.clone());
+            }
+        }
+        self.published.retain(|name, _| is_served(name));
+        self.departures.remove_obsolete(&wanted.gateways, is_served);
+    }
+
+    /// Writes the status of served Gateways, and resets that of those that are no longer served.
+    /// Returns whether another pass must follow.
     async fn write_gateways(&mut self, pass: Pass<'_>) -> bool {
         let Pass {
             client,
             wanted,
-            addresses,
+            addresses: LoadBalancer(shared_addresses),
             leader,
         } = pass;
+        self.track_departures(wanted);
+
+        // The addresses are remembered, to tell them from another controller's after a departure.
         let assessments = &wanted.gateway_assessments;
-
-        // A Gateway that is no longer served loses the addresses that were published for it.
-        let is_served = |name: &ObjectName| assessments.gateways.contains_key(name);
-        self.published.retain(|name, addresses| {
-            if !is_served(name) {
-                self.departures.add(name.clone(), addresses.clone());
-            }
-            is_served(name)
-        });
-        self.departures.remove_obsolete(&wanted.gateways, is_served);
-
         let served = |record: &Record<_>| {
-            GatewayStatus::wanted(assessments, record, &addresses.0, &self.services)
+            GatewayStatus::wanted(assessments, record, shared_addresses, &self.services)
         };
         for record in wanted.gateways.values() {
             if let Some(status) = served(record) {
@@ -243,7 +249,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Runs until `flush` is set or the outbox is dropped.
+    /// Makes a pass after each change, and periodically. Ends when the outbox is dropped, or after
+    /// a last round of Events when `flush` is set.
     pub async fn run(mut self) {
         let mut writers = ObjectWriters::default();
         let mut backlog = Backlog::default();
@@ -288,7 +295,8 @@ impl Writer {
         self.report(Vec::new());
     }
 
-    /// One pass of the leader.
+    /// Makes one pass of the leader over all statuses and Events, and reports what it could not
+    /// write.
     async fn write_all(&mut self, writers: &mut ObjectWriters) -> Backlog {
         let wanted = self.wanted.borrow_and_update().clone();
         let client = &self.client;
