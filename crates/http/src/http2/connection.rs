@@ -168,6 +168,8 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
         }
     }
 
+    /// Reads and processes frames, up to a budget so that one client cannot occupy the worker.
+    /// Ready when the connection has ended.
     fn poll_receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -337,6 +339,7 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
                 is_written = false;
                 cx.waker().wake_by_ref();
             }
+            // A client that still sends frames is still there, and gets another pause.
             if discardable < before {
                 quiet.reset(pause);
             }

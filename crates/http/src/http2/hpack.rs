@@ -22,5 +22,12 @@ const LITERAL_WITH_INDEXING: u8 = 0x40;
 const TABLE_SIZE_UPDATE: u8 = 0x20;
 const LITERAL_NEVER_INDEXED: u8 = 0x10;
 const LITERAL_WITHOUT_INDEXING: u8 = 0;
+
+// The widths of those prefixes: for an indexed field, for the name of a literal with indexing, for
+// a table size, and for the name of the other literals.
+const INDEX_BITS: u32 = 7;
+const INDEXING_NAME_BITS: u32 = 6;
+const SIZE_BITS: u32 = 5;
+const NAME_BITS: u32 = 4;
 #[cfg(test)]
 mod tests;

@@ -187,7 +187,8 @@ impl Output {
         }
     }
 
-    /// Marks bytes as sent, in the order of [`Self::pieces`].
+    /// Marks bytes as sent. Each large payload has its position in `text`, and is sent when the
+    /// text before it has been.
     #[inline]
     fn skip(&mut self, mut written: usize) {
         while written > 0 {

@@ -104,7 +104,7 @@ impl Receiver {
             let opened = match whole {
                 Some((head, payload, rest)) => {
                     *input = rest;
-                    self.frame(head, payload, state)?
+                    self.handle_frame(head, payload, state)?
                 }
                 None => self.read_partial(input, state)?,
             };
@@ -145,7 +145,7 @@ impl Receiver {
             return Ok(None);
         }
         let frame = std::mem::take(&mut self.partial);
-        self.frame(head, frame.get(HEAD..).unwrap_or_default(), state)
+        self.handle_frame(head, frame.get(HEAD..).unwrap_or_default(), state)
     }
 
     /// Moves bytes from `input` to `partial` up to this length. Returns `false` if more input is needed.
@@ -158,7 +158,8 @@ impl Receiver {
         piece.len() == missing
     }
 
-    fn frame(
+    /// Processes one complete frame. Returns the stream that it opens, if any.
+    fn handle_frame(
         &mut self,
         head: FrameHeader,
         payload: &[u8],
@@ -181,40 +182,41 @@ impl Receiver {
             return Err(Violation::protocol("expected a CONTINUATION frame"));
         }
 
-        // Frames that carry a request earn budget. All others spend it.
+        // Frames that carry a request earn budget. All others spend it, which ends a flood of them.
         match head.kind {
             frame::HEADERS => {
                 state.budget.add_request();
-                return self.headers(head, payload, state);
+                return self.handle_headers(head, payload, state);
             }
             frame::DATA if !payload.is_empty() || head.has(frame::END_STREAM) => {
                 state.budget.add_data();
-                self.data(head, payload, state)?;
+                self.handle_data(head, payload, state)?;
                 return Ok(None);
             }
             _ => state.budget.charge()?,
         }
 
         match head.kind {
-            frame::DATA => self.data(head, payload, state)?,
+            frame::DATA => self.handle_data(head, payload, state)?,
             frame::PRIORITY => check_priority(head, payload, state)?,
             frame::PRIORITY_UPDATE => self.update_priority(head, payload, state)?,
-            frame::RST_STREAM => self.reset(head, payload, state)?,
+            frame::RST_STREAM => self.handle_reset(head, payload, state)?,
             frame::SETTINGS => settings::apply(head, payload, state)?,
             frame::PUSH_PROMISE => return Err(Violation::protocol("PUSH_PROMISE from a client")),
-            frame::PING => self.ping(head, payload, state)?,
+            frame::PING => self.handle_ping(head, payload, state)?,
             frame::GOAWAY if head.stream != 0 => {
                 return Err(Violation::protocol("GOAWAY with a stream ID"));
             }
-            frame::WINDOW_UPDATE => self.window_update(head, payload, state)?,
-            frame::CONTINUATION => return self.continuation(head, payload, state),
+            frame::WINDOW_UPDATE => self.handle_window_update(head, payload, state)?,
+            frame::CONTINUATION => return self.handle_continuation(head, payload, state),
             // GOAWAY only limits pushes, and unknown types are ignored (RFC 9113, section 5.5).
             _ => {}
         }
         Ok(None)
     }
 
-    fn headers(
+    /// Starts a header block. Returns the new stream, if the block is complete and opens one.
+    fn handle_headers(
         &mut self,
         head: FrameHeader,
         payload: &[u8],
@@ -237,14 +239,16 @@ impl Receiver {
             None
         };
 
-        // A stream cannot depend on itself (RFC 7540, section 5.3.1).
+        // A stream cannot depend on itself (RFC 7540, section 5.3.1). The connection survives that,
+        // so the block must still be decoded to keep the dynamic table in step.
         if depends_on == Some(head.stream) {
             state.reset_for_error(head.stream, ErrorCode::PROTOCOL_ERROR);
         }
         Ok(opened)
     }
 
-    fn continuation(
+    /// Continues a header block. Returns the new stream, if the block is complete and opens one.
+    fn handle_continuation(
         &mut self,
         head: FrameHeader,
         payload: &[u8],
@@ -297,7 +301,7 @@ impl Receiver {
         self.decoder
             .decode(block, |field, size| fields.add(field, size))?;
         if kind == Kind::Trailers {
-            trailers(id, ends_stream, fields, state)?;
+            handle_trailers(id, ends_stream, fields, state)?;
             return Ok(None);
         }
 
@@ -338,7 +342,7 @@ impl Receiver {
 
     /// Passes DATA to its stream. A frame counts for the window of the connection even if it is
     /// dropped, and that window must then be returned here (RFC 9113, section 6.9).
-    fn data(
+    fn handle_data(
         &mut self,
         head: FrameHeader,
         payload: &[u8],
@@ -358,7 +362,7 @@ impl Receiver {
             .filter(|(_, stream)| stream.takes_data())
         else {
             state.release_connection(payload.len());
-            late_data(head.stream, state);
+            handle_late_data(head.stream, state);
             return Ok(());
         };
 
@@ -407,7 +411,7 @@ impl Receiver {
         Ok(())
     }
 
-    fn reset(
+    fn handle_reset(
         &self,
         head: FrameHeader,
         payload: &[u8],
@@ -446,7 +450,7 @@ impl Receiver {
         Ok(())
     }
 
-    fn ping(
+    fn handle_ping(
         &mut self,
         head: FrameHeader,
         payload: &[u8],
@@ -469,7 +473,7 @@ impl Receiver {
 
     /// An increment of 0 or an overflow is an error of the connection or the stream whose window it
     /// is (RFC 9113, section 6.9).
-    fn window_update(
+    fn handle_window_update(
         &self,
         head: FrameHeader,
         payload: &[u8],
@@ -517,14 +521,14 @@ fn check_priority(
 
 /// Handles DATA for a closed stream. After our reset, frames in transit are no error (RFC 9113,
 /// section 5.1).
-fn late_data(id: u32, state: &mut Http2State) {
+fn handle_late_data(id: u32, state: &mut Http2State) {
     if !state.is_recently_reset(id) {
         state.reset_for_error(id, ErrorCode::STREAM_CLOSED);
     }
 }
 
 /// Handles a header block for a stream that was already opened.
-fn trailers(
+fn handle_trailers(
     id: u32,
     ends_stream: bool,
     fields: FieldCollector,
@@ -532,6 +536,7 @@ fn trailers(
 ) -> Result<(), Violation> {
     let open = state.find(id).filter(|(_, stream)| stream.takes_data());
     let Some((key, stream)) = open else {
+        // The client may have sent the block before it saw our reset (RFC 9113, section 5.1).
         if state.is_recently_reset(id) {
             return Ok(());
         }

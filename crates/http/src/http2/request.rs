@@ -52,11 +52,11 @@ pub struct FieldCollector {
     kind: Kind,
     method: Option<Method>,
     path: Option<Bytes>,
-    scheme: bool,
-    authority: bool,
-    protocol: bool,
+    has_scheme: bool,
+    has_authority: bool,
+    has_protocol: bool,
     /// A regular field was received, so no pseudo-header field may follow.
-    regular: bool,
+    has_regular: bool,
     headers: Fields,
     second_host: Option<HeaderValue>,
     length: Option<u64>,
@@ -82,10 +82,10 @@ impl FieldCollector {
             kind,
             method: None,
             path: None,
-            scheme: false,
-            authority: false,
-            protocol: false,
-            regular: false,
+            has_scheme: false,
+            has_authority: false,
+            has_protocol: false,
+            has_regular: false,
             headers: if kind == Kind::Request {
                 Fields::with_capacity(LINES, VALUE_BYTES)
             } else {
@@ -110,45 +110,46 @@ impl FieldCollector {
             Some(room) => self.room = room,
             None => self.fault = Some(HeadFault::TooLarge),
         }
-        if self.fault.is_none() && self.take(field).is_none() {
+        if self.fault.is_none() && self.store(field).is_none() {
             self.fault = Some(HeadFault::Malformed);
         }
     }
 
+    /// Stores a field. `:authority` becomes Host and `:protocol` becomes Upgrade, as in HTTP/1.1.
     /// Returns `None` if the field makes the message malformed.
-    fn take(&mut self, field: &Field) -> Option<()> {
+    fn store(&mut self, field: &Field) -> Option<()> {
         if let Field::Header(name, value) = field {
-            return self.header(name, value);
+            return self.store_regular(name, value);
         }
         if let (Field::Padded(name, value), Kind::Request) = (field, self.kind) {
             self.was_padded = true;
-            return self.header(name, value);
+            return self.store_regular(name, value);
         }
 
         // Pseudo-header fields come first, once each, and never in trailers (RFC 9113, section
         // 8.3).
-        if self.kind == Kind::Trailers || self.regular {
+        if self.kind == Kind::Trailers || self.has_regular {
             return None;
         }
-        let repeated = match field {
+        let is_malformed = match field {
             Field::Method(method) => self.method.replace(method.clone()).is_some(),
             Field::Path(path) => self.path.replace(path.clone()).is_some(),
-            Field::Scheme => std::mem::replace(&mut self.scheme, true),
+            Field::Scheme => std::mem::replace(&mut self.has_scheme, true),
             Field::Authority(authority) => {
                 self.headers.insert(HOST, authority);
-                std::mem::replace(&mut self.authority, true)
+                std::mem::replace(&mut self.has_authority, true)
             }
             Field::Protocol(protocol) => {
                 self.headers.insert(UPGRADE, protocol);
-                std::mem::replace(&mut self.protocol, true)
+                std::mem::replace(&mut self.has_protocol, true)
             }
             Field::Status(_) | Field::Header(..) | Field::Padded(..) | Field::Malformed(_) => true,
         };
-        (!repeated).then_some(())
+        (!is_malformed).then_some(())
     }
 
-    fn header(&mut self, name: &HeaderName, value: &HeaderValue) -> Option<()> {
-        self.regular = true;
+    fn store_regular(&mut self, name: &HeaderName, value: &HeaderValue) -> Option<()> {
+        self.has_regular = true;
         if name == CONTENT_LENGTH && self.kind == Kind::Request {
             if self.length.is_some() {
                 return None;
@@ -157,7 +158,7 @@ impl FieldCollector {
         }
 
         // `:authority` has taken the place of Host. The caller compares the two.
-        if name == HOST && self.authority {
+        if name == HOST && self.has_authority {
             let is_first = self.second_host.replace(value.clone()).is_none();
             return is_first.then_some(());
         }
@@ -179,6 +180,8 @@ impl FieldCollector {
         self.headers.to_map().ok_or(HeadFault::TooLarge)
     }
 
+    /// Returns the head of the request, if it has the pseudo-header fields that its method
+    /// requires.
     #[inline]
     pub fn request(mut self) -> Result<RequestHead, HeadFault> {
         if let Some(fault) = self.fault {
@@ -189,13 +192,13 @@ impl FieldCollector {
         // Extended CONNECT, CONNECT and other methods each require their own pseudo-header fields
         // (RFC 8441, section 4; RFC 9113, sections 8.5 and 8.3.1).
         let is_complete = match method {
-            _ if self.protocol => {
+            _ if self.has_protocol => {
                 // The DATA of a tunnel is not content (RFC 9110, section 9.3.6).
                 let has_content = self.length.take().is_some_and(|length| length > 0);
-                method == Method::CONNECT && self.scheme && self.path.is_some() && !has_content
+                method == Method::CONNECT && self.has_scheme && self.path.is_some() && !has_content
             }
-            Method::CONNECT => self.authority && !self.scheme && self.path.is_none(),
-            _ => self.scheme && self.path.is_some(),
+            Method::CONNECT => self.has_authority && !self.has_scheme && self.path.is_none(),
+            _ => self.has_scheme && self.path.is_some(),
         };
         if !is_complete {
             return Err(HeadFault::Malformed);

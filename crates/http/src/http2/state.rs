@@ -432,6 +432,7 @@ impl Http2State {
             self.write_reset(id, code);
         }
 
+        // The connection gets back the window that the stream has borrowed or left unread.
         let stream = self.streams.remove(key);
         self.scheduler.remove(key);
         self.windows.spare += stream.receive_window.borrowed();

@@ -46,6 +46,7 @@ pub struct Stream {
 }
 
 impl Stream {
+    /// `left` is the Content-Length of the request. `received` means that its head has ended it.
     pub fn new(
         id: u32,
         left: Option<u64>,
@@ -67,6 +68,7 @@ impl Stream {
             sent: false,
             reset: None,
             discard: None,
+            // The response always has a handle, and the request only if a body follows.
             handles: if received { 1 } else { 2 },
             place,
             waits: false,

@@ -51,8 +51,8 @@ pub struct Http3Connection {
 }
 
 impl Http3Connection {
-    /// `header_bytes` is the maximum size of a header block. `extended_connect` announces support for `:protocol`
-    /// (RFC 9220).
+    /// Opens the control stream, and queues the SETTINGS. `header_bytes` is the maximum size of a
+    /// header block. `extended_connect` announces support for `:protocol` (RFC 9220).
     pub fn new(
         quic: quic::QuicConnection,
         header_bytes: usize,
@@ -103,6 +103,8 @@ impl Http3Connection {
             let mut request = IncomingRequest::new(stream, response, self.quota.clone());
             match &mut self.rejected {
                 None => serve(request),
+                // After the final GOAWAY, this code lets the client retry (RFC 9114, section
+                // 4.1.1).
                 Some(rejected) => {
                     *rejected += 1;
                     request.abort(ErrorCode::RequestRejected);
@@ -121,6 +123,7 @@ impl Http3Connection {
         }
 
         while let Some(stream) = self.quic.accept_uni() {
+            // Even an empty stream counts as a control frame, which ends a flood of them.
             self.quota.charge(0)?;
             self.client_streams.push((stream, UniReader::default()));
         }

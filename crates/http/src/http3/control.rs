@@ -159,7 +159,7 @@ impl ControlReader {
     fn read(&mut self, mut input: Bytes, quota: &Quota) -> Result<(), Violation> {
         while let Some(piece) = self.frames.read(&mut input) {
             match piece {
-                Piece::Start { kind, .. } => self.start(kind)?,
+                Piece::Start { kind, .. } => self.start_frame(kind)?,
                 Piece::Payload {
                     kind,
                     bytes,
@@ -169,7 +169,7 @@ impl ControlReader {
                     if kind == PRIORITY_UPDATE {
                         self.update_priority(&bytes, is_last, quota)?;
                     } else if frame::is_known(kind) {
-                        self.payload(kind, bytes, is_last)?;
+                        self.read_payload(kind, bytes, is_last)?;
                     }
                 }
             }
@@ -177,7 +177,7 @@ impl ControlReader {
         Ok(())
     }
 
-    fn start(&mut self, kind: u64) -> Result<(), Violation> {
+    fn start_frame(&mut self, kind: u64) -> Result<(), Violation> {
         self.integers = 0;
         match (mem::replace(&mut self.has_started, true), kind) {
             (false, SETTINGS) | (true, GOAWAY | MAX_PUSH_ID | PRIORITY_UPDATE) => Ok(()),
@@ -195,11 +195,16 @@ impl ControlReader {
     }
 
     /// Reads the integers of a frame: pairs of identifier and value for SETTINGS, otherwise one ID.
-    fn payload(&mut self, kind: u64, mut bytes: Bytes, is_last: bool) -> Result<(), Violation> {
+    fn read_payload(
+        &mut self,
+        kind: u64,
+        mut bytes: Bytes,
+        is_last: bool,
+    ) -> Result<(), Violation> {
         while let Some(value) = self.integer.read(&mut bytes) {
             match kind {
-                SETTINGS if self.integers.is_multiple_of(2) => self.setting(value)?,
-                GOAWAY | MAX_PUSH_ID if self.integers == 0 => self.push_id(kind, value)?,
+                SETTINGS if self.integers.is_multiple_of(2) => self.check_setting(value)?,
+                GOAWAY | MAX_PUSH_ID if self.integers == 0 => self.check_push_id(kind, value)?,
                 _ => {}
             }
             self.integers += 1;
@@ -218,6 +223,8 @@ impl ControlReader {
         Ok(())
     }
 
+    /// Collects a PRIORITY_UPDATE frame, and queues it for the connection after its last piece (RFC
+    /// 9218, section 7.2). The end of an overlong one is ignored.
     fn update_priority(
         &mut self,
         bytes: &[u8],
@@ -248,7 +255,7 @@ impl ControlReader {
         Ok(())
     }
 
-    fn setting(&mut self, id: u64) -> Result<(), Violation> {
+    fn check_setting(&mut self, id: u64) -> Result<(), Violation> {
         // The identifiers that only HTTP/2 uses are reserved (RFC 9114, section 7.2.4.1).
         if matches!(id, 0 | 2..=5) || self.settings.is_repeated(id) {
             return Err(ErrorCode::SettingsError.because("reserved or repeated setting"));
@@ -258,7 +265,7 @@ impl ControlReader {
 
     /// The ID of GOAWAY must not rise, nor that of MAX_PUSH_ID fall (RFC 9114, sections 5.2 and
     /// 7.2.7).
-    fn push_id(&mut self, kind: u64, id: u64) -> Result<(), Violation> {
+    fn check_push_id(&mut self, kind: u64, id: u64) -> Result<(), Violation> {
         let is_valid = match kind {
             GOAWAY => self.goaway.replace(id).is_none_or(|before| id <= before),
             _ => mem::replace(&mut self.max_push_id, id) <= id,

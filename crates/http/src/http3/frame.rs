@@ -79,7 +79,8 @@ pub struct FrameReader {
 }
 
 impl FrameReader {
-    /// Returns `None` at the end of `input`.
+    /// Takes the next piece from `input`: the start of a frame, or as much of its payload as has
+    /// arrived. Returns `None` at the end of `input`.
     pub fn read(&mut self, input: &mut Bytes) -> Option<Piece> {
         // A frame is its type, its length and its payload. The input can end inside each of them.
         if self.kind.is_none() {

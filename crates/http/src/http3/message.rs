@@ -51,24 +51,24 @@ impl MessageReader {
         }
     }
 
-    /// Returns `None` at the end of `input`.
+    /// Takes frames from `input` until they yield a part of the request. Returns `None` at its end.
     pub fn read(&mut self, input: &mut Bytes) -> Result<Option<Part>, Http3Error> {
         while let Some(piece) = self.frames.read(input) {
             let part = match piece {
-                Piece::Start { kind, length } => self.start(kind, length)?,
+                Piece::Start { kind, length } => self.start_frame(kind, length)?,
                 Piece::Payload {
                     kind: HEADERS,
                     bytes,
                     is_last,
-                } => self.collect(&bytes, is_last)?,
+                } => self.collect_block(&bytes, is_last)?,
                 Piece::Payload {
                     kind: DATA, bytes, ..
                 } if !bytes.is_empty() => {
                     self.quota.budget.borrow_mut().add_data();
                     Some(Part::Data(bytes))
                 }
-                // Empty DATA and unknown frames are ignored (RFC 9114, section 9), but not for
-                // free.
+                // Empty DATA and unknown frames are ignored (RFC 9114, section 9). They spend the
+                // budget for control frames, which ends a flood of them.
                 Piece::Payload { bytes, .. } => {
                     self.quota.charge(bytes.len())?;
                     None
@@ -96,7 +96,7 @@ impl MessageReader {
     }
 
     /// Checks the type and length of a frame before its payload arrives.
-    fn start(&mut self, kind: u64, length: u64) -> Result<Option<Part>, Http3Error> {
+    fn start_frame(&mut self, kind: u64, length: u64) -> Result<Option<Part>, Http3Error> {
         let is_too_large = length > self.quota.header_bytes as u64;
         match (kind, self.expected) {
             (HEADERS, Expected::Head) => {
@@ -118,7 +118,7 @@ impl MessageReader {
     }
 
     /// Collects the pieces of a header block, and decodes it after the last one.
-    fn collect(&mut self, bytes: &[u8], is_last: bool) -> Result<Option<Part>, Http3Error> {
+    fn collect_block(&mut self, bytes: &[u8], is_last: bool) -> Result<Option<Part>, Http3Error> {
         if !is_last {
             if !self.quota.reserve(bytes.len()) {
                 return Err(Http3Error::Stream(match self.expected {
@@ -132,15 +132,16 @@ impl MessageReader {
         }
 
         if self.block.is_empty() {
-            return self.decode(bytes).map(Some);
+            return self.decode_block(bytes).map(Some);
         }
         let mut block = mem::take(&mut self.block);
         self.quota.release(block.len());
         block.extend_from_slice(bytes);
-        self.decode(&block).map(Some)
+        self.decode_block(&block).map(Some)
     }
 
-    fn decode(&mut self, block: &[u8]) -> Result<Part, Http3Error> {
+    /// Decodes a complete header block: the first is the head, and the second the trailers.
+    fn decode_block(&mut self, block: &[u8]) -> Result<Part, Http3Error> {
         let kind = if self.expected == Expected::Head {
             BlockKind::Request
         } else {

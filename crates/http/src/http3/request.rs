@@ -63,7 +63,7 @@ impl IncomingRequest {
         Poll::Ready(Ok(()))
     }
 
-    /// Must be called after [`Self::poll_head`] has succeeded.
+    /// Splits the stream into head, body and response. [`Self::poll_head`] must have succeeded.
     #[inline]
     pub fn into_request(self) -> Request<RequestStream, ResponseStream> {
         let Self {
@@ -77,6 +77,7 @@ impl IncomingRequest {
         if let Some(Ok(head)) = &head {
             response.set_priority(head.priority);
         }
+        // A body that is not read for a while must not block the other streams.
         if has_body && !reader.stream.is_finished() {
             reader.stream.reserve_window();
         }

@@ -138,6 +138,7 @@ impl response_stream::ResponseStream for ResponseStream {
         self.send_block(Some(status), headers, last)
     }
 
+    /// Small data is copied behind the frames before it, so that QUIC gets them in one write.
     fn poll_send(
         &mut self,
         cx: &mut Context<'_>,

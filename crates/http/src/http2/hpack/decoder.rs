@@ -4,7 +4,10 @@ use std::collections::VecDeque;
 use std::mem;
 
 use super::field::{Field, Name};
-use super::{INDEXED, LITERAL_WITH_INDEXING, TABLE_SIZE, TABLE_SIZE_UPDATE, huffman, static_table};
+use super::{
+    INDEX_BITS, INDEXED, INDEXING_NAME_BITS, LITERAL_WITH_INDEXING, NAME_BITS, SIZE_BITS,
+    TABLE_SIZE, TABLE_SIZE_UPDATE, huffman, static_table,
+};
 use crate::http2::frame::{ErrorCode, Violation};
 
 /// Capacity of the text buffers that is kept between header blocks.
@@ -33,7 +36,7 @@ impl From<Malformed> for Violation {
 }
 
 impl Decoder {
-    /// Calls `accept` for each field with its size.
+    /// Decodes a complete header block, and calls `accept` for each field with its size.
     pub fn decode(
         &mut self,
         block: &[u8],
@@ -43,7 +46,7 @@ impl Decoder {
 
         // The size of the table can change only at the start of a block (RFC 7541, section 4.2).
         while let [first @ TABLE_SIZE_UPDATE..LITERAL_WITH_INDEXING, ..] = *rest {
-            let size = integer(&mut rest, first, 5)?;
+            let size = integer(&mut rest, first, SIZE_BITS)?;
             self.unused = TABLE_SIZE.checked_sub(size).ok_or(Malformed)?;
             self.shrink(0);
         }
@@ -51,7 +54,8 @@ impl Decoder {
         while let [first, ..] = *rest {
             match first {
                 INDEXED.. => {
-                    let index = integer(&mut rest, first, 7)?;
+                    // Indexes start at 1, and the dynamic table follows the static one.
+                    let index = integer(&mut rest, first, INDEX_BITS)?;
                     if let Some(index) = index.checked_sub(static_table::LENGTH + 1) {
                         let (field, size) = self.table.get(index).ok_or(Malformed)?;
                         accept(field, *size);
@@ -61,14 +65,14 @@ impl Decoder {
                     }
                 }
                 LITERAL_WITH_INDEXING.. => {
-                    let (field, size) = self.literal(&mut rest, first, 6)?;
+                    let (field, size) = self.literal(&mut rest, first, INDEXING_NAME_BITS)?;
                     accept(&field, size);
                     self.insert(field, size);
                 }
                 TABLE_SIZE_UPDATE.. => return Err(Malformed),
                 // The other two forms of literals leave the table alone.
                 _ => {
-                    let (field, size) = self.literal(&mut rest, first, 4)?;
+                    let (field, size) = self.literal(&mut rest, first, NAME_BITS)?;
                     accept(&field, size);
                 }
             }

@@ -13,8 +13,8 @@ use super::static_table::{
     self, AUTHORITY, FIRST_STATUS, METHOD_GET, METHOD_POST, PATH_ROOT, SCHEME_HTTP, SCHEME_HTTPS,
 };
 use super::{
-    INDEXED, LITERAL_NEVER_INDEXED, LITERAL_WITH_INDEXING, LITERAL_WITHOUT_INDEXING, OVERHEAD,
-    TABLE_SIZE, TABLE_SIZE_UPDATE,
+    INDEX_BITS, INDEXED, INDEXING_NAME_BITS, LITERAL_NEVER_INDEXED, LITERAL_WITH_INDEXING,
+    LITERAL_WITHOUT_INDEXING, NAME_BITS, OVERHEAD, SIZE_BITS, TABLE_SIZE, TABLE_SIZE_UPDATE,
 };
 
 /// Number of slots for recently sent fields.
@@ -108,7 +108,7 @@ impl Encoder {
     /// Continues a block with a field that no table may hold.
     #[inline]
     pub fn secret_field(name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
-        literal(LITERAL_NEVER_INDEXED, 4, name, value, output);
+        literal(LITERAL_NEVER_INDEXED, NAME_BITS, name, value, output);
     }
 
     pub fn encode_trailers(&mut self, trailers: &HeaderMap, output: &mut Vec<u8>) {
@@ -122,9 +122,9 @@ impl Encoder {
     #[inline]
     fn start(&mut self, output: &mut Vec<u8>) {
         if std::mem::take(&mut self.resized) {
-            integer(TABLE_SIZE_UPDATE, 5, 0, output);
+            integer(TABLE_SIZE_UPDATE, SIZE_BITS, 0, output);
             if self.limit > 0 {
-                integer(TABLE_SIZE_UPDATE, 5, self.limit, output);
+                integer(TABLE_SIZE_UPDATE, SIZE_BITS, self.limit, output);
             }
         }
     }
@@ -138,17 +138,17 @@ impl Encoder {
             } else {
                 LITERAL_WITHOUT_INDEXING
             };
-            literal(form, 4, name, value, output);
+            literal(form, NAME_BITS, name, value, output);
             return;
         }
 
-        // A new field is only remembered.
+        // A new field is only remembered, so that values that never repeat evict no entries.
         let hash = hash(name, value);
         let slot = hash as usize % RECENT;
         let known = self.recent[slot];
         if known.hash != hash {
             self.recent[slot] = Recent { hash, number: 0 };
-            literal(LITERAL_WITHOUT_INDEXING, 4, name, value, output);
+            literal(LITERAL_WITHOUT_INDEXING, NAME_BITS, name, value, output);
             return;
         }
 
@@ -161,11 +161,17 @@ impl Encoder {
             && known_name == name
             && value == known_value
         {
-            integer(INDEXED, 7, static_table::LENGTH + 1 + age, output);
+            integer(INDEXED, INDEX_BITS, static_table::LENGTH + 1 + age, output);
             return;
         }
 
-        literal(LITERAL_WITH_INDEXING, 6, name, value, output);
+        literal(
+            LITERAL_WITH_INDEXING,
+            INDEXING_NAME_BITS,
+            name,
+            value,
+            output,
+        );
         self.insert(name, value, size);
         self.recent[slot].number = self.added;
     }

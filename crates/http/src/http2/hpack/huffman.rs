@@ -99,6 +99,7 @@ pub fn decode(input: &[u8], output: &mut Vec<u8>) -> Option<()> {
             bit_count += 8;
         }
 
+        // The next byte decides for codes of up to eight bits. The length 0 means a longer code.
         let (symbol, length) = match SHORT[usize::from((bits >> 56) as u8)] {
             (_, 0) => long((bits >> 32) as u32)?,
             short => short,

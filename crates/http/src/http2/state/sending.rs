@@ -63,7 +63,8 @@ impl Scheduler {
 }
 
 impl Http2State {
-    /// Sends at most one frame. Returns its length.
+    /// Sends at most one DATA frame from the start of `data`, and returns its length. Pending while
+    /// the stream lacks a turn or window. `last` ends the stream with the end of `data`.
     pub fn poll_send(
         &mut self,
         key: usize,
@@ -114,6 +115,7 @@ impl Http2State {
             return Poll::Pending;
         }
 
+        // The frame counts against the turn of the stream, and against both windows.
         if skips {
             *skipped += length;
         }
@@ -147,6 +149,8 @@ impl Http2State {
             && self.divide_room()
     }
 
+    /// Starts a round: divides the room in the output buffer among the most urgent waiting streams,
+    /// and wakes them. Returns `false` if there is no room, or no stream waits.
     fn divide_room(&mut self) -> bool {
         let Scheduler {
             turns,
@@ -171,6 +175,8 @@ impl Http2State {
         if room == 0 {
             return false;
         }
+
+        // Small responses can skip the wait again, up to their limit for each round.
         *skipped = 0;
 
         // The round belongs to the first stream by priority, and to its peers.
@@ -183,6 +189,7 @@ impl Http2State {
             .take_while(|key| streams[**key].place.is_peer_of(&streams[*first].place))
             .count();
 
+        // A share is at least one full frame. Peers for which no room is left keep waiting.
         let share = MAX_PAYLOAD.max(room / (1 + peers));
         for key in waiting.iter().take(1 + peers) {
             let stream = &mut streams[*key];

@@ -39,7 +39,8 @@ impl RecentFields {
 
         while total <= limit {
             let input = decoder.rest;
-            // A line contains its lengths, so none is the start of another.
+            // Clients repeat their lines in the same order, and comparing is cheaper than decoding.
+            // A line contains its lengths, so a match cannot be the start of a longer one.
             if let Some(Some(line)) = self.0.get(position)
                 && total + line.size <= MAX_SIZE
                 && let Some(rest) = input.strip_prefix(&*line.encoded)
