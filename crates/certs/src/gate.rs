@@ -28,56 +28,91 @@ pub enum Flaw {
     OnlyCommonName,
 }
 
+/// The gate's decision about a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Choice {
+    /// The candidate is served, possibly with a warning.
     Serve(Option<Flaw>),
-    /// Until the last of the serving certificates expires, in Unix seconds.
-    Hold {
-        flaw: Flaw,
-        until: i64,
-    },
+    /// The serving certificates stay until the last of them expires, in Unix seconds.
+    Hold { flaw: Flaw, until: i64 },
 }
 
+/// A certificate that is offered as a replacement.
 #[derive(Clone, Copy)]
 pub struct Candidate<'a> {
     pub pair: &'a KeyPair,
     pub is_revoked: bool,
 }
 
+/// Decides whether `candidate` is served or held.
+///
 /// `serving` are the certificates that stay if the candidate is held. They must be valid and not revoked. `now` is in
 /// Unix seconds.
 pub fn choose(serving: &[&KeyPair], candidate: Candidate<'_>, is_strict: bool, now: i64) -> Choice {
-    let Candidate { pair, is_revoked } = candidate;
-    let until = serving.iter().map(|it| it.accepted_until).max();
-    let Some(until) = until.filter(|_| serving.iter().all(|it| it.digest != pair.digest)) else {
+    // A first certificate is never held, because there is nothing to fall back to.
+    let Some(until) = serving.iter().map(|old| old.accepted_until).max() else {
         return Choice::Serve(None);
     };
-    let is_new = |flaw: &Flaw| {
-        serving
-            .iter()
-            .any(|it| Flaw::inherent(it).is_none() && flaw.matters_after(it))
-    };
-    let lost_intermediate = serving
+
+    if serving
         .iter()
-        .any(|it| pair.lineage.lacks_intermediate_of(&it.lineage));
-    let certain = (now > pair.accepted_until)
-        .then_some(Flaw::Expired)
-        .or((now < pair.accepted_from).then_some(Flaw::NotYetValid))
-        .or(is_revoked.then_some(Flaw::Revoked))
-        .or(Flaw::inherent(pair).filter(is_new))
-        .or(lost_intermediate.then_some(Flaw::IntermediateMissing));
-    if let Some(flaw) = certain {
+        .any(|old| old.digest == candidate.pair.digest)
+    {
+        return Choice::Serve(None);
+    }
+
+    if let Some(flaw) = rejected_by_all_clients(serving, candidate, now) {
         return Choice::Hold { flaw, until };
     }
-    // One predecessor that is like the candidate shows that clients accept it.
-    let changes: Option<Vec<_>> = serving
-        .iter()
-        .map(|it| Flaw::between(&it.lineage, &pair.lineage))
-        .collect();
-    match changes.and_then(|all| all.first().copied()) {
+
+    // What is left, such as a new private root, can be intended.
+    match change_for_clients(serving, candidate.pair) {
         Some(flaw) if is_strict => Choice::Hold { flaw, until },
-        flaw => Choice::Serve(flaw),
+        warning => Choice::Serve(warning),
     }
+}
+
+/// Finds a flaw that makes `candidate` worse than `serving`, whichever CAs clients trust.
+fn rejected_by_all_clients(
+    serving: &[&KeyPair],
+    candidate: Candidate<'_>,
+    now: i64,
+) -> Option<Flaw> {
+    let Candidate { pair, is_revoked } = candidate;
+    if now > pair.accepted_until {
+        return Some(Flaw::Expired);
+    }
+    if now < pair.accepted_from {
+        return Some(Flaw::NotYetValid);
+    }
+    if is_revoked {
+        return Some(Flaw::Revoked);
+    }
+
+    // Holding only helps if a predecessor is better: one staging certificate may replace another.
+    if let Some(flaw) = Flaw::inherent(pair)
+        && serving.iter().any(|old| flaw.is_regression_from(old))
+    {
+        return Some(flaw);
+    }
+
+    let lost_intermediate = serving
+        .iter()
+        .any(|old| pair.lineage.lacks_intermediate_of(&old.lineage));
+    lost_intermediate.then_some(Flaw::IntermediateMissing)
+}
+
+/// Finds a difference from `serving` that some clients may not accept.
+fn change_for_clients(serving: &[&KeyPair], candidate: &KeyPair) -> Option<Flaw> {
+    let mut first_change = None;
+    for old in serving {
+        match Flaw::between(&old.lineage, &candidate.lineage) {
+            Some(change) => first_change = first_change.or(Some(change)),
+            // One predecessor that is like the candidate shows that clients accept it.
+            None => return None,
+        }
+    }
+    first_change
 }
 
 impl Flaw {
@@ -97,11 +132,16 @@ impl Flaw {
         Self::OnlyCommonName,
     ];
 
-    /// What a certificate shows by itself, except for its dates.
+    /// Finds a flaw that is visible without a predecessor. Dates are not checked.
     pub fn inherent(pair: &KeyPair) -> Option<Self> {
+        if pair.lacks_server_auth {
+            return Some(Self::NotForServers);
+        }
+        if pair.is_precertificate {
+            return Some(Self::Precertificate);
+        }
+
         match pair.lineage.origin {
-            _ if pair.lacks_server_auth => Some(Self::NotForServers),
-            _ if pair.is_precertificate => Some(Self::Precertificate),
             Origin::Staging => Some(Self::Staging),
             Origin::Temporary => Some(Self::Temporary),
             // Public roots sign no leaves.
@@ -110,32 +150,42 @@ impl Flaw {
         }
     }
 
-    /// A self-signed certificate is a placeholder, and no better than an untrusted one.
-    fn matters_after(self, serving: &KeyPair) -> bool {
+    /// Whether a certificate with this inherent flaw is worse than `serving`.
+    fn is_regression_from(self, serving: &KeyPair) -> bool {
+        if Self::inherent(serving).is_some() {
+            return false;
+        }
+
+        // A self-signed certificate is a placeholder, and no better than an untrusted one.
         matches!(self, Self::NotForServers | Self::Precertificate)
             || serving.lineage.origin != Origin::SelfSigned
     }
 
-    /// What changes for clients that accept `before`.
+    /// Finds a reason why clients that accept `before` may reject `after`.
     pub fn between(before: &Lineage, after: &Lineage) -> Option<Self> {
+        // A placeholder or test certificate says nothing about what clients accept.
         if !matches!(before.origin, Origin::Public | Origin::Private) {
             return None;
         }
-        match after.origin {
-            Origin::SelfSigned => Some(Self::SelfSigned),
-            Origin::Private
-                if !after.meets(before) && after.is_bare() && before.has_intermediate() =>
-            {
-                Some(Self::UnknownIssuer)
-            }
-            Origin::Private if !after.meets(before) => Some(Self::OtherRoot),
-            _ if after.has_only_common_name && !before.has_only_common_name => {
-                Some(Self::OnlyCommonName)
-            }
-            _ => {
-                (before.algorithm.family() != after.algorithm.family()).then_some(Self::KeyTypeLost)
-            }
+
+        if after.origin == Origin::SelfSigned {
+            return Some(Self::SelfSigned);
         }
+        if after.origin == Origin::Private && !after.shares_ca_with(before) {
+            // A leaf alone does not show whether its issuer is a root or a missing intermediate.
+            if after.is_bare() && before.has_intermediate() {
+                return Some(Self::UnknownIssuer);
+            }
+            return Some(Self::OtherRoot);
+        }
+
+        if after.has_only_common_name && !before.has_only_common_name {
+            return Some(Self::OnlyCommonName);
+        }
+        if before.algorithm.family() != after.algorithm.family() {
+            return Some(Self::KeyTypeLost);
+        }
+        None
     }
 
     /// CamelCase reason for diagnostics.

@@ -100,6 +100,7 @@ impl KeyPair {
     /// The leaf is the certificate that matches the key. The others are sorted by issuer; duplicates and certificates
     /// that are not part of the chain are removed.
     pub fn parse(certificates_pem: &[u8], key_pem: &[u8]) -> Result<Self, KeyPairError> {
+        // Common mistakes get an error that names them, in place of the syntax error that they cause.
         match Self::decode(certificates_pem, key_pem) {
             Err(_) if encoding::is_pkcs12(certificates_pem) => {
                 Err(KeyPairError::Pkcs12(Part::Certificate))
@@ -125,11 +126,12 @@ impl KeyPair {
         // The key is read first, so it meets the syntax errors of a text that has both parts.
         let key = key.map_err(|error| {
             if certificates_pem == key_pem {
-                pem::blame(error, key_pem)
+                pem::attribute_to_part(error, key_pem)
             } else {
                 error
             }
         })?;
+
         let ders = chain::decode(certificates_pem, &mut warnings)?;
         let ders = ders.iter().map(|(line, der)| (*line, der.as_slice()));
         let pair = Self::assemble(ders, &key.public, key.algorithm, key.signing, warnings)?;
@@ -148,10 +150,12 @@ impl KeyPair {
         if chain.len() > MAX_CERTIFICATES {
             return Err(KeyPairError::TooManyCertificates);
         }
+
         let algorithm = private::algorithm_of(&*key).ok_or(KeyPairError::SignerUnsupported)?;
         let public = key.public_key().as_ref().and_then(private::public_bits);
         let public = public.or_else(|| completion::public_key_of(first));
         let public = public.ok_or(KeyPairError::CertificateInvalid { line: 1 })?;
+
         let ders = (1..).zip(chain.iter().map(AsRef::as_ref));
         let pair = Self::assemble(ders, &public, algorithm, key, Vec::new())?;
         Ok(Self {
@@ -184,6 +188,7 @@ impl KeyPair {
         params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
         params.not_before = time::OffsetDateTime::now_utc();
         params.not_after = params.not_before + time::Duration::days(365);
+
         let certificate = params.self_signed(key)?;
         let key_pem = Zeroizing::new(key.serialize_pem());
         Ok(Self::parse(
@@ -218,11 +223,16 @@ impl KeyPair {
 
     /// The hosts that get this certificate without a reference to it: its DNS names, or its addresses if it has none.
     pub fn hosts(&self) -> impl Iterator<Item = HostPattern> {
-        let addresses = self.addresses.iter().filter(|_| self.names.is_empty());
-        self.names
-            .iter()
-            .cloned()
-            .chain(addresses.map(|address| HostPattern::Exact((*address).into())))
+        let addresses: &[IpAddr] = if self.names.is_empty() {
+            &self.addresses
+        } else {
+            &[]
+        };
+        self.names.iter().cloned().chain(
+            addresses
+                .iter()
+                .map(|address| HostPattern::Exact((*address).into())),
+        )
     }
 
     /// Chain and private key in PEM for the next generation. The caller must wipe it.
@@ -232,17 +242,18 @@ impl KeyPair {
             .cert
             .iter()
             .map(|der| ("CERTIFICATE", der.as_ref()));
-        let blocks = || {
-            certificates
-                .clone()
-                .chain(self.key.iter().map(|key| (key.label, key.der.as_slice())))
-        };
+        let key = self.key.iter().map(|key| (key.label, key.der.as_slice()));
+        let blocks = certificates.chain(key);
+
         // Allocated in its final size, because growing would leave copies that are not wiped.
-        let length = blocks()
+        let length = blocks
+            .clone()
             .map(|(label, der)| portcullis_base::pem::encoded_length(label, der))
             .sum();
         let mut text = String::with_capacity(length);
-        blocks().for_each(|(label, der)| portcullis_base::pem::append(&mut text, label, der));
+        for (label, der) in blocks {
+            portcullis_base::pem::append(&mut text, label, der);
+        }
         text
     }
 
@@ -297,7 +308,9 @@ impl Algorithm {
 /// Hashes all parts together. That is unambiguous, because DER contains its length.
 pub(crate) fn sha256<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> [u8; 32] {
     let mut context = digest::Context::new(&digest::SHA256);
-    parts.into_iter().for_each(|part| context.update(part));
+    for part in parts {
+        context.update(part);
+    }
     let mut hash = [0; 32];
     hash.copy_from_slice(context.finish().as_ref());
     hash

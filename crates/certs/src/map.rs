@@ -17,7 +17,7 @@ use crate::keys::{ClientKeys, KeyPair};
 use crate::ocsp::{OcspStatus, Stapled};
 use crate::revocation::{RevocationStatus, Verdict};
 
-/// By [`KeyPair::digest`]; only certificates in use that name an OCSP responder.
+/// The staples of the certificates in use that name an OCSP responder, by [`KeyPair::digest`].
 pub type Staples = SharedMap<[u8; 32], Arc<Stapling>>;
 
 /// The entries for the exact name and for its wildcard, in that order. `sni` must be canonical.
@@ -27,10 +27,9 @@ pub fn find<'a, T>(
     wildcard: &'a SharedMap<HostName, T>,
     sni: &str,
 ) -> impl Iterator<Item = &'a T> + Clone {
-    exact
-        .get(sni)
-        .into_iter()
-        .chain(iter::once_with(move || wildcard.get(parent_of(sni)?)).flatten())
+    // A wildcard covers exactly one label. Its lookup is lazy, so an exact match does not pay for it.
+    let wildcard_entry = iter::once_with(move || wildcard.get(parent_of(sni)?));
+    exact.get(sni).into_iter().chain(wildcard_entry.flatten())
 }
 
 /// The first of `candidates` whose key the client supports.
@@ -55,18 +54,22 @@ pub fn stapled<'a>(
 
 #[inline]
 fn stapling<'a>(staples: &'a Staples, pair: &KeyPair) -> Option<&'a Arc<Stapling>> {
+    // Most certificates name no responder, which saves the lookup.
     pair.ocsp_responder.as_ref()?;
     staples.get(&pair.digest)
 }
 
+/// The SNI map of a snapshot, which handshakes read without a lock.
+///
+/// A published map never changes. `compile` changes a clone, which shares all other entries.
 #[derive(Clone)]
 pub struct CertificateMap {
     pub exact: SharedMap<HostName, Arc<HostCertificates>>,
-    /// By the name without `*.`.
+    /// The key is the name without `*.`.
     pub wildcard: SharedMap<HostName, Arc<HostCertificates>>,
     pub default: Arc<HostCertificates>,
     pub staples: Staples,
-    /// By [`KeyPair::fingerprint`]. Handshakes never read it.
+    /// The results of CRLs and ARI, by [`KeyPair::fingerprint`]. Handshakes never read them.
     pub revocations: SharedMap<[u8; 32], Arc<RevocationStatus>>,
 }
 
@@ -88,6 +91,8 @@ pub struct Stapling {
 }
 
 impl CertificateMap {
+    /// Finds the certificates of the exact name, or else of its wildcard.
+    ///
     /// `sni` must be canonical. `None` means the default certificate.
     #[inline]
     pub fn find(&self, sni: &str) -> Option<&Arc<HostCertificates>> {
@@ -103,12 +108,14 @@ impl CertificateMap {
         sni: Option<&str>,
         client: ClientKeys,
     ) -> &'a Arc<Certificate> {
-        let selected = found.supported(client).or_else(|| self.wider(sni?, client));
+        let selected = found
+            .supported(client)
+            .or_else(|| self.supported_fallback(sni?, client));
         &selected.unwrap_or(&found.preferred).certificate
     }
 
     #[cold]
-    fn wider(&self, sni: &str, client: ClientKeys) -> Option<&Binding> {
+    fn supported_fallback(&self, sni: &str, client: ClientKeys) -> Option<&Binding> {
         select(
             self.covering(sni),
             |binding| &binding.certificate.pair,
@@ -116,8 +123,8 @@ impl CertificateMap {
         )
     }
 
-    /// `chosen`, unless it is not valid at `now` and another certificate for `sni` is. With `only_common`, those of
-    /// Ingresses do not count.
+    /// Returns `chosen`, unless it is not valid at `now` and another certificate for `sni` is. With
+    /// `only_common`, certificates that an Ingress refers to are no substitute.
     #[inline]
     pub fn or_valid<'a>(
         &'a self,
@@ -126,16 +133,22 @@ impl CertificateMap {
         only_common: bool,
         now: i64,
     ) -> &'a Arc<Certificate> {
-        let Some(sni) = sni.filter(|_| !chosen.pair.is_accepted_at(now)) else {
+        let Some(sni) = sni else {
             return chosen;
         };
-        let is_usable = |it: &&Binding| {
-            let Certificate { pair, secret, .. } = &*it.certificate;
-            secret.is_some() && pair.is_accepted_at(now) && !(only_common && it.ingress.is_some())
+        if chosen.pair.is_accepted_at(now) {
+            return chosen;
+        }
+
+        let is_usable = |binding: &&Binding| {
+            let Certificate { pair, secret, .. } = &*binding.certificate;
+            let is_generated = secret.is_none();
+            let is_excluded = only_common && binding.ingress.is_some();
+            !is_generated && !is_excluded && pair.is_accepted_at(now)
         };
         let valid = select(
             self.covering(sni).filter(is_usable),
-            |it| &it.certificate.pair,
+            |binding| &binding.certificate.pair,
             client,
         );
         valid.map_or(chosen, |binding| &binding.certificate)
@@ -143,16 +156,13 @@ impl CertificateMap {
 
     /// The certificates that cover `sni`, among those of its name, its wildcard and the default.
     fn covering<'a>(&'a self, sni: &str) -> impl Iterator<Item = &'a Binding> {
-        let all = find(&self.exact, &self.wildcard, sni)
+        find(&self.exact, &self.wildcard, sni)
             .chain([&self.default])
-            .flat_map(|it| it.iter());
-        all.filter(move |it| {
-            it.certificate
-                .pair
-                .names
-                .iter()
-                .any(|name| name.matches(sni))
-        })
+            .flat_map(|certificates| certificates.iter())
+            .filter(move |binding| {
+                let names = &binding.certificate.pair.names;
+                names.iter().any(|name| name.matches(sni))
+            })
     }
 
     /// `None` if the certificate names no responder.
@@ -196,14 +206,14 @@ impl CertificateMap {
         };
     }
 
-    /// In no particular order.
+    /// Lists the names that have an entry, in no particular order.
     pub fn patterns(&self) -> impl Iterator<Item = HostPattern> {
         let exact = self.exact.keys().cloned().map(HostPattern::Exact);
         exact.chain(self.wildcard.keys().cloned().map(HostPattern::Wildcard))
     }
 }
 
-/// At least one certificate, at most one for each key algorithm.
+/// The certificates of one name: at least one, and at most one for each key algorithm.
 #[derive(Clone, Debug)]
 pub struct HostCertificates {
     preferred: Binding,
@@ -217,12 +227,10 @@ impl HostCertificates {
         let algorithm = |binding: &Binding| binding.certificate.pair.algorithm;
         let mut preferred = first;
         let mut rest: Vec<Binding> = Vec::new();
+
         for mut binding in others {
-            if [&preferred]
-                .into_iter()
-                .chain(&rest)
-                .any(|known| algorithm(known) == algorithm(&binding))
-            {
+            let mut kept = iter::once(&preferred).chain(&rest);
+            if kept.any(|known| algorithm(known) == algorithm(&binding)) {
                 continue;
             }
             if algorithm(&binding) < algorithm(&preferred) {
@@ -230,6 +238,7 @@ impl HostCertificates {
             }
             rest.push(binding);
         }
+
         rest.sort_by_key(algorithm);
         Self {
             preferred,
@@ -254,10 +263,8 @@ impl HostCertificates {
     /// rustls then aborts the handshake with the right alert.
     #[inline]
     pub fn select(&self, client: ClientKeys) -> &Arc<Certificate> {
-        &self
-            .supported(client)
-            .unwrap_or(&self.preferred)
-            .certificate
+        let binding = self.supported(client).unwrap_or(&self.preferred);
+        &binding.certificate
     }
 
     #[inline]
@@ -303,7 +310,7 @@ pub struct Binding {
 /// Why a certificate stays in use although its source offers another one, or none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hold {
-    /// The reason of the diagnostic about its replacement.
+    /// Its replacement was rejected, with a diagnostic of this reason.
     Replacement(Reason),
     /// Its file is unreadable or invalid.
     Unreadable,

@@ -19,6 +19,11 @@ use super::{
 
 /// The extension that makes clients reject a precertificate (RFC 6962, section 3.1).
 const POISON: Oid<'_> = oid!(1.3.6.1.4.1.11129.2.4.3);
+const OCSP: Oid<'_> = oid!(1.3.6.1.5.5.7.48.1);
+const CA_ISSUERS: Oid<'_> = oid!(1.3.6.1.5.5.7.48.2);
+const TLS_FEATURE: Oid<'_> = oid!(1.3.6.1.5.5.7.1.24);
+/// The number of the TLS extension that requests a staple.
+const STATUS_REQUEST: u32 = 5;
 
 impl KeyPair {
     /// Parses certificates in DER, each with its line number. The leaf is the one with the public key `public`.
@@ -30,19 +35,20 @@ impl KeyPair {
         mut warnings: Vec<KeyPairWarning>,
     ) -> Result<Self, KeyPairError> {
         let certificates: Vec<_> = ders
-            .map(|(line, der)| Certificate::parse(line, der))
+            .map(|(line, der)| ParsedCertificate::parse(line, der))
             .collect::<Result<_, _>>()?;
-        let is_leaf = |c: &Certificate<'_>| c.x509.public_key().subject_public_key.data == public;
+        let is_leaf = |certificate: &ParsedCertificate<'_>| {
+            certificate.x509.public_key().subject_public_key.data == public
+        };
         let leaf = certificates
             .iter()
             .position(is_leaf)
             .ok_or(KeyPairError::KeyMismatch)?;
-        let (chain, strangers) = order(certificates, leaf);
-        warnings.extend(
-            strangers
-                .iter()
-                .map(|c| KeyPairWarning::UnrelatedCertificate { line: c.line }),
-        );
+
+        let (chain, unrelated) = extract_chain(certificates, leaf);
+        for ParsedCertificate { line, .. } in unrelated {
+            warnings.push(KeyPairWarning::UnrelatedCertificate { line });
+        }
 
         let leaf = chain.first().ok_or(KeyPairError::CertificateMissing)?;
         let validity = leaf.x509.validity();
@@ -52,11 +58,15 @@ impl KeyPair {
             .extended_key_usage()
             .ok()
             .flatten()
-            .map(|it| it.value);
-        let (accepted_from, accepted_until) = accepted(&chain);
-        let incomplete_top = chain.last().filter(|_| !lineage.is_complete);
+            .map(|extension| extension.value);
+        let accepted = accepted_period(&chain);
+        let issuer_url = match chain.last() {
+            Some(top) if !lineage.is_complete => access_url(top, &CA_ISSUERS),
+            _ => None,
+        };
         let names = names(leaf, &mut warnings)?;
         let served = to_serve(&chain);
+
         Ok(Self {
             names: names.into(),
             addresses: addresses(leaf).into(),
@@ -64,17 +74,21 @@ impl KeyPair {
             algorithm,
             not_before: validity.not_before.timestamp(),
             not_after: validity.not_after.timestamp(),
-            accepted_from,
-            accepted_until,
+            accepted_from: accepted.from,
+            accepted_until: accepted.until,
             lineage,
-            issuer_url: incomplete_top.and_then(|top| access(top, &CA_ISSUERS)),
-            ocsp_responder: access(leaf, &OCSP),
+            issuer_url,
+            ocsp_responder: access_url(leaf, &OCSP),
             has_crl: extensions(leaf)
-                .any(|it| matches!(it, ParsedExtension::CRLDistributionPoints(_))),
+                .any(|extension| matches!(extension, ParsedExtension::CRLDistributionPoints(_))),
             must_staple: must_staple(leaf),
             lacks_client_auth: usage.is_some_and(|usage| !usage.client_auth),
             lacks_server_auth: usage.is_some_and(|usage| !usage.server_auth && !usage.any),
-            is_precertificate: leaf.x509.extensions().iter().any(|it| it.oid == POISON),
+            is_precertificate: leaf
+                .x509
+                .extensions()
+                .iter()
+                .any(|extension| extension.oid == POISON),
             local_root: None,
             fingerprint: sha256([leaf.x509.as_raw()]),
             digest: sha256(served.iter().map(|der| der.as_ref()).chain([public])),
@@ -85,14 +99,15 @@ impl KeyPair {
     }
 }
 
-pub(super) struct Certificate<'a> {
+/// A parsed certificate, with its line in the input and its names prepared for comparison.
+pub(super) struct ParsedCertificate<'a> {
     line: usize,
     pub subject: NameId,
     pub issuer: NameId,
     pub x509: X509Certificate<'a>,
 }
 
-impl<'a> Certificate<'a> {
+impl<'a> ParsedCertificate<'a> {
     pub fn parse(line: usize, der: &'a [u8]) -> Result<Self, KeyPairError> {
         let Ok(([], x509)) = X509Certificate::from_der(der) else {
             return Err(KeyPairError::CertificateInvalid { line });
@@ -106,49 +121,59 @@ impl<'a> Certificate<'a> {
     }
 }
 
-/// First and last second, in Unix time.
-pub(super) type Span = (i64, i64);
+/// The first and the last second of a validity, in Unix time.
+#[derive(Clone, Copy)]
+struct Period {
+    from: i64,
+    until: i64,
+}
 
-const ALWAYS: Span = (i64::MIN, i64::MAX);
+impl Period {
+    const ALWAYS: Self = Self {
+        from: i64::MIN,
+        until: i64::MAX,
+    };
+
+    /// Narrows the period to the time in which `certificate` is valid.
+    fn limit_to(&mut self, certificate: &ParsedCertificate<'_>) {
+        let validity = certificate.x509.validity();
+        self.from = self.from.max(validity.not_before.timestamp());
+        self.until = self.until.min(validity.not_after.timestamp());
+    }
+}
 
 /// Period in which clients accept the chain: the leaf and each certificate up to a trusted root must be valid. If a
 /// certificate has several issuers, the one that is valid longest counts.
-fn accepted(chain: &[Certificate<'_>]) -> Span {
-    let mut spans = vec![ALWAYS; chain.len()];
-    // Issuers come after the certificates that they signed.
+fn accepted_period(chain: &[ParsedCertificate<'_>]) -> Period {
+    let Some(leaf) = chain.first() else {
+        return Period::ALWAYS;
+    };
+
+    // Issuers come after the certificates that they signed, so this works from the root down.
+    let mut periods = vec![Period::ALWAYS; chain.len()];
     for (position, certificate) in chain.iter().enumerate().rev() {
-        let issuers = chain.iter().zip(&spans).skip(position + 1);
-        let issuers = issuers.filter(|(issuer, _)| may_have_issued(issuer, certificate));
-        let above = issuers
-            .map(|(_, span)| *span)
-            .max_by_key(|(_, until)| *until);
-        let signed_leaf = || {
-            chain
-                .first()
-                .is_some_and(|leaf| may_have_issued(certificate, leaf))
-        };
-        // The last certificate may be a cross-signed root that clients trust directly, so its dates do not matter. A
-        // certificate that signed the leaf is an intermediate.
-        let is_needed =
-            position == 0 || !is_self_issued(certificate) && (above.is_some() || signed_leaf());
-        let validity = certificate.x509.validity();
-        let own = if is_needed {
-            (
-                validity.not_before.timestamp(),
-                validity.not_after.timestamp(),
-            )
-        } else {
-            ALWAYS
-        };
-        let (from, until) = above.unwrap_or(ALWAYS);
-        if let Some(span) = spans.get_mut(position) {
-            *span = (own.0.max(from), own.1.min(until));
+        let issuer_period = chain
+            .iter()
+            .zip(&periods)
+            .skip(position + 1)
+            .filter(|(issuer, _)| may_have_issued(issuer, certificate))
+            .map(|(_, period)| *period)
+            .max_by_key(|period| period.until);
+        periods[position] = issuer_period.unwrap_or(Period::ALWAYS);
+
+        // The last certificate may be a cross-signed root that clients trust directly, so its dates
+        // do not matter. A certificate that signed the leaf is an intermediate.
+        let is_leaf = position == 0;
+        let is_intermediate = !is_self_issued(certificate)
+            && (issuer_period.is_some() || may_have_issued(certificate, leaf));
+        if is_leaf || is_intermediate {
+            periods[position].limit_to(certificate);
         }
     }
-    spans.first().copied().unwrap_or(ALWAYS)
+    periods[0]
 }
 
-pub(super) fn is_self_issued(certificate: &Certificate<'_>) -> bool {
+pub(super) fn is_self_issued(certificate: &ParsedCertificate<'_>) -> bool {
     certificate.subject == certificate.issuer
 }
 
@@ -160,6 +185,7 @@ pub(super) fn decode(
     if text.len() > MAX_PEM_BYTES {
         return Err(KeyPairError::TooLarge(Part::Certificate));
     }
+
     let mut ders: Vec<(usize, Vec<u8>)> = Vec::new();
     let mut count = 0;
     for block in pem::blocks(text, Part::Certificate, warnings)? {
@@ -169,6 +195,7 @@ pub(super) fn decode(
         if !matches!(block.label, b"CERTIFICATE" | b"X509 CERTIFICATE") {
             continue;
         }
+
         count += 1;
         if count > MAX_CERTIFICATES {
             return Err(KeyPairError::TooManyCertificates);
@@ -178,6 +205,7 @@ pub(super) fn decode(
             ders.push((block.line, der.to_vec()));
         }
     }
+
     if ders.is_empty() {
         Err(KeyPairError::CertificateMissing)
     } else {
@@ -187,16 +215,17 @@ pub(super) fn decode(
 
 /// Splits the certificates into the chain of `leaf` and the rest. A certificate can have several issuers if an
 /// authority is cross-signed; all of them are kept.
-fn order(
-    certificates: Vec<Certificate<'_>>,
+fn extract_chain(
+    certificates: Vec<ParsedCertificate<'_>>,
     leaf: usize,
-) -> (Vec<Certificate<'_>>, Vec<Certificate<'_>>) {
+) -> (Vec<ParsedCertificate<'_>>, Vec<ParsedCertificate<'_>>) {
     let mut rest = certificates;
     let mut chain = vec![rest.remove(leaf)];
     let mut position = 0;
     while let Some(child) = chain.get(position) {
-        let (issuers, others): (Vec<_>, Vec<_>) =
-            rest.into_iter().partition(|c| may_have_issued(c, child));
+        let (issuers, others): (Vec<_>, Vec<_>) = rest
+            .into_iter()
+            .partition(|other| may_have_issued(other, child));
         chain.extend(issuers);
         rest = others;
         position += 1;
@@ -206,19 +235,25 @@ fn order(
 
 /// Compares names and, if both exist, key identifiers (RFC 5280, section 4.2.1.1). Does not verify signatures;
 /// clients do.
-pub(super) fn may_have_issued(issuer: &Certificate<'_>, child: &Certificate<'_>) -> bool {
+pub(super) fn may_have_issued(
+    issuer: &ParsedCertificate<'_>,
+    child: &ParsedCertificate<'_>,
+) -> bool {
     if issuer.subject != child.issuer {
         return false;
     }
+
     let own = extensions(issuer).find_map(|extension| match extension {
         ParsedExtension::SubjectKeyIdentifier(key) => Some(key.0),
         _ => None,
     });
-    own.zip(key_identifier_of_issuer(child))
-        .is_none_or(|(own, wanted)| own == wanted)
+    match (own, key_identifier_of_issuer(child)) {
+        (Some(own), Some(wanted)) => own == wanted,
+        _ => true,
+    }
 }
 
-pub(super) fn key_identifier_of_issuer<'a>(child: &'a Certificate<'_>) -> Option<&'a [u8]> {
+pub(super) fn key_identifier_of_issuer<'a>(child: &'a ParsedCertificate<'_>) -> Option<&'a [u8]> {
     extensions(child).find_map(|extension| match extension {
         ParsedExtension::AuthorityKeyIdentifier(authority) => {
             authority.key_identifier.as_ref().map(|key| key.0)
@@ -228,8 +263,8 @@ pub(super) fn key_identifier_of_issuer<'a>(child: &'a Certificate<'_>) -> Option
 }
 
 /// Copies the leaf; other certificates are shared between chains.
-fn to_serve(chain: &[Certificate<'_>]) -> Vec<CertificateDer<'static>> {
-    let der = |(position, certificate): (usize, &Certificate<'_>)| match position {
+fn to_serve(chain: &[ParsedCertificate<'_>]) -> Vec<CertificateDer<'static>> {
+    let der = |(position, certificate): (usize, &ParsedCertificate<'_>)| match position {
         0 => CertificateDer::from(certificate.x509.as_raw().to_vec()),
         _ => interned::intern(certificate.x509.as_raw()),
     };
@@ -237,7 +272,7 @@ fn to_serve(chain: &[Certificate<'_>]) -> Vec<CertificateDer<'static>> {
 }
 
 fn extensions<'a>(
-    certificate: &'a Certificate<'_>,
+    certificate: &'a ParsedCertificate<'_>,
 ) -> impl Iterator<Item = &'a ParsedExtension<'a>> {
     certificate
         .x509
@@ -246,16 +281,15 @@ fn extensions<'a>(
         .map(|extension| extension.parsed_extension())
 }
 
+/// Returns the sorted DNS names of `leaf`, or its common name if it has no alternative names.
 fn names(
-    leaf: &Certificate<'_>,
+    leaf: &ParsedCertificate<'_>,
     warnings: &mut Vec<KeyPairWarning>,
 ) -> Result<Vec<HostPattern>, KeyPairError> {
-    let invalid = || KeyPairError::CertificateInvalid { line: leaf.line };
-    let written: Vec<&str> = match leaf
-        .x509
-        .subject_alternative_name()
-        .map_err(|_| invalid())?
-    {
+    let Ok(alternative_names) = leaf.x509.subject_alternative_name() else {
+        return Err(KeyPairError::CertificateInvalid { line: leaf.line });
+    };
+    let written: Vec<&str> = match alternative_names {
         Some(san) if san.value.general_names.len() > MAX_NAMES => {
             return Err(KeyPairError::TooManyNames);
         }
@@ -278,6 +312,7 @@ fn names(
             .take(1)
             .collect(),
     };
+
     let mut names: Vec<_> = written
         .iter()
         .filter_map(|name| host_pattern(name))
@@ -292,7 +327,7 @@ fn names(
     Ok(names)
 }
 
-fn addresses(leaf: &Certificate<'_>) -> Vec<IpAddr> {
+fn addresses(leaf: &ParsedCertificate<'_>) -> Vec<IpAddr> {
     let Ok(Some(san)) = leaf.x509.subject_alternative_name() else {
         return Vec::new();
     };
@@ -305,6 +340,7 @@ fn addresses(leaf: &Certificate<'_>) -> Vec<IpAddr> {
             .or(<[u8; 16]>::try_from(octets).map(IpAddr::from))
             .ok()
     };
+
     let mut addresses: Vec<_> = san.value.general_names.iter().filter_map(address).collect();
     addresses.sort_unstable();
     addresses.dedup();
@@ -331,37 +367,35 @@ pub fn serial(bytes: &[u8]) -> String {
     })
 }
 
-const OCSP: Oid<'_> = oid!(1.3.6.1.5.5.7.48.1);
-const CA_ISSUERS: Oid<'_> = oid!(1.3.6.1.5.5.7.48.2);
-const TLS_FEATURE: Oid<'_> = oid!(1.3.6.1.5.5.7.1.24);
-
 /// A URL of the authority information access (RFC 5280, section 4.2.2.1).
-fn access(certificate: &Certificate<'_>, method: &Oid<'_>) -> Option<Box<str>> {
+fn access_url(certificate: &ParsedCertificate<'_>, method: &Oid<'_>) -> Option<Box<str>> {
     let access = extensions(certificate).find_map(|extension| match extension {
         ParsedExtension::AuthorityInfoAccess(access) => Some(access),
         _ => None,
     })?;
     let urls = access
         .iter()
-        .filter(|d| d.access_method == *method)
-        .filter_map(|d| match d.access_location {
+        .filter(|description| description.access_method == *method)
+        .filter_map(|description| match description.access_location {
             GeneralName::URI(url) => Some(url),
             _ => None,
         });
+
     let urls: Vec<&str> = urls.collect();
     let fetchable = urls.iter().find(|url| is_http(url));
     fetchable.or(urls.first()).map(|url| (*url).into())
 }
 
-/// RFC 7633: a list of TLS extensions, in which 5 is `status_request`.
-fn must_staple(leaf: &Certificate<'_>) -> bool {
+/// Whether the TLS extensions that `leaf` requires include `status_request` (RFC 7633).
+fn must_staple(leaf: &ParsedCertificate<'_>) -> bool {
     let features = leaf
         .x509
         .extensions()
         .iter()
         .find(|extension| extension.oid == TLS_FEATURE);
     features.is_some_and(|features| {
-        Vec::<u32>::from_der(features.value).is_ok_and(|(_, features)| features.contains(&5))
+        Vec::<u32>::from_der(features.value)
+            .is_ok_and(|(_, features)| features.contains(&STATUS_REQUEST))
     })
 }
 

@@ -4,7 +4,7 @@
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::chain::{self, Certificate, is_self_issued, may_have_issued};
+use super::chain::{self, ParsedCertificate, is_self_issued, may_have_issued};
 use super::error::Part;
 use super::{KeyPair, encoding};
 
@@ -23,17 +23,17 @@ pub struct CaCertificate {
 }
 
 impl CaCertificate {
-    /// `None` for anything else.
+    /// Returns `None` if `der` is malformed or not the certificate of a CA.
     pub fn new(der: CertificateDer<'static>) -> Option<Self> {
-        let parsed = Certificate::parse(0, &der)
+        let parsed = ParsedCertificate::parse(0, &der)
             .ok()
-            .filter(|it| it.x509.is_ca())?;
+            .filter(|parsed| parsed.x509.is_ca())?;
         let name = parsed.subject.short();
         let is_root = is_self_issued(&parsed);
         Some(Self { der, name, is_root })
     }
 
-    /// Those of a file, in the encodings of [`KeyPair::parse`].
+    /// Reads the CA certificates of a file, in the encodings of [`KeyPair::parse`].
     pub fn all_of(bytes: &[u8]) -> Vec<Self> {
         let converted = encoding::to_pem(bytes, Part::Certificate);
         let ders = chain::decode(
@@ -60,42 +60,13 @@ impl KeyPair {
         Some(completed)
     }
 
+    /// Appends one intermediate of `known` to the chain.
     fn extended(&self, known: &[CaCertificate]) -> Option<Self> {
-        let named = known
-            .iter()
-            .filter(|it| self.lineage.absent_issuers().any(|name| name == it.name));
-        // The usual case: only the root is absent.
-        named.clone().find(|it| !it.is_root)?;
-        let own = self
-            .certified
-            .cert
-            .iter()
-            .map(|der| Certificate::parse(0, der).ok());
-        let own: Vec<_> = own.collect::<Option<_>>()?;
-        let tops: Vec<_> = own
-            .iter()
-            .filter(|child| !own.iter().any(|it| may_have_issued(it, child)))
-            .collect();
-        let mut issuers: Vec<_> = named
-            .filter_map(|it| Some((it, Certificate::parse(0, &it.der).ok()?)))
-            .collect();
-        issuers
-            .retain(|(_, issuer)| issuer.x509.validity().not_after.timestamp() >= self.not_before);
-        // A chain ends at a root, even if another CA has cross-signed that.
-        issuers.sort_by_key(|(it, issuer)| {
-            (!it.is_root, -issuer.x509.validity().not_after.timestamp())
-        });
-        let pairs = issuers
-            .iter()
-            .flat_map(|issuer| tops.iter().map(move |top| (issuer, top)));
-        let mut pairs = pairs
-            .filter(|((_, issuer), top)| may_have_issued(issuer, top))
-            .take(MAX_TRIED);
-        let ((found, _), _) =
-            pairs.find(|((_, issuer), top)| has_signed(&issuer.x509, &top.x509))?;
+        let found = self.find_next_issuer(known)?;
         if found.is_root {
             return None;
         }
+
         let ders = self
             .certified
             .cert
@@ -111,12 +82,58 @@ impl KeyPair {
             Vec::new(),
         )
         .ok()?;
+
         Some(Self {
             local_root: self.local_root,
             warnings: self.warnings.clone(),
             key: self.key.clone(),
             ..pair
         })
+    }
+
+    /// Finds the certificate of `known` that signed the top of the chain.
+    fn find_next_issuer<'a>(&self, known: &'a [CaCertificate]) -> Option<&'a CaCertificate> {
+        let named = known
+            .iter()
+            .filter(|ca| self.lineage.absent_issuers().any(|name| name == ca.name));
+        // Usually only the root is absent, and nothing has to be parsed.
+        if named.clone().all(|ca| ca.is_root) {
+            return None;
+        }
+
+        // A chain with a cross-signed CA has several tops.
+        let chain: Vec<_> = self
+            .certified
+            .cert
+            .iter()
+            .map(|der| ParsedCertificate::parse(0, der).ok())
+            .collect::<Option<_>>()?;
+        let tops: Vec<_> = chain
+            .iter()
+            .filter(|child| !chain.iter().any(|issuer| may_have_issued(issuer, child)))
+            .collect();
+
+        let expiry = |issuer: &ParsedCertificate<'_>| issuer.x509.validity().not_after.timestamp();
+        let mut issuers: Vec<_> = named
+            .filter_map(|ca| Some((ca, ParsedCertificate::parse(0, &ca.der).ok()?)))
+            .filter(|(_, issuer)| expiry(issuer) >= self.not_before)
+            .collect();
+        // Roots come first: a chain ends at a root, even if another CA has cross-signed that.
+        issuers.sort_by_key(|(ca, issuer)| (!ca.is_root, -expiry(issuer)));
+
+        let mut tried = 0;
+        for (ca, issuer) in &issuers {
+            for top in tops.iter().filter(|top| may_have_issued(issuer, top)) {
+                if has_signed(&issuer.x509, &top.x509) {
+                    return Some(ca);
+                }
+                tried += 1;
+                if tried == MAX_TRIED {
+                    return None;
+                }
+            }
+        }
+        None
     }
 }
 
@@ -126,13 +143,6 @@ fn has_signed(issuer: &X509Certificate<'_>, child: &X509Certificate<'_>) -> bool
 
 /// The `subjectPublicKey` bits.
 pub(super) fn public_key_of(der: &[u8]) -> Option<Vec<u8>> {
-    Some(
-        X509Certificate::from_der(der)
-            .ok()?
-            .1
-            .public_key()
-            .subject_public_key
-            .data
-            .to_vec(),
-    )
+    let (_, certificate) = X509Certificate::from_der(der).ok()?;
+    Some(certificate.public_key().subject_public_key.data.to_vec())
 }

@@ -9,6 +9,7 @@ use super::{chain, encoding, sha256};
 /// SHA-256 of a public key.
 pub type KeyId = [u8; 32];
 
+/// The parts of a key pair that a file contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileContents {
     /// `key` and `fingerprint` are those of the leaf.
@@ -59,6 +60,7 @@ impl FileContents {
         let parsed = ders
             .iter()
             .filter_map(|(_, der)| Some((der, X509Certificate::from_der(der).ok()?.1)));
+
         // Chains come in any order, and self-signed leaves are often marked as CAs.
         let (der, leaf) = parsed.min_by_key(|(_, certificate)| certificate.is_ca())?;
         let key = sha256([&*leaf.public_key().subject_public_key.data]);

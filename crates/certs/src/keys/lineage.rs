@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use x509_parser::asn1_rs::{Oid, oid};
 
-use super::chain::{Certificate, is_self_issued, key_identifier_of_issuer, may_have_issued};
+use super::chain::{ParsedCertificate, is_self_issued, key_identifier_of_issuer, may_have_issued};
 use super::{Algorithm, sha256};
 
 /// Signed certificate timestamps (RFC 6962, section 3.3), which only public CAs embed.
@@ -15,15 +15,49 @@ const STAGING: [&str; 3] = ["(STAGING)", "Fake LE ", "Buypass Class 2 Test"];
 /// The issuer of the certificate that cert-manager stores until the real one is issued.
 const TEMPORARY: &str = "cert-manager.local";
 
+/// The kind of CA that issued a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Origin {
     SelfSigned,
+    /// cert-manager stores the certificate until the real one is issued.
     Temporary,
+    /// The issuer is the test environment of a public CA.
     Staging,
+    /// The chain leads to one of Mozilla's roots, or the leaf has signed certificate timestamps.
     Public,
     Private,
 }
 
+impl Origin {
+    fn of(chain: &[ParsedCertificate<'_>], has_public_root: bool) -> Self {
+        let Some(leaf) = chain.first() else {
+            return Self::Private;
+        };
+        let is_staging = |certificate| {
+            STAGING
+                .iter()
+                .any(|part| issuer_contains(certificate, part))
+        };
+        let mut extensions = leaf.x509.extensions().iter();
+
+        if issuer_contains(leaf, TEMPORARY) {
+            Self::Temporary
+        } else if is_self_issued(leaf) {
+            Self::SelfSigned
+        } else if has_public_root {
+            Self::Public
+        } else if chain.iter().any(is_staging) {
+            Self::Staging
+        } else if extensions.any(|extension| extension.oid == TIMESTAMPS) {
+            Self::Public
+        } else {
+            Self::Private
+        }
+    }
+}
+
+/// A summary of the properties of a chain that decide whether clients accept it.
+///
 /// Generations exchange it, so the names of its fields must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
@@ -33,7 +67,7 @@ pub struct Lineage {
     pub is_complete: bool,
     /// The leaf has no subject alternative names. Browsers and Go ignore its common name.
     pub has_only_common_name: bool,
-    /// For each certificate of the chain.
+    /// The issuer of each certificate of the chain.
     issuers: Box<[Issuer]>,
 }
 
@@ -45,6 +79,37 @@ struct Issuer {
     presence: Presence,
 }
 
+impl Issuer {
+    fn of(child: &ParsedCertificate<'_>, chain: &[ParsedCertificate<'_>]) -> Self {
+        let presence = chain
+            .iter()
+            .filter(|issuer| may_have_issued(issuer, child))
+            .map(|issuer| {
+                if is_self_issued(issuer) {
+                    Presence::Root
+                } else {
+                    Presence::Intermediate
+                }
+            })
+            .max()
+            .unwrap_or(Presence::Absent);
+
+        let digest = key_identifier_of_issuer(child).map(|id| sha256([id]));
+        let key = digest.map_or(0, |[a, b, c, d, ..]| u32::from_be_bytes([a, b, c, d]));
+        Self {
+            name: child.issuer.short(),
+            key,
+            presence,
+        }
+    }
+
+    /// Compares the names, and the keys if both are known.
+    fn is_same_ca(&self, other: &Self) -> bool {
+        self.name == other.name && (self.key == other.key || self.key == 0 || other.key == 0)
+    }
+}
+
+/// Whether the chain contains an issuer, and in which role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Presence {
     Absent,
@@ -54,39 +119,14 @@ enum Presence {
 
 impl Lineage {
     /// `chain` is sorted, with the leaf first.
-    pub(super) fn of(chain: &[Certificate<'_>], algorithm: Algorithm) -> Self {
-        let issuer_of = |child: &Certificate<'_>| {
-            let present = chain.iter().filter(|it| may_have_issued(it, child));
-            let present = present.map(|it| {
-                if is_self_issued(it) {
-                    Presence::Root
-                } else {
-                    Presence::Intermediate
-                }
-            });
-            let digest = key_identifier_of_issuer(child).map(|id| sha256([id]));
-            let key = digest.map_or(0, |[a, b, c, d, ..]| u32::from_be_bytes([a, b, c, d]));
-            Issuer {
-                name: child.issuer.short(),
-                key,
-                presence: present.max().unwrap_or(Presence::Absent),
-            }
-        };
-        let issuers: Box<[_]> = chain.iter().map(issuer_of).collect();
-        let names = || chain.iter().map(|it| it.x509.issuer().as_raw());
-        let has = |name: &[u8], part: &str| memchr::memmem::find(name, part.as_bytes()).is_some();
-        let is_anchored = names().any(is_public_root);
-        let origin = match chain.first() {
-            Some(leaf) if has(leaf.x509.issuer().as_raw(), TEMPORARY) => Origin::Temporary,
-            Some(leaf) if is_self_issued(leaf) => Origin::SelfSigned,
-            _ if is_anchored => Origin::Public,
-            _ if names().any(|name| STAGING.iter().any(|part| has(name, part))) => Origin::Staging,
-            Some(leaf) if leaf.x509.extensions().iter().any(|it| it.oid == TIMESTAMPS) => {
-                Origin::Public
-            }
-            _ => Origin::Private,
-        };
-        let is_complete = is_anchored
+    pub(super) fn of(chain: &[ParsedCertificate<'_>], algorithm: Algorithm) -> Self {
+        let issuers: Box<[_]> = chain.iter().map(|child| Issuer::of(child, chain)).collect();
+        let has_public_root = chain
+            .iter()
+            .any(|certificate| is_public_root(certificate.x509.issuer().as_raw()));
+        let origin = Origin::of(chain, has_public_root);
+
+        let is_complete = has_public_root
             || origin == Origin::SelfSigned
             || issuers
                 .iter()
@@ -94,6 +134,7 @@ impl Lineage {
         let has_only_common_name = chain
             .first()
             .is_some_and(|leaf| matches!(leaf.x509.subject_alternative_name(), Ok(None)));
+
         Self {
             origin,
             algorithm,
@@ -113,7 +154,7 @@ impl Lineage {
         let absent = self
             .issuers
             .iter()
-            .filter(|it| !self.is_complete && it.presence == Presence::Absent);
+            .filter(|issuer| !self.is_complete && issuer.presence == Presence::Absent);
         absent.map(|issuer| issuer.name)
     }
 
@@ -129,23 +170,24 @@ impl Lineage {
             before
                 .issuers
                 .iter()
-                .any(|it| it.name == name && it.presence == Presence::Intermediate)
+                .any(|issuer| issuer.name == name && issuer.presence == Presence::Intermediate)
         };
         self.is_bare() && self.absent_issuers().any(was_sent)
     }
 
     /// Whether both chains pass through one CA.
-    pub(crate) fn meets(&self, other: &Self) -> bool {
-        let is_same = |a: &Issuer, b: &Issuer| {
-            a.name == b.name && (a.key == b.key || a.key == 0 || b.key == 0)
-        };
+    pub(crate) fn shares_ca_with(&self, other: &Self) -> bool {
         self.issuers
             .iter()
-            .any(|own| other.issuers.iter().any(|it| is_same(own, it)))
+            .any(|own| other.issuers.iter().any(|issuer| own.is_same_ca(issuer)))
     }
 }
 
-/// The list has names without their header of up to four bytes.
+fn issuer_contains(certificate: &ParsedCertificate<'_>, part: &str) -> bool {
+    memchr::memmem::find(certificate.x509.issuer().as_raw(), part.as_bytes()).is_some()
+}
+
+/// Looks `name` up in Mozilla's list, whose names lack their DER header of up to four bytes.
 fn is_public_root(name: &[u8]) -> bool {
     webpki_roots::TLS_SERVER_ROOTS.iter().any(|root| {
         name.len()

@@ -12,9 +12,8 @@ pub struct NameId([u8; 32]);
 
 impl NameId {
     pub fn of(name: &X509Name<'_>) -> Self {
-        Self(sha256([Self::parts(name)
-            .collect::<Vec<_>>()
-            .as_flattened()]))
+        let parts: Vec<_> = Self::parts(name).collect();
+        Self(sha256([parts.as_flattened()]))
     }
 
     /// A digest for each relative distinguished name.
@@ -42,9 +41,11 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> [u8; 32] {
             .collect::<Vec<_>>()
             .join(" ")
     });
-    let (tag, value) = prepared.as_ref().map_or((value.tag(), value.data), |it| {
-        (Tag::Utf8String, it.as_bytes())
-    });
+    let (tag, value) = match &prepared {
+        Some(text) => (Tag::Utf8String, text.as_bytes()),
+        None => (value.tag(), value.data),
+    };
+
     sha256([
         &kind.len().to_be_bytes()[..],
         kind,

@@ -53,6 +53,7 @@ const DASHES: &[u8] = b"-----";
 /// UTF-8 byte-order mark. Concatenated files can contain it anywhere.
 const MARK: &[u8] = b"\xef\xbb\xbf";
 
+/// Splits `text` into its PEM blocks, without decoding them.
 pub(super) fn blocks<'a>(
     text: &'a [u8],
     part: Part,
@@ -69,7 +70,8 @@ pub(super) fn blocks<'a>(
 
     for (index, line) in lines(text).enumerate() {
         let number = index + 1;
-        let mut line = bare(line);
+        let mut line = trim(line);
+
         if let Some(mut block) = open.take() {
             let Some(rest) = line.strip_prefix(END) else {
                 if line.starts_with(BEGIN) {
@@ -79,14 +81,17 @@ pub(super) fn blocks<'a>(
                 open = Some(block);
                 continue;
             };
+
+            // In files that were joined without a newline, the next BEGIN follows in this line.
             let rest = rest
                 .strip_prefix(block.label)
                 .and_then(|rest| rest.strip_prefix(DASHES));
             line = rest
-                .map(bare)
+                .map(trim)
                 .ok_or(invalid(number, PemProblem::OtherEnd))?;
             blocks.push(block);
         }
+
         if let Some(rest) = line.strip_prefix(BEGIN) {
             let label = rest
                 .strip_suffix(DASHES)
@@ -104,6 +109,7 @@ pub(super) fn blocks<'a>(
             warnings.push(KeyPairWarning::BeginWithin { part, line: number });
         }
     }
+
     match open {
         Some(block) => Err(invalid(block.line, PemProblem::NotEnded)),
         None => Ok(blocks),
@@ -111,10 +117,11 @@ pub(super) fn blocks<'a>(
 }
 
 /// Attributes a syntax error in a text with both parts to the block that has it.
-pub(super) fn blame(error: KeyPairError, text: &[u8]) -> KeyPairError {
+pub(super) fn attribute_to_part(error: KeyPairError, text: &[u8]) -> KeyPairError {
     let KeyPairError::PemInvalid { line, problem, .. } = error else {
         return error;
     };
+
     // The line of a wrong END may also start the next block.
     let lines = lines(text).take(line - usize::from(problem == PemProblem::OtherEnd));
     let begin = lines
@@ -123,6 +130,7 @@ pub(super) fn blame(error: KeyPairError, text: &[u8]) -> KeyPairError {
     let label = begin
         .and_then(|rest| rest.split(|byte| *byte == b'-').next())
         .unwrap_or_default();
+
     let part = if memmem::find(label, b"CERT").is_some() {
         Part::Certificate
     } else {
@@ -141,7 +149,7 @@ fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Removes surrounding whitespace and a byte-order mark.
-fn bare(line: &[u8]) -> &[u8] {
+fn trim(line: &[u8]) -> &[u8] {
     let line = line.trim_ascii();
     line.strip_prefix(MARK).map_or(line, <[u8]>::trim_ascii)
 }
@@ -172,6 +180,7 @@ pub(super) fn decode_base64(lines: &[&[u8]]) -> Option<Zeroizing<Vec<u8>>> {
             .flatten()
             .filter(|byte| !byte.is_ascii_whitespace()),
     );
+
     let mut decoded = Zeroizing::new(vec![0; text.len().div_ceil(4) * 3]);
     let length = BASE64.decode_slice(&*text, &mut decoded).ok()?;
     decoded.truncate(length);

@@ -28,7 +28,7 @@ pub(super) struct KeyDer {
     /// PEM label.
     pub label: &'static str,
     pub der: Zeroizing<Vec<u8>>,
-    /// For ECDSA, from the first signature on.
+    /// The parsed ECDSA key, which is loaded for the first signature.
     loaded: OnceLock<Option<Arc<dyn SigningKey>>>,
 }
 
@@ -75,6 +75,7 @@ impl PrivateKey {
         if text.len() > MAX_PEM_BYTES {
             return Err(KeyPairError::TooLarge(Part::Key));
         }
+
         let blocks = pem::blocks(text, Part::Key, warnings)?;
         let mut keys = blocks.iter().filter(|block| block.is_private_key());
         let block = keys.next().ok_or(KeyPairError::KeyMissing)?;
@@ -88,6 +89,7 @@ impl PrivateKey {
         if block.encrypted || block.label == b"ENCRYPTED PRIVATE KEY" {
             return Err(KeyPairError::KeyEncrypted { line });
         }
+
         let der = block.der()?;
         let (kind, key) = match block.label {
             b"RSA PRIVATE KEY" => (
@@ -115,6 +117,7 @@ impl PrivateKey {
                 });
             }
         };
+
         let invalid = || KeyPairError::KeyInvalid { line };
         // Without the type, rustls would parse ECDSA keys twice, which takes most of the time here.
         let signing = match kind {
@@ -128,6 +131,7 @@ impl PrivateKey {
             .as_ref()
             .and_then(public_bits)
             .ok_or_else(invalid)?;
+
         let label = pem_label(&key);
         drop(key);
         let der = Arc::new(KeyDer {
@@ -135,6 +139,7 @@ impl PrivateKey {
             der,
             loaded: OnceLock::new(),
         });
+        // An ECDSA key is kept only in its encoding, to save memory: see `KeyDer::ecdsa`.
         let signing: Arc<dyn SigningKey> = if matches!(kind, Kind::Ecdsa) {
             der.clone()
         } else {
@@ -240,6 +245,7 @@ fn check_pkcs8(der: &[u8], line: usize) -> Result<Kind, KeyPairError> {
     };
     let algorithm = elements(algorithm.data).ok_or_else(invalid)?;
     let identifier = algorithm.first().ok_or_else(invalid)?;
+
     match identifier.data {
         oid::RSA => check_pkcs1(key.data, line),
         oid::EC => match algorithm.get(1) {
