@@ -63,6 +63,7 @@ impl StapleRequest {
     }
 }
 
+/// A command to the stapler.
 #[derive(Clone, Debug)]
 pub enum Update {
     /// Adds or replaces a certificate. If nothing changed, its status is sent again.
@@ -74,6 +75,7 @@ pub enum Update {
     Withdrawn(HashMap<[u8; 32], Withdrawal>),
 }
 
+/// A report of the stapler about one certificate.
 #[derive(Debug)]
 pub enum StapleEvent {
     Status(Arc<OcspStatus>),

@@ -16,6 +16,7 @@ const TLS_FEATURE: &str = "1.3.6.1.5.5.7.1.24";
 /// The TLS extension `status_request`. A certificate that lists it in id-pe-tlsfeature requires stapling.
 const STATUS_REQUEST: u16 = 5;
 
+/// The parts of a chain that stapling depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OcspFacts {
     /// The first http or https responder URL of the leaf, otherwise the first of any scheme. Not validated.

@@ -30,6 +30,7 @@ pub enum RequestError {
     Serial,
 }
 
+/// An encoded OCSP request for one certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     der: Vec<u8>,
@@ -67,6 +68,7 @@ impl Request {
         if responder.contains(['?', '#']) {
             return None;
         }
+
         let mut url = responder.to_owned();
         if !url.ends_with('/') {
             url.push('/');

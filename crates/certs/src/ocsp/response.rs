@@ -124,11 +124,16 @@ pub fn verify(
     let signed = Signed::read(&basic).map_err(|_| ResponseError::Malformed)?;
     let data = ResponseData::from_der(signed.message).map_err(|_| ResponseError::Malformed)?;
     let single = single_response(&data, &cert_id(leaf, issuer)?)?;
+
+    // Clients cannot verify a response after the certificate of its signer has expired.
     let (this_update, next_update) = window(single, now)?;
-    let next_update = next_update.min(verify_signer(&signed, &data.responder_id, issuer, now)?);
+    let signer_expiry = verify_signer(&signed, &data.responder_id, issuer, now)?;
+    let next_update = next_update.min(signer_expiry);
     if next_update <= now {
         return Err(ResponseError::DelegateNotValidNow);
     }
+
+    // Only now is the status known to be authentic and current.
     match single.cert_status {
         CertStatus::Revoked(_) => return Err(ResponseError::Revoked { this_update }),
         CertStatus::Unknown(_) => return Err(ResponseError::Unknown { this_update }),
@@ -168,6 +173,7 @@ fn basic_response(der: &[u8]) -> Result<Vec<u8>, ResponseError> {
             return Err(ResponseError::Unsuccessful("unauthorized"));
         }
     }
+
     let bytes = response.response_bytes.ok_or(ResponseError::Malformed)?;
     if bytes.response_type != BasicOcspResponse::OID {
         return Err(ResponseError::NotBasic);
@@ -257,6 +263,7 @@ fn verify_signer(
             Err(fault) => refusal = signature_refusal(fault, ResponseError::IssuerUnusable),
         }
     }
+
     let enclosed =
         certificates(signed.rest, MAX_CERTIFICATES).map_err(|_| ResponseError::Malformed)?;
     // Some responders include the issuer, which was checked above.
@@ -306,9 +313,11 @@ fn verify_delegate(
             None,
         )
         .map_err(|error| delegate_refusal(&error))?;
+
     signed
         .verify(delegate)
         .map_err(|fault| signature_refusal(fault, ResponseError::DelegateUnusable))?;
+
     let (_, parsed) =
         X509Certificate::from_der(delegate).map_err(|_| ResponseError::DelegateUnusable)?;
     Ok(u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0))

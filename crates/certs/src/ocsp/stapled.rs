@@ -9,6 +9,7 @@ use rustls::sign::CertifiedKey;
 use super::Staple;
 use crate::keys::KeyPair;
 
+/// A chain, its key and its OCSP response, in the form that rustls sends.
 pub struct Stapled {
     certified: Arc<CertifiedKey>,
     /// In Unix seconds; the response must not be sent from then on.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ResponseError, Staple};
 
+/// Whether a certificate has a staple, and why not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OcspState {

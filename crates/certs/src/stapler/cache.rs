@@ -36,7 +36,7 @@ pub struct Stored {
     pub withdrawal: Option<Withdrawal>,
 }
 
-/// All methods block on I/O.
+/// The folder of cached responses. All methods block on I/O.
 #[derive(Clone, Debug)]
 pub struct Cache {
     dir: PathBuf,
@@ -63,8 +63,10 @@ impl Cache {
                 let (this_update, _) = unverified_window(&der)?;
                 Withdrawal::of(&verify(&der, leaf, issuer, this_update).err()?)
             });
+
         let staple = self.load(fingerprint, leaf, issuer, now);
-        let staple = staple.filter(|staple| !withdrawal.is_some_and(|it| it.outdates(staple)));
+        let staple = staple
+            .filter(|staple| !withdrawal.is_some_and(|withdrawal| withdrawal.outdates(staple)));
         Stored { staple, withdrawal }
     }
 
@@ -92,7 +94,7 @@ impl Cache {
         }
     }
 
-    /// Also deletes an earlier withdrawal.
+    /// Saves a staple, and deletes an earlier withdrawal.
     pub fn save(&self, fingerprint: &[u8; 32], staple: &Staple) -> io::Result<()> {
         self.write(fingerprint, STAPLE, &staple.der)?;
         remove(&self.path(fingerprint, WITHDRAWN));
@@ -115,8 +117,14 @@ impl Cache {
             HEXLOWER.encode(fingerprint),
             std::process::id()
         ));
-        let staged = state_files::stage_at(&temporary, 0o666, response)
-            .inspect_err(|_| remove(&temporary))?;
+
+        let staged = match state_files::stage_at(&temporary, 0o666, response) {
+            Ok(staged) => staged,
+            Err(error) => {
+                remove(&temporary);
+                return Err(error);
+            }
+        };
         staged.persist(self.path(fingerprint, extension))?;
         state_files::sync_folder(&self.dir)
     }
@@ -128,21 +136,7 @@ impl Cache {
             return;
         };
         for path in files.flatten().map(|file| file.path()) {
-            let window = || {
-                read_bounded(&path)
-                    .ok()
-                    .and_then(|der| unverified_window(&der))
-            };
-            let stale = match path.extension().and_then(|extension| extension.to_str()) {
-                _ if !is_ours(&path) => false,
-                Some(STAPLE) => window().is_some_and(|(_, next_update)| next_update <= now),
-                Some(WITHDRAWN) => window().is_some_and(|(this_update, _)| {
-                    this_update.saturating_add(WITHDRAWAL_KEPT) <= now
-                }),
-                Some("tmp") => is_orphan(&path),
-                _ => false,
-            };
-            if stale {
+            if is_ours(&path) && is_stale(&path, now) {
                 remove(&path);
             }
         }
@@ -154,11 +148,24 @@ impl Cache {
     }
 }
 
+/// Whether a file of the cache is of no further use. An unreadable response is not stale.
+fn is_stale(path: &Path, now: u64) -> bool {
+    let window = || unverified_window(&read_bounded(path).ok()?);
+    match path.extension().and_then(|extension| extension.to_str()) {
+        Some(STAPLE) => window().is_some_and(|(_, next_update)| next_update <= now),
+        Some(WITHDRAWN) => window()
+            .is_some_and(|(this_update, _)| this_update.saturating_add(WITHDRAWAL_KEPT) <= now),
+        Some("tmp") => is_orphan(path),
+        _ => false,
+    }
+}
+
 fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?
         .take(MAX_RESPONSE as u64 + 1)
         .read_to_end(&mut bytes)?;
+
     if bytes.len() > MAX_RESPONSE {
         Err(io::ErrorKind::FileTooLarge.into())
     } else {

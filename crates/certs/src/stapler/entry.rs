@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use portcullis_base::names::http_url::{HttpUrl, ResponderHost};
 use portcullis_base::outgoing::{ConnectError, is_permitted};
+use rustls_pki_types::CertificateDer;
 
 use super::StapleRequest;
 use super::fetch::Order;
@@ -22,6 +23,7 @@ use crate::ocsp::response::{ResponseError, Staple, verify};
 use crate::ocsp::schedule::{refresh_delay, retry_delay};
 use crate::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 
+/// Why an attempt produced no staple.
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     #[error("OCSP responder: {0}")]
@@ -35,6 +37,14 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// Returns the verified status `revoked` or `unknown`, if that is why there is no staple.
+    pub fn withdrawal(&self) -> Option<Withdrawal> {
+        match self {
+            Self::Refused(refusal) => Withdrawal::of(refusal),
+            Self::Fetch(_) | Self::Internal | Self::Outdated => None,
+        }
+    }
+
     /// Label `result` of the metrics.
     pub fn label(&self) -> &'static str {
         match self {
@@ -49,6 +59,7 @@ impl Failure {
     }
 }
 
+/// The state machine of one certificate.
 pub struct OcspEntry {
     pub wanted: StapleRequest,
     /// The request for the next attempt; `None` if there is no responder or it is not allowed.
@@ -81,15 +92,17 @@ impl OcspEntry {
 
     /// Restores a withdrawal that was known before this entry existed.
     pub fn recall(&mut self, withdrawal: Withdrawal) {
-        let is_newer = |known: Withdrawal| known.this_update < withdrawal.this_update;
-        if !self.withdrawal.is_none_or(is_newer)
-            || self
-                .staple
-                .as_ref()
-                .is_some_and(|staple| !withdrawal.outdates(staple))
+        if let Some(known) = self.withdrawal
+            && known.this_update >= withdrawal.this_update
         {
             return;
         }
+        if let Some(staple) = &self.staple
+            && !withdrawal.outdates(staple)
+        {
+            return;
+        }
+
         self.withdrawal = Some(withdrawal);
         self.staple = None;
         if self.order.is_some() {
@@ -112,9 +125,10 @@ impl OcspEntry {
             (_, order) => {
                 let withdrawal = self.withdrawal;
                 *self = Self { order, ..fresh };
-                withdrawal
-                    .into_iter()
-                    .for_each(|withdrawal| self.recall(withdrawal));
+                // Another responder does not undo a revocation.
+                if let Some(withdrawal) = withdrawal {
+                    self.recall(withdrawal);
+                }
                 true
             }
         }
@@ -122,39 +136,47 @@ impl OcspEntry {
 
     /// Determines the responder, or the state if there is none.
     fn plan(&mut self, settings: &Arc<OcspSettings>) {
-        let (Some(url), Some(issuer)) = (&self.wanted.url, &self.wanted.issuer) else {
-            self.state = match (&self.wanted.url, settings.enabled) {
-                (None, _) => OcspState::NoResponder,
-                (Some(_), true) => OcspState::IssuerUnknown,
-                (Some(_), false) => OcspState::Disabled,
-            };
+        let Some(url) = &self.wanted.url else {
+            self.state = OcspState::NoResponder;
             return;
         };
         if !settings.enabled {
             self.state = OcspState::Disabled;
             return;
         }
-        let planned = responder(url, settings).and_then(|(target, trusted)| {
-            let request =
-                Request::new(&self.wanted.leaf, issuer).map_err(|error| error.to_string())?;
-            let issuer = issuer.clone();
-            let settings = settings.clone();
-            Ok(Order {
-                target,
-                trusted,
-                request,
-                post: false,
-                issuer,
-                settings,
-            })
-        });
-        match planned {
+        let Some(issuer) = &self.wanted.issuer else {
+            self.state = OcspState::IssuerUnknown;
+            return;
+        };
+
+        match self.build_order(url, issuer, settings) {
             Ok(order) => self.order = Some(order),
             Err(reason) => {
                 self.state = OcspState::Error;
                 self.last_error = Some(reason.into());
             }
         }
+    }
+
+    fn build_order(
+        &self,
+        url: &str,
+        issuer: &CertificateDer<'static>,
+        settings: &Arc<OcspSettings>,
+    ) -> Result<Order, String> {
+        let (target, trusted) = match settings.overrides.get(url) {
+            Some(target) => (target.clone(), true),
+            None => (permitted_responder(url, settings)?, false),
+        };
+        let request = Request::new(&self.wanted.leaf, issuer).map_err(|error| error.to_string())?;
+        Ok(Order {
+            target,
+            trusted,
+            request,
+            post: false,
+            issuer: issuer.clone(),
+            settings: settings.clone(),
+        })
     }
 
     /// Alternates between GET and POST after failures, because some responders support only one of them.
@@ -170,15 +192,14 @@ impl OcspEntry {
     pub fn verify(&self, body: &[u8], now: u64) -> Result<Staple, Failure> {
         let issuer = self.wanted.issuer.as_ref().ok_or(Failure::Internal)?;
         let staple = verify(body, &self.wanted.leaf, issuer, now)?;
+
         // Caches and attackers can replay responses from before the withdrawal.
-        if self
-            .withdrawal
-            .is_some_and(|withdrawal| withdrawal.outdates(&staple))
+        if let Some(withdrawal) = self.withdrawal
+            && withdrawal.outdates(&staple)
         {
-            Err(Failure::Outdated)
-        } else {
-            Ok(staple)
+            return Err(Failure::Outdated);
         }
+        Ok(staple)
     }
 
     /// Uses a staple from the on-disk cache, which must be newer than any withdrawal. Returns the delay until the next
@@ -213,6 +234,7 @@ impl OcspEntry {
             Some(held) if held.this_update > staple.this_update => held,
             _ => Arc::new(staple),
         };
+
         let delay = refresh_delay(&staple, now, chance);
         self.staple = Some(staple);
         self.state = OcspState::Good;
@@ -226,29 +248,31 @@ impl OcspEntry {
         self.expire(now.as_secs());
         self.failures = self.failures.saturating_add(1);
         self.last_error = Some(failure.to_string().into());
-        let withdrawal = match failure {
-            Failure::Refused(refusal) => Withdrawal::of(refusal),
-            _ => None,
-        };
-        match withdrawal {
-            Some(withdrawal) => {
-                let newest = self
-                    .withdrawal
-                    .filter(|known| known.this_update > withdrawal.this_update);
-                self.withdrawal = newest.or(Some(withdrawal));
-                self.staple = None;
-                self.state = withdrawal.state();
-                if withdrawal.revoked {
-                    // A retry is not urgent, but a certificate hold can be released.
-                    return retry_delay(u32::MAX, chance);
-                }
-            }
-            // A failed request does not change the status.
-            _ if matches!(
+
+        let Some(withdrawal) = failure.withdrawal() else {
+            // A failed request does not change a status that the responder has signed.
+            let has_status = matches!(
                 self.state,
                 OcspState::Good | OcspState::Revoked | OcspState::Unknown
-            ) => {}
-            _ => self.state = OcspState::Error,
+            );
+            if !has_status {
+                self.state = OcspState::Error;
+            }
+            return retry_delay(self.failures, chance);
+        };
+
+        let is_newest = self
+            .withdrawal
+            .is_none_or(|known| known.this_update <= withdrawal.this_update);
+        if is_newest {
+            self.withdrawal = Some(withdrawal);
+        }
+        self.staple = None;
+        self.state = withdrawal.state();
+
+        if withdrawal.revoked {
+            // A retry is not urgent, but a certificate hold can be released.
+            return retry_delay(u32::MAX, chance);
         }
         retry_delay(self.failures, chance)
     }
@@ -262,6 +286,7 @@ impl OcspEntry {
         {
             return false;
         }
+
         self.staple = None;
         self.state = OcspState::Error;
         self.last_error
@@ -288,13 +313,11 @@ impl OcspEntry {
     }
 }
 
-/// The responder for `url`, and whether it comes from the settings and is therefore trusted.
-fn responder(url: &str, settings: &OcspSettings) -> Result<(HttpUrl, bool), String> {
-    if let Some(target) = settings.overrides.get(url) {
-        return Ok((target.clone(), true));
-    }
+/// Parses the responder URL of a certificate, which a tenant may have chosen.
+fn permitted_responder(url: &str, settings: &OcspSettings) -> Result<HttpUrl, String> {
     let target = HttpUrl::parse(url)
         .map_err(|error| format!("the responder URL is not allowed: {error}"))?;
+
     // An address in the URL can be checked now, also if a proxy would connect to it.
     if let ResponderHost::Address(address) = target.host
         && !is_permitted(address, &settings.allowed_cidrs)
@@ -304,5 +327,5 @@ fn responder(url: &str, settings: &OcspSettings) -> Result<(HttpUrl, bool), Stri
             ConnectError::AddressRefused
         ));
     }
-    Ok((target, false))
+    Ok(target)
 }

@@ -40,6 +40,7 @@ pub trait Fetch: Send + Sync + 'static {
 
 type VerifierFor = dyn Fn(CertificateDer<'static>) -> Box<dyn Verifier> + Send + Sync;
 
+/// Sends OCSP requests over HTTP or HTTPS.
 #[derive(Clone)]
 pub struct HttpFetch {
     connector: Connector,
@@ -98,16 +99,13 @@ impl Fetch for HttpFetch {
 }
 
 /// GET with the request in the path, or POST with the request in the body.
-fn call(
-    Order {
-        target,
-        request,
-        post,
-        ..
-    }: &Order,
-) -> Call {
-    let call = match request.get_url(&target.to_string()).filter(|_| !post) {
-        Some(url) => {
+fn call(order: &Order) -> Call {
+    let Order {
+        target, request, ..
+    } = order;
+
+    let call = match request.get_url(&target.to_string()) {
+        Some(url) if !order.post => {
             let path = url.strip_prefix(&target.origin()).unwrap_or(&url).into();
             Call::new(
                 Method::GET,
@@ -117,7 +115,7 @@ fn call(
                 },
             )
         }
-        None => Call {
+        _ => Call {
             body: request.der().to_vec().into(),
             ..Call::new(Method::POST, target.clone())
         }

@@ -19,8 +19,10 @@ pub struct QueueSlot {
     responder: Arc<str>,
 }
 
+/// The requests that are due, and the counts of running ones.
 #[derive(Default)]
 pub struct Queue {
+    /// The keys of `namespaces`, in round-robin order.
     turns: VecDeque<Arc<str>>,
     namespaces: HashMap<Arc<str>, Waiting>,
     /// Tickets that were added since the last [`Queue::prune`].
@@ -33,6 +35,7 @@ pub struct Queue {
 /// Waiting certificates of one namespace. Never empty.
 #[derive(Default)]
 struct Waiting {
+    /// The keys of `tickets`, which are responders, in round-robin order.
     turns: VecDeque<Arc<str>>,
     tickets: HashMap<Arc<str>, VecDeque<Ticket>>,
 }
@@ -55,6 +58,7 @@ impl Queue {
             waiting.turns.push_back(responder.clone());
             VecDeque::new()
         });
+
         if urgent {
             tickets.push_front(ticket);
         } else {
@@ -69,6 +73,7 @@ impl Queue {
             return;
         }
         self.added = 0;
+
         self.namespaces.retain(|_, waiting| {
             waiting.tickets.retain(|_, tickets| {
                 tickets.retain(&is_current);
@@ -88,39 +93,44 @@ impl Queue {
         if self.busy >= settings.concurrency.max(1) {
             return None;
         }
+
+        // Each namespace is tried once, and moves to the back if it still has requests.
         for _ in 0..self.turns.len() {
             let namespace = self.turns.pop_front()?;
-            let place = self.take(&namespace, settings);
+            let slot = self.take(&namespace, settings);
             if self.namespaces.contains_key(&namespace) {
                 self.turns.push_back(namespace);
             }
-            if let Some(place) = place {
+
+            if let Some(slot) = slot {
                 self.busy += 1;
                 *self
                     .busy_namespaces
-                    .entry(place.namespace.clone())
+                    .entry(slot.namespace.clone())
                     .or_default() += 1;
                 *self
                     .busy_responders
-                    .entry(place.responder.clone())
+                    .entry(slot.responder.clone())
                     .or_default() += 1;
-                return Some(place);
+                return Some(slot);
             }
         }
         None
     }
 
-    pub fn release(&mut self, place: &QueueSlot) {
+    pub fn release(&mut self, slot: &QueueSlot) {
         self.busy = self.busy.saturating_sub(1);
-        decrement(&mut self.busy_namespaces, &place.namespace);
-        decrement(&mut self.busy_responders, &place.responder);
+        decrement(&mut self.busy_namespaces, &slot.namespace);
+        decrement(&mut self.busy_responders, &slot.responder);
     }
 
+    /// Takes a request of `namespace` for its next responder that is below its limit.
     fn take(&mut self, namespace: &Arc<str>, settings: &OcspSettings) -> Option<QueueSlot> {
         let busy = self.busy_namespaces.get(namespace).copied().unwrap_or(0);
         if busy >= settings.per_namespace().max(1) {
             return None;
         }
+
         let waiting = self.namespaces.get_mut(namespace)?;
         for _ in 0..waiting.turns.len() {
             let responder = waiting.turns.pop_front()?;
@@ -129,6 +139,7 @@ impl Queue {
                 waiting.turns.push_back(responder);
                 continue;
             }
+
             let tickets = waiting.tickets.get_mut(&responder)?;
             let ticket = tickets.pop_front()?;
             if tickets.is_empty() {
@@ -139,6 +150,7 @@ impl Queue {
             if waiting.tickets.is_empty() {
                 self.namespaces.remove(namespace);
             }
+
             return Some(QueueSlot {
                 ticket,
                 namespace: namespace.clone(),

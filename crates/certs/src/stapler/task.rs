@@ -31,6 +31,7 @@ const MAX_WITHDRAWALS: usize = 10_000;
 
 type Fingerprint = [u8; 32];
 
+/// The stapler. It does the I/O for the [`OcspEntry`] of each certificate.
 pub struct OcspTask {
     environment: Environment,
     cache: Option<Cache>,
@@ -41,15 +42,16 @@ pub struct OcspTask {
     /// Times of the next requests.
     timers: BTreeSet<(Instant, Fingerprint)>,
     /// Expiry of staples, in seconds since the Unix epoch.
-    ends: BTreeSet<(u64, Fingerprint)>,
+    expiries: BTreeSet<(u64, Fingerprint)>,
     queue: Queue,
     jobs: JoinSet<Job>,
     /// The OCSP requests among `jobs`.
     running: HashMap<Id, Attempt>,
     /// Certificates with a pending event, in order and without duplicates.
     outbox: VecDeque<Fingerprint>,
-    untold: HashSet<Fingerprint>,
-    tickets: u64,
+    /// The members of `outbox`.
+    in_outbox: HashSet<Fingerprint>,
+    last_ticket: u64,
 }
 
 /// An entry and its keys in the indexes of the task.
@@ -58,13 +60,31 @@ struct Slot {
     /// Unique for each entry, because fingerprints can be removed and added again.
     ticket: u64,
     timer: Option<Instant>,
-    ends: Option<u64>,
+    expiry: Option<u64>,
     attempt: Option<AbortHandle>,
 }
 
 struct Attempt {
-    place: QueueSlot,
+    queue_slot: QueueSlot,
     started: Instant,
+}
+
+/// A certificate whose responses are to be read from the on-disk cache, and verified.
+#[derive(Clone)]
+struct CacheLookup {
+    ticket: Ticket,
+    leaf: CertificateDer<'static>,
+    issuer: CertificateDer<'static>,
+}
+
+impl CacheLookup {
+    fn read(&self, cache: &Cache, now: u64) -> (Ticket, Stored) {
+        let (fingerprint, _) = &self.ticket;
+        (
+            self.ticket,
+            cache.recall(fingerprint, &self.leaf, &self.issuer, now),
+        )
+    }
 }
 
 /// Result of a background job.
@@ -83,13 +103,13 @@ impl OcspTask {
             entries: HashMap::new(),
             withdrawals: HashMap::new(),
             timers: BTreeSet::new(),
-            ends: BTreeSet::new(),
+            expiries: BTreeSet::new(),
             queue: Queue::default(),
             jobs: JoinSet::new(),
             running: HashMap::new(),
             outbox: VecDeque::new(),
-            untold: HashSet::new(),
-            tickets: 0,
+            in_outbox: HashSet::new(),
+            last_ticket: 0,
         }
     }
 
@@ -100,16 +120,17 @@ impl OcspTask {
     ) {
         self.sweep_cache();
         loop {
-            self.drop_ended();
+            self.drop_expired();
             self.queue_due();
             self.start_attempts();
+
             let wake = self.next_wake();
             tokio::select! {
                 update = updates.recv() => match update {
                     Some(update) => self.update(update),
                     None => return,
                 },
-                Some(finished) = self.jobs.join_next_with_id() => self.finished(finished),
+                Some(finished) = self.jobs.join_next_with_id() => self.finish_job(finished),
                 permit = events.reserve(), if !self.outbox.is_empty() => match permit {
                     Ok(permit) => if let Some(event) = self.next_event() { permit.send(event) },
                     Err(_) => return,
@@ -138,13 +159,14 @@ impl OcspTask {
             wanted.leaf = CertificateDer::from(Vec::new());
             wanted.issuer = None;
         }
-        if self
-            .entries
-            .get(&fingerprint)
-            .is_some_and(|slot| slot.entry.wanted == wanted)
+
+        if let Some(slot) = self.entries.get(&fingerprint)
+            && slot.entry.wanted == wanted
         {
-            return self.queue_event(fingerprint);
+            self.queue_event(fingerprint);
+            return;
         }
+
         self.remove(&fingerprint);
         let mut entry = OcspEntry::new(wanted, &self.settings);
         if let Some(withdrawal) = self.withdrawals.get(&fingerprint) {
@@ -154,15 +176,16 @@ impl OcspTask {
             // Others are reported after the on-disk cache was read.
             self.queue_event(fingerprint);
         }
+
         let slot = Slot {
             entry,
             ticket: 0,
             timer: None,
-            ends: None,
+            expiry: None,
             attempt: None,
         };
         self.entries.insert(fingerprint, slot);
-        self.begin(&[fingerprint]);
+        self.load_cached(&[fingerprint]);
     }
 
     /// Aborts the current request. Queued ones are recognized by their ticket.
@@ -176,17 +199,19 @@ impl OcspTask {
             return;
         }
         self.settings = Arc::new(settings);
+
         let mut restarted = Vec::new();
         for (fingerprint, slot) in &mut self.entries {
             if slot.entry.reconfigure(&self.settings) {
                 restarted.push(*fingerprint);
             }
         }
+
         for &fingerprint in &restarted {
             self.reset(&fingerprint);
             self.queue_event(fingerprint);
         }
-        self.begin(&restarted);
+        self.load_cached(&restarted);
     }
 
     /// Removes an entry from all indexes.
@@ -200,33 +225,34 @@ impl OcspTask {
         if let Some(timer) = slot.timer.take() {
             self.timers.remove(&(timer, *fingerprint));
         }
-        if let Some(ends) = slot.ends.take() {
-            self.ends.remove(&(ends, *fingerprint));
+        if let Some(expiry) = slot.expiry.take() {
+            self.expiries.remove(&(expiry, *fingerprint));
         }
     }
 
     /// Loads staples from the on-disk cache, or requests them if there is none.
-    fn begin(&mut self, fingerprints: &[Fingerprint]) {
+    fn load_cached(&mut self, fingerprints: &[Fingerprint]) {
         let mut to_load = Vec::new();
         for fingerprint in fingerprints {
             let Some(slot) = self.entries.get_mut(fingerprint) else {
                 continue;
             };
-            self.tickets += 1;
-            slot.ticket = self.tickets;
-            let (Some(order), leaf) = (&slot.entry.order, &slot.entry.wanted.leaf) else {
-                continue;
-            };
-            to_load.push((
-                (*fingerprint, slot.ticket),
-                leaf.clone(),
-                order.issuer.clone(),
-            ));
+            // The new ticket invalidates the jobs and queued requests of the entry's predecessor.
+            self.last_ticket += 1;
+            slot.ticket = self.last_ticket;
+            if let Some(order) = &slot.entry.order {
+                to_load.push(CacheLookup {
+                    ticket: (*fingerprint, slot.ticket),
+                    leaf: slot.entry.wanted.leaf.clone(),
+                    issuer: order.issuer.clone(),
+                });
+            }
         }
+
         let Some(cache) = &self.cache else {
-            to_load
-                .into_iter()
-                .for_each(|(ticket, ..)| self.loaded(ticket, Stored::default()));
+            for lookup in to_load {
+                self.apply_cached(lookup.ticket, Stored::default());
+            }
             return;
         };
         let now = (self.environment.now)().as_secs();
@@ -234,23 +260,22 @@ impl OcspTask {
             let cache = cache.clone();
             let batch = batch.to_vec();
             self.jobs.spawn_blocking(move || {
-                let load = |(ticket, leaf, issuer): &(Ticket, _, _)| {
-                    (*ticket, cache.recall(&ticket.0, leaf, issuer, now))
-                };
-                Job::Loaded(batch.iter().map(load).collect())
+                let stored = batch.iter().map(|lookup| lookup.read(&cache, now));
+                Job::Loaded(stored.collect())
             });
         }
     }
 
-    fn loaded(&mut self, ticket: Ticket, stored: Stored) {
+    /// Applies the responses from the on-disk cache. Without a usable staple, a request is due now.
+    fn apply_cached(&mut self, ticket: Ticket, stored: Stored) {
         let now = (self.environment.now)();
-        let Some(slot) = current(&mut self.entries, ticket) else {
+        let Some(slot) = current_slot(&mut self.entries, ticket) else {
             return;
         };
-        stored
-            .withdrawal
-            .into_iter()
-            .for_each(|withdrawal| slot.entry.recall(withdrawal));
+
+        if let Some(withdrawal) = stored.withdrawal {
+            slot.entry.recall(withdrawal);
+        }
         let withdrawal = slot.entry.withdrawal();
         let is_good = |staple: &Staple| {
             staple.is_fresh(now.as_secs())
@@ -262,11 +287,14 @@ impl OcspTask {
                 .restored(staple, now, (self.environment.chance)()),
             None => Duration::ZERO,
         };
+
         let withdrawal = slot.entry.withdrawal();
-        self.remember(ticket.0, withdrawal);
-        self.schedule(ticket.0, delay);
+        let (fingerprint, _) = ticket;
+        self.record_withdrawal(fingerprint, withdrawal);
+        self.schedule(fingerprint, delay);
     }
 
+    /// Moves the certificates whose timers have fired into the fair queue.
     fn queue_due(&mut self) {
         let now = Instant::now();
         while let Some(&(due, fingerprint)) = self.timers.first()
@@ -280,6 +308,7 @@ impl OcspTask {
             let Some(order) = &slot.entry.order else {
                 continue;
             };
+
             let responder = order.target.origin().into();
             let wanted = &slot.entry.wanted;
             self.queue.push(
@@ -288,24 +317,28 @@ impl OcspTask {
                 (fingerprint, slot.ticket),
                 wanted.must_staple,
             );
+
             let is_current = |(leaf, ticket): &Ticket| {
                 self.entries
                     .get(leaf)
-                    .is_some_and(|it| it.ticket == *ticket)
+                    .is_some_and(|slot| slot.ticket == *ticket)
             };
             self.queue.prune(self.entries.len(), is_current);
         }
     }
 
+    /// Starts queued requests, as far as the limits on concurrency allow.
     fn start_attempts(&mut self) {
-        while let Some(place) = self.queue.next(&self.settings) {
-            let slot = current(&mut self.entries, place.ticket);
-            let Some((slot, order)) =
-                slot.and_then(|slot| slot.entry.next_order().map(|order| (slot, order)))
-            else {
-                self.queue.release(&place);
+        while let Some(queue_slot) = self.queue.next(&self.settings) {
+            let Some(slot) = current_slot(&mut self.entries, queue_slot.ticket) else {
+                self.queue.release(&queue_slot);
                 continue;
             };
+            let Some(order) = slot.entry.next_order() else {
+                self.queue.release(&queue_slot);
+                continue;
+            };
+
             let answer = self.environment.fetch.fetch(order);
             let handle = self
                 .jobs
@@ -313,7 +346,7 @@ impl OcspTask {
             self.running.insert(
                 handle.id(),
                 Attempt {
-                    place,
+                    queue_slot,
                     started: Instant::now(),
                 },
             );
@@ -321,64 +354,77 @@ impl OcspTask {
         }
     }
 
-    fn finished(&mut self, finished: Result<(Id, Job), JoinError>) {
+    fn finish_job(&mut self, finished: Result<(Id, Job), JoinError>) {
         let (id, job) = match finished {
             Ok(finished) => finished,
             // Aborted or panicked: counts as a failed attempt if the entry still exists.
             Err(error) => (error.id(), Job::Answered(Err(Failure::Internal))),
         };
+
         match job {
-            Job::Loaded(loaded) => loaded
-                .into_iter()
-                .for_each(|(ticket, staple)| self.loaded(ticket, staple)),
+            Job::Loaded(loaded) => {
+                for (ticket, stored) in loaded {
+                    self.apply_cached(ticket, stored);
+                }
+            }
             Job::Answered(result) => {
                 if let Some(attempt) = self.running.remove(&id) {
-                    self.queue.release(&attempt.place);
-                    self.answered(&attempt, result);
+                    self.queue.release(&attempt.queue_slot);
+                    self.finish_attempt(&attempt, result);
                 }
             }
             Job::Done => {}
         }
     }
 
-    fn answered(&mut self, attempt: &Attempt, result: Result<Bytes, Failure>) {
+    /// Verifies a response, applies it to its entry, saves it, and schedules the next request.
+    fn finish_attempt(&mut self, attempt: &Attempt, result: Result<Bytes, Failure>) {
         let now = (self.environment.now)();
-        let ticket = attempt.place.ticket;
-        let Some(slot) = current(&mut self.entries, ticket) else {
+        let ticket @ (fingerprint, _) = attempt.queue_slot.ticket;
+        let Some(slot) = current_slot(&mut self.entries, ticket) else {
             return;
         };
         slot.attempt = None;
+
         let body = result.as_ref().ok().cloned();
         let result = result.and_then(|body| slot.entry.verify(&body, now.as_secs()));
-        let label = result
-            .as_ref()
-            .map_or_else(|failure| failure.label(), |_| "good");
+        let label = match &result {
+            Ok(_) => "good",
+            Err(failure) => failure.label(),
+        };
         (self.environment.observe)(label, attempt.started.elapsed());
         if let Err(failure) = &result {
             tracing::debug!(namespace = %slot.entry.wanted.namespace, %failure, "no OCSP staple");
         }
+
         let renewed = result.is_ok();
-        let withdrawn = matches!(label, "revoked" | "unknown");
+        let withdrawn = result
+            .as_ref()
+            .is_err_and(|failure| failure.withdrawal().is_some());
         let delay = slot
             .entry
             .answered(result, now, (self.environment.chance)());
         let staple = slot.entry.staple.clone();
         let withdrawal = slot.entry.withdrawal();
-        self.remember(ticket.0, withdrawal);
-        if let Some(response) = body.filter(|_| withdrawn) {
-            self.store(move |cache| cache.withdraw(&ticket.0, &response));
-        } else if let Some(staple) = staple.filter(|_| renewed) {
-            self.store(move |cache| cache.save(&ticket.0, &staple));
+        self.record_withdrawal(fingerprint, withdrawal);
+
+        // A withdrawal is saved too, or an older `good` response could be stapled after a restart.
+        if withdrawn && let Some(response) = body {
+            self.store(move |cache| cache.withdraw(&fingerprint, &response));
+        } else if renewed && let Some(staple) = staple {
+            self.store(move |cache| cache.save(&fingerprint, &staple));
         }
-        self.schedule(ticket.0, delay);
+
+        self.schedule(fingerprint, delay);
     }
 
     /// Records a withdrawal, or removes it after a newer good response.
-    fn remember(&mut self, fingerprint: Fingerprint, withdrawal: Option<Withdrawal>) {
+    fn record_withdrawal(&mut self, fingerprint: Fingerprint, withdrawal: Option<Withdrawal>) {
         match withdrawal {
-            Some(withdrawal) => drop(self.withdrawals.insert(fingerprint, withdrawal)),
-            None => drop(self.withdrawals.remove(&fingerprint)),
-        }
+            Some(withdrawal) => self.withdrawals.insert(fingerprint, withdrawal),
+            None => self.withdrawals.remove(&fingerprint),
+        };
+
         if self.withdrawals.len() > MAX_WITHDRAWALS {
             self.withdrawals
                 .retain(|fingerprint, _| self.entries.contains_key(fingerprint));
@@ -403,57 +449,62 @@ impl OcspTask {
         let Some(slot) = self.entries.get_mut(&fingerprint) else {
             return;
         };
+
         let due = Instant::now() + delay;
         if let Some(old) = slot.timer.replace(due) {
             self.timers.remove(&(old, fingerprint));
         }
         self.timers.insert((due, fingerprint));
-        let ends = slot.entry.staple.as_ref().map(|staple| staple.next_update);
-        if let Some(old) = std::mem::replace(&mut slot.ends, ends) {
-            self.ends.remove(&(old, fingerprint));
+
+        let expiry = slot.entry.staple.as_ref().map(|staple| staple.next_update);
+        if let Some(old) = std::mem::replace(&mut slot.expiry, expiry) {
+            self.expiries.remove(&(old, fingerprint));
         }
-        self.ends.extend(ends.map(|ends| (ends, fingerprint)));
+        if let Some(expiry) = expiry {
+            self.expiries.insert((expiry, fingerprint));
+        }
+
         self.queue_event(fingerprint);
     }
 
     /// Drops staples that are expired by the system clock.
-    fn drop_ended(&mut self) {
+    fn drop_expired(&mut self) {
         let now = (self.environment.now)().as_secs();
-        while let Some(&(ends, fingerprint)) = self.ends.first()
-            && ends <= now
+        while let Some(&(expiry, fingerprint)) = self.expiries.first()
+            && expiry <= now
         {
-            self.ends.pop_first();
+            self.expiries.pop_first();
             let Some(slot) = self.entries.get_mut(&fingerprint) else {
                 continue;
             };
-            slot.ends = None;
+            slot.expiry = None;
             slot.entry.expire(now);
-            // The system clock was changed, so the scheduled request would be too late.
-            let unexpected = !slot.entry.is_failing() && slot.timer.is_some();
+
+            // If a staple expires before its renewal was even tried, the system clock was changed,
+            // and the scheduled request would be too late.
+            let clock_jumped = !slot.entry.is_failing() && slot.timer.is_some();
             self.queue_event(fingerprint);
-            if unexpected {
+            if clock_jumped {
                 self.schedule(fingerprint, Duration::ZERO);
             }
         }
     }
 
     fn next_wake(&self) -> Instant {
-        let recheck = Instant::now() + RECHECK;
-        let timer = self.timers.first().map(|&(due, _)| due);
-        let ends = self.ends.first().map(|&(ends, _)| {
-            Instant::now()
-                + Duration::from_secs(ends)
-                    .saturating_sub((self.environment.now)())
-                    .min(RECHECK)
-        });
-        [timer, ends]
-            .into_iter()
-            .flatten()
-            .fold(recheck, Instant::min)
+        let mut wake = Instant::now() + RECHECK;
+        if let Some(&(due, _)) = self.timers.first() {
+            wake = wake.min(due);
+        }
+        if let Some(&(expiry, _)) = self.expiries.first() {
+            let now = Instant::now();
+            let remaining = Duration::from_secs(expiry).saturating_sub((self.environment.now)());
+            wake = wake.min(now + remaining.min(RECHECK));
+        }
+        wake
     }
 
     fn queue_event(&mut self, fingerprint: Fingerprint) {
-        if self.untold.insert(fingerprint) {
+        if self.in_outbox.insert(fingerprint) {
             self.outbox.push_back(fingerprint);
         }
     }
@@ -461,7 +512,7 @@ impl OcspTask {
     /// Returns the current status, which can be newer than the event.
     fn next_event(&mut self) -> Option<StapleEvent> {
         let fingerprint = self.outbox.pop_front()?;
-        self.untold.remove(&fingerprint);
+        self.in_outbox.remove(&fingerprint);
         Some(match self.entries.get(&fingerprint) {
             Some(slot) => StapleEvent::Status(Arc::new(slot.entry.status())),
             None => StapleEvent::Gone(fingerprint),
@@ -480,7 +531,7 @@ impl OcspTask {
 }
 
 /// `None` if the entry was replaced or removed.
-fn current(
+fn current_slot(
     entries: &mut HashMap<Fingerprint, Slot>,
     (fingerprint, ticket): Ticket,
 ) -> Option<&mut Slot> {
