@@ -22,6 +22,7 @@ use tokio_util::io::InspectReader;
 /// A response that keeps arriving may take this many periods of [`Deadline::Stalled`].
 const MAX_PERIODS: usize = 12;
 
+/// The rules for a request: which addresses it may reach, which CAs it trusts, and its limits.
 pub struct Fetch<'a> {
     pub reach: Reach<'a>,
     pub roots: &'a dyn Verifier,
@@ -30,6 +31,7 @@ pub struct Fetch<'a> {
     pub max_body: usize,
 }
 
+/// The time limit of a request.
 #[derive(Clone, Copy)]
 pub enum Deadline<'a> {
     /// For resolution, connection and response together.
@@ -38,6 +40,7 @@ pub enum Deadline<'a> {
     Stalled(Duration, &'a Arc<AtomicUsize>),
 }
 
+/// An HTTP request, and the connector that opens its connection.
 pub struct Call {
     pub method: Method,
     pub url: HttpUrl,
@@ -56,14 +59,17 @@ pub trait Verifier: Send + Sync {
     ) -> BoxFuture<'a, Result<Stream, TlsError>>;
 }
 
+/// Why a [`Verifier`] could not establish TLS.
 pub type TlsError = Box<dyn Error + Send + Sync>;
+/// A connection to a server, with or without TLS.
 pub type Stream = Box<dyn Transport>;
 
+/// The traits of a [`Stream`], combined for use in a trait object.
 pub trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
-/// Messages contain no text of the request or of the server.
+/// Why a request failed. Messages contain no text of the request or of the server.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     #[error("the URL is invalid")]
@@ -165,6 +171,7 @@ impl Fetch<'_> {
                 .header(CONNECTION, "close");
             let mut request = request.body(Full::new(body)).or(Err(FetchError::Url))?;
             request.headers_mut().extend(headers);
+
             let mut stream: Stream = Box::new(connection.stream);
             if let Deadline::Stalled(_, received) = self.deadline {
                 let received = received.clone();
@@ -178,8 +185,10 @@ impl Fetch<'_> {
                     .await
                     .map_err(FetchError::Tls)?;
             }
+
             Ok(exchange(stream, request).await?)
         };
+
         tokio::select! {
             biased;
             result = attempt => result,

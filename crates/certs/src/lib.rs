@@ -11,6 +11,10 @@ pub use resolver::settings::OcspSettings;
 pub use resolver::status::OcspStatus;
 
 // The modules below are public for the other crates of Portcullis, and may change in any release.
+//
+// Start with `keys`, which parses a chain and its key. `gate` decides whether the result may
+// replace a served certificate, `map` finds it by server name, and `stapler` keeps its OCSP
+// response fresh. `resolver` combines these four for other programs; the gateway does not use it.
 
 #[doc(hidden)]
 pub mod crypto;

@@ -48,26 +48,25 @@ impl Dated {
         })
     }
 
-    /// Skips what it cannot read, and lists without an end.
+    fn of_list(der: CertificateRevocationListDer<'_>) -> Option<Self> {
+        let (_, list) = CertificateRevocationList::from_der(&der).ok()?;
+        Some(Self {
+            subject: None,
+            issuer: short(list.issuer()),
+            not_before: list.last_update().timestamp(),
+            not_after: list.next_update()?.timestamp(),
+        })
+    }
+
+    /// Reads all certificates and CRLs. Skips malformed ones, and CRLs without `nextUpdate`.
     pub fn all_of(certificates_pem: &[u8], lists_pem: &[u8]) -> Vec<Self> {
-        let of_list = |der: CertificateRevocationListDer<'_>| {
-            let (_, list) = CertificateRevocationList::from_der(&der).ok()?;
-            let not_before = list.last_update().timestamp();
-            let not_after = list.next_update()?.timestamp();
-            Some(Self {
-                subject: None,
-                issuer: short(list.issuer()),
-                not_before,
-                not_after,
-            })
-        };
         let certificates = pem::saved::<CertificateDer>(certificates_pem)
             .into_iter()
             .flatten();
         let lists = pem::saved(lists_pem).into_iter().flatten();
         certificates
             .filter_map(|der| Self::of_certificate(&der))
-            .chain(lists.filter_map(of_list))
+            .chain(lists.filter_map(Self::of_list))
             .collect()
     }
 
@@ -79,15 +78,13 @@ impl Dated {
     /// Start of the warning period. CAs renew their lists later than clients renew certificates.
     pub fn warning_time(&self) -> i64 {
         let period = warning_period(self.not_before, self.not_after);
-        self.not_after.saturating_sub(if self.subject.is_some() {
-            period
-        } else {
-            period / 2
-        })
+        let is_list = self.subject.is_none();
+        let period = if is_list { period / 2 } else { period };
+        self.not_after.saturating_sub(period)
     }
 }
 
-/// The common name, if there is one.
+/// Shortens a name for messages: to its common name if it has one, and to 128 characters.
 pub fn short(name: &X509Name<'_>) -> String {
     const MAX_LENGTH: usize = 128;
     let common = name

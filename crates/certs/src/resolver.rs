@@ -40,6 +40,9 @@ const TLS13_SUITES: RangeInclusive<u16> = 0x1301..=0x1305;
 
 /// Selects the certificate for each handshake of a rustls server.
 ///
+/// This type is for other programs. The Portcullis gateway does not use it: it selects certificates
+/// with the same building blocks in `tls/handshake.rs` of the crate `portcullis-snapshot`.
+///
 /// Pass it to [`with_cert_resolver`](rustls::ConfigBuilder::with_cert_resolver), and keep a clone of the [`Arc`] to
 /// change certificates while serving. Any thread may do so. Each change is atomic and applies from the next
 /// handshake on; handshakes never wait for one. A resumed session presents no certificate, so it outlives the one
@@ -214,9 +217,13 @@ impl Resolver {
         let task = self.lock().next_task();
         async move {
             // Connected at the first poll, so that a future that never runs collects no updates.
-            let Some(updates) = resolver.upgrade().and_then(|it| it.lock().connect(task)) else {
+            let Some(updates) = resolver
+                .upgrade()
+                .and_then(|resolver| resolver.lock().connect(task))
+            else {
                 return;
             };
+
             let (sender, mut receiver) = mpsc::channel(EVENTS);
             let publish = async {
                 let mut events = Vec::new();
@@ -233,16 +240,15 @@ impl Resolver {
                     });
                 }
             };
-            tokio::join!(
-                stapler::run(
-                    Environment::system(),
-                    None,
-                    settings.into_inner(),
-                    updates,
-                    sender
-                ),
-                publish
+
+            let fetch = stapler::run(
+                Environment::system(),
+                None,
+                settings.into_inner(),
+                updates,
+                sender,
             );
+            tokio::join!(fetch, publish);
         }
     }
 
@@ -280,15 +286,17 @@ impl ResolvesServerCert for Resolver {
         let sni = hello
             .server_name()
             .and_then(|name| canonical_host(name).ok());
+
         // rustls has already removed the schemes that none of the common cipher suites can use.
         let mut client = ClientKeys::of_schemes(hello.signature_schemes());
-        if !hello
+        let offers_tls13 = hello
             .cipher_suites()
             .iter()
-            .any(|suite| TLS13_SUITES.contains(&u16::from(*suite)))
-        {
+            .any(|suite| TLS13_SUITES.contains(&u16::from(*suite)));
+        if !offers_tls13 {
             client = client.on_curves(hello.named_groups());
         }
+
         let table = self.table.load();
         let own = table
             .resolve(sni.as_deref(), client, clock::seconds())

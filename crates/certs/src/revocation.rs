@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::ocsp::{OcspState, OcspStatus};
 
-/// The greatest verdict of all sources counts.
+/// Whether a certificate must be replaced. The greatest verdict of all sources counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
@@ -92,6 +92,7 @@ impl RevocationStatus {
     }
 }
 
+/// The state of one source, CRL or ARI, for one certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check<T> {
     /// The last valid answer.
@@ -125,14 +126,16 @@ impl Check<CrlAnswer> {
 impl Check<AriAnswer> {
     /// An answer has no expiry, so it counts as good only until a request fails.
     pub fn verdict(&self) -> Verdict {
-        let verdict = self.answer.as_ref().map(|answer| answer.verdict);
-        verdict
-            .filter(|it| it.needs_replacement() || self.error.is_none())
-            .unwrap_or(Verdict::Unknown)
+        match &self.answer {
+            Some(answer) if answer.verdict.needs_replacement() || self.error.is_none() => {
+                answer.verdict
+            }
+            _ => Verdict::Unknown,
+        }
     }
 }
 
-/// Passed to the next generation, so the serialized names must stay.
+/// The status of a certificate in its CRL. Generations exchange it, so its field names must stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CrlAnswer {
     pub this_update: i64,
@@ -181,6 +184,7 @@ impl Revocation {
     }
 }
 
+/// The CA's renewal information for one certificate (RFC 9773, section 4.2).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AriAnswer {
     /// `suggestedWindow`.

@@ -21,6 +21,7 @@ pub static PUBLIC: LazyLock<RootCertStore> =
 /// Mozilla's name constraints.
 pub static OF_MACHINE: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(|| {
     let mut found = rustls_native_certs::load_native_certs();
+
     // That crate skips DER, UTF-16 and a block after a byte order mark.
     let file = env::var_os("SSL_CERT_FILE")
         .and_then(|path| fs::read(path).ok())
@@ -33,14 +34,16 @@ pub static OF_MACHINE: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(||
     }
     found.certs.retain(|der| !saved.contains(der));
     found.certs.extend(saved);
+
     if let Some(error) = found.errors.first() {
         tracing::warn!(%error, "cannot read root certificates: check SSL_CERT_FILE and SSL_CERT_DIR, and restart");
     }
+
     found.certs.retain(|der| {
         webpki::anchor_from_trusted_cert(der).is_ok_and(|own| {
             TLS_SERVER_ROOTS
                 .iter()
-                .all(|it| it.subject_public_key_info != own.subject_public_key_info)
+                .all(|public| public.subject_public_key_info != own.subject_public_key_info)
         })
     });
     found.certs
@@ -59,17 +62,16 @@ impl Verifier for WithIssuer {
             let mut roots = PUBLIC.clone();
             // Ignores an issuer that cannot be a trust anchor.
             roots.add_parsable_certificates(OF_MACHINE.iter().chain([&self.0]).cloned());
+
             let mut config = ClientConfig::builder_with_provider(provider())
                 .with_safe_default_protocol_versions()?
                 .with_root_certificates(roots)
                 .with_no_client_auth();
             config.resumption = Resumption::disabled();
+
             let name = ServerName::try_from(host.to_owned())?;
-            Ok(Box::new(
-                TlsConnector::from(Arc::new(config))
-                    .connect(name, stream)
-                    .await?,
-            ) as Stream)
+            let connector = TlsConnector::from(Arc::new(config));
+            Ok(Box::new(connector.connect(name, stream).await?) as Stream)
         })
     }
 }

@@ -57,7 +57,7 @@ impl Gate {
         new: KeyPair,
         is_revoked: impl Fn(&KeyPair) -> bool,
     ) -> Result<Renewal, Error> {
-        let known: Vec<_> = old
+        let old_issuers: Vec<_> = old
             .chain()
             .iter()
             .skip(1)
@@ -66,16 +66,23 @@ impl Gate {
             .collect();
         let is_new_revoked = is_revoked(&new);
         let now = clock::now();
-        let pair = new.inner().completed(&known).map_or(new, KeyPair::new);
+        let pair = new
+            .inner()
+            .completed(&old_issuers)
+            .map_or(new, KeyPair::new);
+
+        // There is no point in keeping a certificate that clients already reject.
         if !old.inner().is_accepted_at(now) || is_revoked(old) {
             return Ok(Renewal {
                 pair,
                 warning: None,
             });
         }
+
         if let Some(name) = old.inner().hosts().find(|name| !pair.inner().covers(name)) {
             return Err(Error(Cause::NameMissing(name.to_string())));
         }
+
         let candidate = Candidate {
             pair: pair.inner(),
             is_revoked: is_new_revoked,

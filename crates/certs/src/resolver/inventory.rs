@@ -28,6 +28,7 @@ const MAX_CANDIDATES: usize = 8;
 /// Certificates by sequence number, which grows with each insertion.
 type Inserted = BTreeMap<u64, KeyPair>;
 
+/// The writers' side of a resolver, from which each [`Table`] is derived.
 #[derive(Default)]
 pub struct Inventory {
     sequence_numbers: HashMap<KeyPair, u64>,
@@ -97,6 +98,8 @@ impl Inventory {
             .filter(|other| **other != pair)
             .cloned()
             .collect();
+
+        // While the new certificate is not valid, its latest valid predecessor stays.
         if !pair.inner().is_accepted_at(now)
             && let Some(valid) = replaced
                 .iter()
@@ -104,6 +107,7 @@ impl Inventory {
         {
             replaced.remove(valid);
         }
+
         self.add(pair);
         for pair in &replaced {
             self.remove(pair);
@@ -132,7 +136,10 @@ impl Inventory {
     pub fn replace_all(&mut self, mut pairs: Vec<KeyPair>) {
         let first = self.last_sequence_number + 1;
         pairs.sort_by_key(|pair| pair.inner().accepted_from);
-        pairs.into_iter().for_each(|pair| self.add(pair));
+        for pair in pairs {
+            self.add(pair);
+        }
+
         let earlier = self
             .sequence_numbers
             .iter()
@@ -144,9 +151,13 @@ impl Inventory {
 
     pub fn set_default(&mut self, mut pairs: Vec<KeyPair>) {
         pairs.sort_by_key(|pair| (preference(pair), Reverse(pair.inner().accepted_from)));
-        pairs.iter().for_each(|pair| self.retain(pair));
+        for pair in &pairs {
+            self.retain(pair);
+        }
         let replaced = std::mem::replace(&mut self.table.default, pairs.into());
-        replaced.iter().for_each(|pair| self.release(pair));
+        for pair in replaced.iter() {
+            self.release(pair);
+        }
     }
 
     pub fn set_fallback(&mut self, fallback: Option<Arc<dyn ResolvesServerCert>>) {
@@ -161,7 +172,7 @@ impl Inventory {
                 .table
                 .default
                 .iter()
-                .map(|it| if it == old { new } else { it });
+                .map(|pair| if pair == old { new } else { pair });
             self.set_default(pairs.cloned().collect());
         }
         if !is_default || self.sequence_numbers.contains_key(old) {
@@ -214,6 +225,7 @@ impl Inventory {
                 pair
             }
         };
+
         for name in &pair.inner().names {
             let algorithms = self.by_name.entry(name.clone()).or_default();
             algorithms
@@ -222,6 +234,7 @@ impl Inventory {
                 .insert(number, pair.clone());
             self.changed.push(name.clone());
         }
+
         self.by_lineage
             .entry(lineage(&pair))
             .or_default()
@@ -262,20 +275,22 @@ impl Inventory {
         {
             return None;
         }
+
         let (sender, receiver) = mpsc::unbounded_channel();
         self.task = Some((task, sender));
+
         let withdrawals = self
             .leaves
             .iter()
             .filter_map(|(id, leaf)| Some((*id, leaf.status.withdrawal?)));
         self.send(Update::Withdrawn(withdrawals.collect()));
-        self.leaves
-            .values()
-            .filter_map(Leaf::request)
-            .for_each(|it| self.send(Update::Add(it.clone())));
+        for request in self.leaves.values().filter_map(Leaf::request) {
+            self.send(Update::Add(request.clone()));
+        }
         Some(receiver)
     }
 
+    /// Applies a status from the stapler, unless a later task has replaced `task`.
     pub fn report(&mut self, task: u64, status: Arc<ocsp::OcspStatus>) {
         if self
             .task
@@ -287,13 +302,12 @@ impl Inventory {
         let Some(leaf) = self.leaves.get_mut(&status.fingerprint) else {
             return;
         };
+
         // A new task does not know the staples of its predecessor. They stay until they expire or are withdrawn.
-        let held = leaf
-            .status
-            .staple
-            .clone()
-            .filter(|_| status.withdrawal.is_none());
-        let staple = status.staple.clone().or(held);
+        let staple = match &status.staple {
+            None if status.withdrawal.is_none() => leaf.status.staple.clone(),
+            reported => reported.clone(),
+        };
         leaf.status = Arc::new(ocsp::OcspStatus {
             staple,
             ..Arc::unwrap_or_clone(status)
@@ -308,6 +322,7 @@ impl Inventory {
         let Some(leaf) = self.leaves.get(&pair.inner().fingerprint) else {
             return Some(OcspStatus::NoResponder);
         };
+
         let running = self
             .task
             .as_ref()
@@ -315,6 +330,8 @@ impl Inventory {
         let lacks_issuer = leaf
             .request()
             .is_some_and(|request| request.issuer.is_none());
+
+        // The stapler's last report may be older than the chains that the leaf has now.
         Some(match OcspStatus::of(&leaf.status, running, now) {
             OcspStatus::Pending | OcspStatus::NotRunning if lacks_issuer => {
                 OcspStatus::IssuerMissing
@@ -324,6 +341,8 @@ impl Inventory {
         })
     }
 
+    /// Records a use of the leaf of `pair`. The stapler is notified of the first one, and of the
+    /// first one whose chain has the issuer.
     fn retain(&mut self, pair: &KeyPair) {
         let Some(request) = pair.request() else {
             return;
@@ -335,6 +354,7 @@ impl Inventory {
                 uses: Vec::new(),
                 status: Arc::new(ocsp::OcspStatus::pending(request.fingerprint)),
             });
+
         let improves = leaf
             .request()
             .is_none_or(|known| known.issuer.is_none() && request.issuer.is_some());
@@ -345,6 +365,7 @@ impl Inventory {
         }
     }
 
+    /// Undoes [`Self::retain`]. Stapling stops with the last use of a leaf.
     fn release(&mut self, pair: &KeyPair) {
         let fingerprint = pair.inner().fingerprint;
         let Some(leaf) = self.leaves.get_mut(&fingerprint) else {
@@ -378,7 +399,7 @@ fn candidates(algorithms: &BTreeMap<Algorithm, Inserted>, now: i64) -> Candidate
         candidates.extend(latest_first.next());
         candidates.extend(
             latest_first
-                .filter(|(_, it)| it.inner().accepted_until >= now)
+                .filter(|(_, pair)| pair.inner().accepted_until >= now)
                 .take(MAX_CANDIDATES),
         );
     }

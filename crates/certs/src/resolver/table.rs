@@ -14,6 +14,7 @@ use crate::map::{self, Staples};
 /// Certificates of one name: by kind of key, then the last inserted first.
 pub type Candidates = Arc<[KeyPair]>;
 
+/// The immutable view of a resolver that handshakes read.
 #[derive(Clone, Default)]
 pub struct Table {
     pub exact: SharedMap<HostName, Candidates>,
@@ -27,9 +28,10 @@ pub struct Table {
 impl Table {
     /// The fallback, if no certificate has the name.
     pub fn fallback_for(&self, sni: Option<&str>) -> Option<&dyn ResolvesServerCert> {
+        let fallback = self.fallback.as_deref()?;
         let is_unknown =
-            || sni.is_none_or(|sni| map::find(&self.exact, &self.wildcard, sni).next().is_none());
-        self.fallback.as_deref().filter(|_| is_unknown())
+            sni.is_none_or(|sni| map::find(&self.exact, &self.wildcard, sni).next().is_none());
+        is_unknown.then_some(fallback)
     }
 
     /// `sni` must be canonical, `now` is in Unix seconds. Validity is checked here, so that a certificate takes over
@@ -47,15 +49,18 @@ impl Table {
         let mut candidates = named
             .chain(default)
             .flat_map(|candidates| candidates.iter());
+
         let is_valid = |pair: &&KeyPair| {
             pair.inner()
                 .is_accepted_at(now.try_into().unwrap_or(i64::MAX))
         };
         let pair = map::select(candidates.clone().filter(is_valid), KeyPair::inner, client)
+            // An expired certificate is better than none, because the client can report the cause.
             .or_else(|| map::select(candidates.clone(), KeyPair::inner, client))
             // The client supports none of them: rustls then sends the right alert.
             .or_else(|| candidates.next())?
             .inner();
+
         Some(map::stapled(&self.staples, pair, now).unwrap_or(&pair.certified))
     }
 }

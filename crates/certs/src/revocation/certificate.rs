@@ -18,6 +18,7 @@ use crate::keys::is_http;
 /// In bytes, for serial numbers and key identifiers. Both usually have at most 20.
 const MAX_IDENTIFIER: usize = 64;
 
+/// The fields of a leaf that the requests for its CRL and its renewal information need.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RevocationFacts {
     /// Contents of the DER INTEGER.
@@ -35,17 +36,19 @@ pub struct RevocationFacts {
 impl RevocationFacts {
     pub fn read(leaf: &[u8]) -> Option<Self> {
         let (_, leaf) = X509Certificate::from_der(leaf).ok()?;
-        let (issuer, (crl_url, crl_aliases)) = (leaf.issuer(), crl_point(&leaf).unzip());
+        let issuer = leaf.issuer();
+        let (crl_url, crl_aliases) = crl_point(&leaf).unzip();
+
         Some(Self {
             serial: leaf.raw_serial().into(),
             issuer_organization: issuer
                 .iter_organization()
-                .find_map(|it| it.as_str().ok())
+                .find_map(|name| name.as_str().ok())
                 .unwrap_or("")
                 .into(),
             issuer_common_name: issuer
                 .iter_common_name()
-                .find_map(|it| it.as_str().ok())
+                .find_map(|name| name.as_str().ok())
                 .unwrap_or("")
                 .into(),
             crl_url,
@@ -57,9 +60,13 @@ impl RevocationFacts {
 
 /// The first HTTP URL, and the other names of its distribution point in DER.
 fn crl_point(leaf: &X509Certificate<'_>) -> Option<(String, Vec<Vec<u8>>)> {
-    let is_points = |it: &&X509Extension<'_>| it.oid == OID_X509_EXT_CRL_DISTRIBUTION_POINTS;
+    let is_points =
+        |extension: &&X509Extension<'_>| extension.oid == OID_X509_EXT_CRL_DISTRIBUTION_POINTS;
     let points =
         CrlDistributionPoints::from_der(leaf.extensions().iter().find(is_points)?.value).ok()?;
+
+    // A list for only some reasons cannot show that a certificate is good, and one from another
+    // issuer cannot be verified with this chain.
     let mut complete = points
         .0
         .into_iter()
@@ -78,10 +85,8 @@ fn crl_point(leaf: &X509Certificate<'_>) -> Option<(String, Vec<Vec<u8>>)> {
                 _ => None,
             })?;
         names.remove(index);
-        Some((
-            url,
-            names.iter().filter_map(|name| name.to_der().ok()).collect(),
-        ))
+        let aliases = names.iter().filter_map(|name| name.to_der().ok());
+        Some((url, aliases.collect()))
     })
 }
 
@@ -95,6 +100,7 @@ fn ari_id(leaf: &X509Certificate<'_>) -> Option<String> {
                 }
                 _ => None,
             })?;
+
     let encode = |bytes: &[u8]| {
         (1..=MAX_IDENTIFIER)
             .contains(&bytes.len())
