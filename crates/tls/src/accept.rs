@@ -14,7 +14,7 @@ use std::sync::Arc;
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::{HostName, canonical_host};
 use portcullis_certs::keys::ClientKeys;
-use rustls::server::{Acceptor, ClientHello};
+use rustls::server::{Acceptor, ClientHello, ServerConnection};
 use rustls::sign::CertifiedKey;
 use rustls::{AlertDescription, HandshakeKind, InvalidMessage, ProtocolVersion};
 use tokio::io::AsyncWriteExt;
@@ -23,10 +23,10 @@ use tokio_rustls::{LazyConfigAcceptor, StartHandshake};
 
 use super::acme::{self, ChallengeTls};
 use super::causes;
-use super::client_auth::{ClientCertificate, with_verification};
+use super::client_auth::{ClientCertificate, Verification, with_verification};
 use super::hello::{Incoming, Plaintext, Unsupported};
 use super::mesh::MeshClient;
-use super::policy::TlsPolicy;
+use super::policy::{TlsPolicy, openssl_name};
 use super::stream::TlsStream;
 pub use portcullis_certs::map::Certificate;
 
@@ -48,6 +48,7 @@ pub struct PassthroughConnection<P> {
     pub to: P,
 }
 
+/// A connection whose handshake is complete.
 pub struct Accepted {
     pub stream: Box<TlsStream>,
     pub identity: ServedIdentity,
@@ -82,6 +83,39 @@ pub struct ServedIdentity {
     pub client_certificate: Option<Rc<ClientCertificate>>,
 }
 
+impl ServedIdentity {
+    /// Records the version and the cipher suite of a completed handshake.
+    #[inline]
+    fn record_negotiated(&mut self, session: &ServerConnection) {
+        self.version = match session.protocol_version() {
+            Some(ProtocolVersion::TLSv1_2) => "TLSv1.2",
+            Some(ProtocolVersion::TLSv1_3) => "TLSv1.3",
+            _ => "",
+        };
+        self.cipher = session
+            .negotiated_cipher_suite()
+            .map_or("", |cipher| openssl_name(cipher.suite()));
+    }
+
+    /// Records the client's certificate, if the policy requested one. A resumed session has the
+    /// certificates of its first handshake and no `verification`, so its first request verifies them.
+    #[inline]
+    fn record_client_certificate(
+        &mut self,
+        session: &ServerConnection,
+        verification: Option<Verification>,
+    ) {
+        if let Some(authorities) = self.policy.authorities() {
+            let verified = verification.map(|verification| (authorities.clone(), verification));
+            self.client_certificate = session
+                .peer_certificates()
+                .and_then(|chain| ClientCertificate::new(chain, verified))
+                .map(Rc::new);
+        }
+    }
+}
+
+/// The kind of port that accepted a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsPort {
     /// Public HTTPS.
@@ -90,6 +124,7 @@ pub enum TlsPort {
     Mesh,
 }
 
+/// A complete ClientHello, by which the caller of [`accept`] selects the certificate and policy.
 pub struct Hello<'a>(pub(super) ClientHello<'a>);
 
 impl Hello<'_> {
@@ -155,7 +190,7 @@ pub enum HandshakeError {
     NoRoute,
     #[error("no root certificates to verify mesh clients")]
     NoTrust,
-    /// With the requested server name, which the caller of [`accept`] has not seen.
+    /// Carries the requested server name, which the caller of [`accept`] has not seen.
     #[error("the client supports neither TLS 1.2 nor TLS 1.3")]
     ObsoleteVersion(Option<HostName>),
     #[error("not complete within tls-handshake-timeout")]
@@ -181,6 +216,14 @@ impl HandshakeError {
         }
     }
 
+    /// The alert for a client whose ClientHello the caller of [`accept`] has rejected.
+    fn alert(&self) -> AlertDescription {
+        match self {
+            Self::UnrecognizedName => AlertDescription::UnrecognisedName,
+            _ => AlertDescription::InternalError,
+        }
+    }
+
     /// `error` is one of rustls or of the socket.
     pub(super) fn failed(error: io::Error) -> Self {
         Self::Failed(
@@ -198,20 +241,11 @@ pub async fn accept<P>(
     let start = {
         let mut acceptor = LazyConfigAcceptor::new(Acceptor::default(), incoming);
         let hello = (&mut acceptor).await;
-        hello.map_err(
-            |error| match acceptor.take_io().and_then(Incoming::into_unsupported) {
-                Some(Unsupported::Plaintext(plaintext)) => {
-                    HandshakeError::Plaintext(Box::new(plaintext))
-                }
-                Some(Unsupported::ObsoleteTls(name)) if causes::tls_error(&error).is_some() => {
-                    HandshakeError::ObsoleteVersion(name)
-                }
-                _ => hello_error(error),
-            },
-        )?
+        hello.map_err(|error| explain_rejected_hello(error, acceptor.take_io()))?
     };
     let Incoming { stream, read, .. } = start.io;
     let mut start = StartHandshake::from_parts(start.accepted, stream);
+
     let answer = decide(&Hello(start.client_hello()));
     let HandshakeParameters {
         mut identity,
@@ -235,20 +269,23 @@ pub async fn accept<P>(
         // The backend handles this connection, so no alert is sent.
         Err(HandshakeError::NoRoute) => return Err(HandshakeError::NoRoute),
         Err(error) => {
-            let alert = match error {
-                HandshakeError::UnrecognizedName => AlertDescription::UnrecognisedName,
-                _ => AlertDescription::InternalError,
-            };
+            let alert = error.alert();
             send_alert(&mut start.io, alert).await;
             return Err(error);
         }
     };
+
+    // Only a failure needs this, but by then rustls has consumed the ClientHello.
     let shares_cipher_suite = identity.policy.shares_cipher_suite(&start.client_hello());
+
+    // The generated default certificate, which has no Secret, has an ECDSA key. A client that
+    // supports only RSA gets a second one.
     if identity.certificate.secret.is_none()
         && generated::is_needed(identity.policy.keys(&start.client_hello()))
     {
         certified = Box::pin(generated::with_rsa()).await.unwrap_or(certified);
     }
+
     let mut config = identity.policy.for_certificate(certified);
     if is_relayed {
         accept_any_protocol(
@@ -256,6 +293,8 @@ pub async fn accept<P>(
             &start.client_hello(),
         );
     }
+
+    // rustls negotiates here. If that fails, there is no session yet that could send the alert.
     let mut stream = match start.accepted.into_connection(config) {
         Ok(session) => TlsStream::new(start.io, session),
         Err((error, mut alert)) => {
@@ -263,6 +302,7 @@ pub async fn accept<P>(
             // Errors do not matter, because the connection closes anyway.
             let _ = alert.write_all(&mut record);
             let _ = start.io.write_all(&record).await;
+
             let cause = match causes::of_error(&error) {
                 // rustls checks groups first, and a client without ECDHE suites has no reason to offer any.
                 HandshakeCause::KeyExchangeGroup if !shares_cipher_suite => {
@@ -276,36 +316,23 @@ pub async fn accept<P>(
             ));
         }
     };
+
     let (completed, verification) = match identity.policy.authorities() {
         Some(_) => with_verification(stream.handshake()).await,
         None => (stream.handshake().await, None),
     };
     completed.map_err(HandshakeError::failed)?;
+
     let session = &stream.session;
     let http2 = session.alpn_protocol() == Some(b"h2");
-    identity.version = match session.protocol_version() {
-        Some(ProtocolVersion::TLSv1_2) => "TLSv1.2",
-        Some(ProtocolVersion::TLSv1_3) => "TLSv1.3",
-        _ => "",
-    };
-    identity.cipher = session
-        .negotiated_cipher_suite()
-        .map_or("", |it| super::policy::openssl_name(it.suite()));
     let resumed = session.handshake_kind() == Some(HandshakeKind::Resumed);
+    identity.record_negotiated(session);
     if !resumed {
-        identity.client = identity
-            .policy
-            .client(session.peer_certificates())
-            .map(Rc::new);
+        let mesh_client = identity.policy.mesh_client(session.peer_certificates());
+        identity.client = mesh_client.map(Rc::new);
     }
-    if let Some(authorities) = identity.policy.authorities() {
-        // A resumed session contains the certificates of the first handshake; they are verified again.
-        let verified = verification.map(|verification| (authorities.clone(), verification));
-        identity.client_certificate = session
-            .peer_certificates()
-            .and_then(|chain| ClientCertificate::new(chain, verified))
-            .map(Rc::new);
-    }
+    identity.record_client_certificate(session, verification);
+
     Ok(AcceptOutcome::Accepted(Accepted {
         stream,
         identity,
@@ -321,30 +348,43 @@ fn accept_any_protocol(accepted: &mut Vec<Vec<u8>>, hello: &ClientHello<'_>) {
         .alpn()
         .into_iter()
         .flatten()
-        .filter(|it| *it != acme::PROTOCOL)
+        .filter(|protocol| *protocol != acme::PROTOCOL)
         .collect();
     let common = [b"http/1.1".as_slice(), b"h2"]
         .into_iter()
-        .find(|it| offered.contains(it));
-    *accepted = Vec::from_iter(
-        if let [only] = offered[..] {
-            Some(only)
-        } else {
-            common
-        }
-        .map(Vec::from),
-    );
+        .find(|protocol| offered.contains(protocol));
+
+    let chosen = match offered[..] {
+        [only] => Some(only),
+        _ => common,
+    };
+    *accepted = Vec::from_iter(chosen.map(Vec::from));
 }
 
 /// Sends a fatal alert such as `unrecognized_name` (RFC 6066, section 3). Before the ServerHello alerts are
 /// unencrypted.
 async fn send_alert(stream: &mut TcpStream, alert: AlertDescription) {
-    let alert = [21, 3, 3, 0, 2, 2, u8::from(alert)];
+    const ALERT_RECORD: u8 = 21;
+    const FATAL: u8 = 2;
+    // The record has the version TLS 1.2 and two bytes of content (RFC 8446, section 5.1).
+    let alert = [ALERT_RECORD, 3, 3, 0, 2, FATAL, u8::from(alert)];
+
     // Errors do not matter, because the connection closes anyway.
     let _ = stream.write_all(&alert).await;
     let _ = stream.shutdown().await;
 }
 
+/// Like [`hello_error`], but also recognizes plain HTTP and obsolete TLS by the received bytes.
+#[cold]
+fn explain_rejected_hello(error: io::Error, incoming: Option<Incoming>) -> HandshakeError {
+    match incoming.and_then(Incoming::into_unsupported) {
+        Some(Unsupported::Plaintext(plaintext)) => HandshakeError::Plaintext(Box::new(plaintext)),
+        Some(Unsupported::ObsoleteTls(name)) if causes::tls_error(&error).is_some() => {
+            HandshakeError::ObsoleteVersion(name)
+        }
+        _ => hello_error(error),
+    }
+}
 /// Classifies an error that occurred before the end of the ClientHello.
 pub(super) fn hello_error(error: io::Error) -> HandshakeError {
     match causes::tls_error(&error) {

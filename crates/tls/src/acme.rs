@@ -48,8 +48,10 @@ impl ChallengeTls {
         params
             .custom_extensions
             .push(rcgen::CustomExtension::new_acme_identifier(proof.as_ref()));
+
         let key = rcgen::KeyPair::generate()?;
         let pair = KeyPair::parse(params.self_signed(&key)?.der(), key.serialized_der())?;
+
         // `with_single_cert` would reject the critical extension.
         let mut config = ServerConfig::builder_with_provider(portcullis_certs::crypto::provider())
             .with_safe_default_protocol_versions()?

@@ -55,8 +55,15 @@ struct Settings {
     id: Option<[u8; 32]>,
 }
 
+/// Whether a verifier compares the certificate with the host name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NameCheck {
+    Required,
+    Skipped,
+}
+
 /// Common parameters of the configurations for both protocols.
-struct Handshakes<'a> {
+struct ConfigTemplate<'a> {
     provider: Arc<CryptoProvider>,
     versions: &'a [&'static SupportedProtocolVersion],
     verifier: Arc<dyn ServerCertVerifier>,
@@ -64,8 +71,8 @@ struct Handshakes<'a> {
     own: Option<Arc<dyn ResolvesClientCert>>,
 }
 
-impl Handshakes<'_> {
-    /// For HTTP/1.1 and HTTP/2. Fails if no cipher suite is available for the versions.
+impl ConfigTemplate<'_> {
+    /// Builds the configurations for HTTP/1.1 and HTTP/2. Fails if the versions have no cipher suite.
     fn configs(&self) -> Result<[ClientConfig; 2], rustls::Error> {
         Ok([self.config(b"http/1.1")?, self.config(b"h2")?])
     }
@@ -131,51 +138,63 @@ pub enum RootsError {
 impl ClientTls {
     /// Accepts any certificate.
     pub fn unverified() -> Self {
-        Self::with_verifier(Arc::new(PeerVerifier::new(AnyServer)), None, false)
+        Self::with_verifier(
+            Arc::new(PeerVerifier::new(AnyServer)),
+            None,
+            NameCheck::Skipped,
+        )
     }
 
-    /// For [`Roots::Default`].
+    /// Verifies servers against [`Roots::Default`].
     pub fn with_default_roots() -> Self {
-        static SHARED: LazyLock<ClientTls> =
-            LazyLock::new(|| ClientTls::with_verifier(default_roots::verifier(), None, true));
+        static SHARED: LazyLock<ClientTls> = LazyLock::new(|| {
+            ClientTls::with_verifier(default_roots::verifier(), None, NameCheck::Required)
+        });
         SHARED.clone()
     }
 
-    /// For OCSP responders and other servers of a CA. Their responses are signed, and TLS only hides which certificate is
-    /// checked. So its issuer can be among the `further` roots, as is common in a private PKI.
+    /// Also trusts `further`, for OCSP responders and other servers of a CA. Their responses are
+    /// signed, and TLS only hides which certificate is checked. So its issuer can be trusted as a
+    /// root, as is common in a private PKI.
     pub fn with_default_roots_and(further: &[CertificateDer<'static>]) -> Self {
-        Self::with_verifier(default_roots::verifier_with(further), None, true)
+        Self::with_verifier(
+            default_roots::verifier_with(further),
+            None,
+            NameCheck::Required,
+        )
     }
 
     /// Accepts certificates that chain to one of `roots` and match the host name.
     pub fn verified(roots: Roots<'_>) -> Result<Self, RootsError> {
-        Ok(Self::with_verifier(verifier(roots)?, None, true))
+        Ok(Self::with_verifier(
+            verifier(roots)?,
+            None,
+            NameCheck::Required,
+        ))
     }
 
     fn with_verifier(
         verifier: Arc<dyn ServerCertVerifier>,
-        shown: Option<Arc<dyn ResolvesClientCert>>,
-        verifies_names: bool,
+        own: Option<Arc<dyn ResolvesClientCert>>,
+        name_check: NameCheck,
     ) -> Self {
-        let provider = portcullis_certs::crypto::provider();
-        let versions = rustls::ALL_VERSIONS;
-        let is_shown = shown.is_some();
-        let configs = Handshakes {
-            provider,
-            versions,
+        let template = ConfigTemplate {
+            provider: portcullis_certs::crypto::provider(),
+            versions: rustls::ALL_VERSIONS,
             verifier,
-            own: shown,
-        }
-        .configs();
-        let mut configs =
-            configs.unwrap_or_else(|_| unreachable!("the provider has suites for TLS 1.2 and 1.3"));
-        if is_shown {
+            own,
+        };
+        let Ok(mut configs) = template.configs() else {
+            unreachable!("the provider has suites for TLS 1.2 and 1.3")
+        };
+
+        if template.own.is_some() {
             // A resumed session would skip the verification against changed certificates and roots.
-            configs
-                .iter_mut()
-                .for_each(|config| config.resumption = Resumption::disabled());
+            for config in &mut configs {
+                config.resumption = Resumption::disabled();
+            }
         }
-        Self::of(configs, verifies_names, None)
+        Self::of(configs, name_check == NameCheck::Required, None)
     }
 
     fn of([http1, http2]: [ClientConfig; 2], verifies_names: bool, id: Option<[u8; 32]>) -> Self {
@@ -201,6 +220,7 @@ impl ClientTls {
             Err(_) if self.0.verifies_names => return Err(ClientTlsError::WrongName),
             Err(_) => ServerName::IpAddress(address.into()),
         };
+
         let config = match alpn {
             Alpn::Http1 => &self.0.http1,
             Alpn::Http2 => &self.0.http2,
@@ -211,6 +231,7 @@ impl ClientTls {
             },
         };
         let stream = handshake(config.clone(), server, tcp).await?;
+
         // Backends without ALPN support HTTP/1.1; HTTP/2 must be negotiated (RFC 9113, section 3.2).
         match (alpn, stream.get_ref().1.alpn_protocol()) {
             (Alpn::Http1, None | Some(b"http/1.1"))
@@ -262,6 +283,7 @@ impl MeshTls {
         if let Some(tls) = self.by_workload.load().get(workload) {
             return tls.clone();
         }
+
         let tls = tls_to(&self.identity, Some(workload.clone()));
         self.by_workload
             .rcu(|known| known.update(workload.clone(), tls.clone()));
@@ -270,8 +292,8 @@ impl MeshTls {
 }
 
 fn tls_to(identity: &OwnIdentity, workload: Option<SpiffeId>) -> ClientTls {
-    let shown: Arc<dyn ResolvesClientCert> = Arc::new(identity.clone());
-    ClientTls::with_verifier(identity.verifier(workload), Some(shown), false)
+    let own: Arc<dyn ResolvesClientCert> = Arc::new(identity.clone());
+    ClientTls::with_verifier(identity.verifier(workload), Some(own), NameCheck::Skipped)
 }
 
 impl PartialEq for ClientTls {

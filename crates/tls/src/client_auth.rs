@@ -57,7 +57,9 @@ pub struct ClientCertificate {
     names: Option<Names>,
     /// PEM, percent-encoded; created on first use.
     escaped: OnceCell<Option<HeaderValue>>,
+    /// The result of the last verification, and the authorities that it used.
     verified: RefCell<Option<(Arc<ClientAuthorities>, Verification)>>,
+    /// The last pattern for the subject, and whether it matched.
     matched: RefCell<Option<(Arc<BoundedRegex>, bool)>>,
     /// The value of `ssl-client-verify` for the latest request.
     pub verdict: Cell<&'static str>,
@@ -92,6 +94,7 @@ impl ClientCertificate {
         if self.names.is_none() {
             return ChainTrust::Bad(ChainError::Rejected);
         }
+
         let mut verified = self.verified.borrow_mut();
         if let Some((known, verification)) = &*verified
             && known.is_same(authorities)
@@ -99,6 +102,7 @@ impl ClientCertificate {
         {
             return verification.trust;
         }
+
         let verification = authorities.verify(&self.chain, now);
         *verified = Some((authorities.clone(), verification));
         verification.trust
@@ -106,25 +110,30 @@ impl ClientCertificate {
 
     /// Logs a refusal that the verification of the chain has not caused.
     pub fn log_refusal(&self, error: ChainError) {
-        self.chain
-            .iter()
-            .take(1)
-            .for_each(|leaf| authorities::log(&Refusal::about(error, leaf), leaf));
+        if let Some(leaf) = self.chain.first() {
+            authorities::log(&Refusal::about(error, leaf), leaf);
+        }
     }
 
     /// Whether `pattern` matches the subject. Caches the result for the last pattern.
     pub fn is_for(&self, pattern: &Arc<BoundedRegex>) -> bool {
         let mut matched = self.matched.borrow_mut();
-        match &*matched {
-            Some((known, matches)) if Arc::ptr_eq(known, pattern) => *matches,
-            _ => {
-                let matches = self
-                    .subject()
-                    .is_some_and(|subject| pattern.is_match(subject.as_bytes()));
-                *matched = (!work::is_exhausted()).then(|| (pattern.clone(), matches));
-                matches
-            }
+        if let Some((known, matches)) = &*matched
+            && Arc::ptr_eq(known, pattern)
+        {
+            return *matches;
         }
+
+        let matches = self
+            .subject()
+            .is_some_and(|subject| pattern.is_match(subject.as_bytes()));
+        // If this request has used up its work allowance, the result says nothing about the next one.
+        *matched = if work::is_exhausted() {
+            None
+        } else {
+            Some((pattern.clone(), matches))
+        };
+        matches
     }
 
     /// Subject in the format of `distinguished_name`.

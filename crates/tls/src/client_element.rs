@@ -13,12 +13,15 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::spiffe::SpiffeId;
 
-/// `None` if the certificate cannot be parsed.
+/// Builds the header element for a client. Returns `None` if its certificate cannot be parsed.
 pub(super) fn element(der: &CertificateDer<'_>, by: Option<&SpiffeId>) -> Option<HeaderValue> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
-    let mut text = by.map_or_else(String::new, |by| format!("By={};", plain(by.as_uri())));
+    let mut text = by.map_or_else(String::new, |by| {
+        format!("By={};", quote_if_needed(by.as_uri()))
+    });
     text.push_str("Hash=");
     text.push_str(&HEXLOWER.encode(digest(&SHA256, der).as_ref()));
+
     let certificate_pem = pem::encode("CERTIFICATE", der);
     // Writing to a String does not fail.
     let _ = write!(
@@ -31,11 +34,12 @@ pub(super) fn element(der: &CertificateDer<'_>, by: Option<&SpiffeId>) -> Option
         ";Subject={}",
         in_quotes(&certificate.subject().to_string())
     );
+
     let names = certificate.subject_alternative_name().ok().flatten();
     for name in names.iter().flat_map(|names| &names.value.general_names) {
         let _ = match name {
-            GeneralName::URI(uri) => write!(text, ";URI={}", plain(uri)),
-            GeneralName::DNSName(name) => write!(text, ";DNS={}", plain(name)),
+            GeneralName::URI(uri) => write!(text, ";URI={}", quote_if_needed(uri)),
+            GeneralName::DNSName(name) => write!(text, ";DNS={}", quote_if_needed(name)),
             _ => Ok(()),
         };
     }
@@ -54,7 +58,7 @@ pub(super) fn escaped_pem(der: &[u8]) -> String {
 }
 
 /// Quotes the value if it contains separators or characters that are not allowed in a header.
-fn plain(value: &str) -> String {
+fn quote_if_needed(value: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_graphic() && !b",;=\"\\".contains(&byte);
     if value.bytes().all(plain) {
         value.to_owned()

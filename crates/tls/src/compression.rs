@@ -4,7 +4,7 @@
 //! A handshake only looks its message up. If that is missing, it goes out uncompressed, and a thread compresses it.
 
 use std::io::Write;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock};
 use std::thread;
 use std::time::Duration;
@@ -32,31 +32,31 @@ static RESULTS: LazyLock<ArcSwap<Results>> = LazyLock::new(ArcSwap::default);
 /// Starts the thread. Without it, the queue is closed and nothing is compressed.
 static QUEUE: LazyLock<SyncSender<Vec<u8>>> = LazyLock::new(|| {
     let (queue, messages) = sync_channel::<Vec<u8>>(MAX_QUEUED);
-    let work = move || {
-        for message in messages
-            .iter()
-            .filter(|message| RESULTS.load().get(message).is_none())
-        {
-            RESULTS.store(Arc::new(
-                RESULTS.load().with(&message, compressed(&message)),
-            ));
-            thread::sleep(PAUSE);
-        }
-    };
-    if let Err(error) = thread::Builder::new()
-        .name("compression".into())
-        .spawn(work)
-    {
+    let thread = thread::Builder::new().name("compression".into());
+    if let Err(error) = thread.spawn(move || compress_queued(messages)) {
         tracing::warn!(%error, "cannot start a thread, so certificates are not compressed");
     }
     queue
 });
 
+fn compress_queued(messages: Receiver<Vec<u8>>) {
+    for message in messages {
+        // Several handshakes may have queued the same message.
+        if RESULTS.load().get(&message).is_some() {
+            continue;
+        }
+
+        let results = RESULTS.load().with(&message, compressed(&message));
+        RESULTS.store(Arc::new(results));
+        thread::sleep(PAUSE);
+    }
+}
+
 pub(crate) fn enable(config: &mut ServerConfig) {
     static NO_CACHE: LazyLock<Arc<CompressionCache>> =
         LazyLock::new(|| Arc::new(CompressionCache::Disabled));
     config.cert_compressors = vec![&Brotli];
-    // That of rustls has a lock and a linear search.
+    // The cache of rustls has a lock and a linear search.
     config.cert_compression_cache = NO_CACHE.clone();
 }
 
@@ -91,12 +91,12 @@ type Compressed = Option<Arc<[u8]>>;
 fn compressed(message: &[u8]) -> Compressed {
     let mut writer = brotli::CompressorWriter::new(Vec::new(), 4096, QUALITY, WINDOW_BITS);
     writer.write_all(message).ok()?;
-    Some(writer.into_inner())
-        .filter(|result| result.len() < message.len())
-        .map(Arc::from)
+    let result = writer.into_inner();
+    (result.len() < message.len()).then(|| result.into())
 }
 
-/// By the digest of the message, which has the chain and the OCSP response. So no result can be outdated.
+/// Compressed messages by their digest. It covers the chain and the OCSP response, so no result
+/// can be outdated.
 #[derive(Clone, Default)]
 struct Results {
     by_digest: imbl::HashMap<Key, Compressed>,

@@ -69,9 +69,11 @@ fn write_attribute(text: &mut String, attribute: &AttributeTypeAndValue<'_>) {
         .map(|(_, short)| *short);
     text.push_str(short.unwrap_or(&number));
     text.push('=');
-    match characters(attribute.attr_value()).filter(|_| short.is_some()) {
-        Some(value) => write_escaped(text, &value),
-        None => {
+
+    match characters(attribute.attr_value()) {
+        Some(value) if short.is_some() => write_escaped(text, &value),
+        // Any other value is written as its encoding in hex (RFC 2253, section 2.4).
+        _ => {
             text.push('#');
             for byte in attribute.attr_value().to_der_vec().unwrap_or_default() {
                 // Writing to a String does not fail.
@@ -89,6 +91,7 @@ fn characters<'a>(value: &'a Any<'_>) -> Option<Cow<'a, str>> {
             .map(|byte| char::from(*byte))
             .collect::<String>()
     };
+
     Some(match value.tag() {
         Tag::Utf8String => std::str::from_utf8(value.data).ok()?.into(),
         Tag::PrintableString
@@ -101,14 +104,8 @@ fn characters<'a>(value: &'a Any<'_>) -> Option<Cow<'a, str>> {
             let (pairs, []) = value.data.as_chunks::<2>() else {
                 return None;
             };
-            String::from_utf16(
-                &pairs
-                    .iter()
-                    .map(|pair| u16::from_be_bytes(*pair))
-                    .collect::<Vec<_>>(),
-            )
-            .ok()?
-            .into()
+            let units: Vec<_> = pairs.iter().copied().map(u16::from_be_bytes).collect();
+            String::from_utf16(&units).ok()?.into()
         }
         Tag::UniversalString => {
             let (fours, []) = value.data.as_chunks::<4>() else {

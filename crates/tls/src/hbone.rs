@@ -18,6 +18,7 @@ use super::policy::{TlsPolicy, TlsPolicyError, client_of};
 use super::spiffe::SpiffeId;
 use super::stream::TlsStream;
 
+/// The server configuration of the HBONE port.
 pub struct HboneTls {
     config: Arc<ServerConfig>,
     trust: Arc<MeshTrust>,
@@ -48,6 +49,7 @@ impl HboneTls {
         let session = ServerConnection::new(self.config.clone()).map_err(io::Error::other);
         let mut stream = TlsStream::new(stream, session.map_err(HandshakeError::failed)?);
         stream.handshake().await.map_err(hello_error)?;
+
         let chain = stream.session.peer_certificates();
         let client = chain
             .and_then(|chain| client_of(&self.trust, chain))

@@ -19,6 +19,7 @@ use super::mesh::MeshTrust;
 use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 use super::spiffe::SpiffeId;
 
+/// The gateway's credentials for outgoing tunnels, with a configuration for each workload.
 pub struct HboneClient {
     trust: Arc<MeshTrust>,
     own: Arc<KeyPair>,
@@ -72,6 +73,7 @@ impl HboneClient {
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(
                 self.own.certified.clone(),
             )));
+
         config.alpn_protocols = vec![b"h2".to_vec()];
         // On a resumed session the workload would not present its certificate again.
         config.resumption = rustls::client::Resumption::disabled();

@@ -9,10 +9,17 @@ use portcullis_base::names::HostName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-const RECORD_HEADER: usize = 5;
+pub(super) const RECORD_HEADER: usize = 5;
+/// The length of a ClientHello's message header, version and random (RFC 8446, section 4.1.2).
+const FIXED_FIELDS: usize = 4 + 2 + 32;
+/// The content type of a record with handshake messages.
+pub(super) const HANDSHAKE: u8 = 22;
+/// The message type of a ClientHello.
+pub(super) const CLIENT_HELLO: u8 = 1;
 /// Type of the extension `server_name`.
 const SERVER_NAME: [u8; 2] = [0, 0];
 
+/// A connection whose ClientHello is still to be read.
 pub struct Incoming {
     pub(super) stream: TcpStream,
     /// The bytes read so far, if they are recorded.
@@ -73,13 +80,18 @@ pub(super) fn server_name(record: &[u8]) -> Option<HostName> {
 }
 
 pub(super) fn find_extension(hello: &[u8], wanted: [u8; 2]) -> Option<&[u8]> {
-    // Follows the message header, the version and the random (RFC 8446, section 4.1.2).
-    let mut rest = hello.get(38..)?;
+    let mut rest = hello.get(FIXED_FIELDS..)?;
     let [_session, _suites, _compression, extensions] =
         [1, 2, 1, 2].map(|width| take_vector(&mut rest, width));
+
     let mut rest = extensions?;
-    std::iter::from_fn(|| Some((rest.split_off(..2)?, take_vector(&mut rest, 2)?)))
-        .find_map(|(kind, content)| (kind == wanted).then_some(content))
+    loop {
+        let kind = rest.split_off(..2)?;
+        let content = take_vector(&mut rest, 2)?;
+        if kind == wanted {
+            return Some(content);
+        }
+    }
 }
 
 /// Takes a vector whose length has `width` bytes.
@@ -100,19 +112,26 @@ impl AsyncRead for Incoming {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
         let received = buffer.filled().get(before..).unwrap_or_default();
+
         if self.content == Content::Unknown {
             // A method starts with a letter, and no TLS record does.
             if received.first().is_some_and(u8::is_ascii_uppercase) {
-                (self.content, self.read) = (Content::Plaintext, Some(received.to_vec()));
+                self.content = Content::Plaintext;
+                self.read = Some(received.to_vec());
+                // The bytes are hidden from rustls, so that the caller can respond in place of an alert.
                 buffer.set_filled(before);
                 return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
             }
+
             self.content = Content::Tls;
-            // The headers of a handshake record and a ClientHello, and the highest version of the client.
-            if let [22, _, _, _, _, 1, _, _, _, 3, 0..3, ..] = received {
-                (self.content, self.read) = (Content::ObsoleteTls, Some(Vec::new()));
+            // The client's highest version follows the two headers. TLS 1.2 would be 3.3.
+            if let [HANDSHAKE, _, _, _, _, CLIENT_HELLO, _, _, _, 3, 0..3, ..] = received {
+                self.content = Content::ObsoleteTls;
+                // The ClientHello is recorded so that the error can name the requested host.
+                self.read = Some(Vec::new());
             }
         }
+
         if let Some(read) = &mut self.read {
             read.extend_from_slice(received);
         }

@@ -80,6 +80,7 @@ impl MeshTrust {
             .ok()
             .filter(|all| !all.is_empty());
         let roots = roots.ok_or(MeshTrustError::NoCertificate)?;
+
         let mut lists = Vec::<CertificateRevocationListDer>::new();
         for text in [&bundle.roots, &bundle.revocations] {
             lists.extend(
@@ -87,10 +88,12 @@ impl MeshTrust {
                     .map_err(|_| MeshTrustError::Revocations("malformed PEM".into()))?,
             );
         }
+
         let trust = Trust::new(Profile::Mesh, &roots, &lists).map_err(|error| match error {
             TrustError::Certificate { .. } => MeshTrustError::Root(error.to_string()),
             TrustError::List(_) => MeshTrustError::Revocations(error.to_string()),
         })?;
+
         let ends = || trust.periods().map(|(_, last)| last.cast_signed());
         let not_after = ends()
             .filter(|end| now <= *end)
@@ -98,6 +101,7 @@ impl MeshTrust {
             .ok_or(MeshTrustError::Expired)?;
         let expired = ends().filter(|end| *end < now).count();
         let hints = trust.subjects(now.max(0).cast_unsigned());
+
         Ok(Self {
             trust,
             hints,
@@ -145,19 +149,25 @@ impl MeshTrust {
         let Some((leaf, above)) = chain.split_first() else {
             return ChainStatus::Untrusted;
         };
-        if before.is_none_or(|before| {
+
+        // A chain that was valid is only validated again if the change can affect it.
+        let is_affected = before.is_none_or(|before| {
             self.expired != before.expired || self.trust.may_reject(chain, &before.trust)
-        }) {
+        });
+        if is_affected {
             let now = UnixTime::now().as_secs();
-            let validated =
-                self.trust
-                    .validate_at(leaf, above, Purpose::Client, (now.min(not_after), now));
+            let presented_at = now.min(not_after);
+            let validated = self
+                .trust
+                .validate_at(leaf, above, Purpose::Client, presented_at, now);
             match validated.map_err(|refusal| refusal.error) {
                 Ok(_) => {}
                 Err(ChainError::Revoked) => return ChainStatus::Revoked,
                 Err(_) => return ChainStatus::Untrusted,
             }
         }
+
+        // The trust domains may have changed too.
         if self.identity(leaf).is_ok() {
             ChainStatus::Valid
         } else {
@@ -168,12 +178,8 @@ impl MeshTrust {
     /// Reads the SPIFFE ID of a certificate that was verified before.
     pub fn identity(&self, certificate: &CertificateDer<'_>) -> Result<SpiffeId, IdentityError> {
         let id = spiffe_id(certificate)?;
-        if self
-            .bundle
-            .trust_domains
-            .iter()
-            .any(|ours| *ours == *id.trust_domain())
-        {
+        let trusted = &self.bundle.trust_domains;
+        if trusted.iter().any(|domain| domain == id.trust_domain()) {
             Ok(id)
         } else {
             Err(IdentityError::TrustDomain(id.trust_domain().to_owned()))
@@ -194,6 +200,7 @@ pub(super) fn spiffe_id(certificate: &CertificateDer<'_>) -> Result<SpiffeId, Id
     let names = certificate
         .subject_alternative_name()
         .map_err(|_| IdentityError::Malformed)?;
+
     let mut uris = Vec::new();
     for name in names.iter().flat_map(|names| &names.value.general_names) {
         match name {
@@ -203,6 +210,7 @@ pub(super) fn spiffe_id(certificate: &CertificateDer<'_>) -> Result<SpiffeId, Id
             _ => {}
         }
     }
+
     match *uris {
         [uri] => Ok(SpiffeId::parse(uri)?),
         _ => Err(IdentityError::UriNames(uris.len())),

@@ -23,7 +23,7 @@ use super::mesh::{IdentityError, MeshTrust, MeshTrustError, TrustBundle};
 use super::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 use super::spiffe::SpiffeId;
 
-/// Clones share the identity.
+/// The credentials that the gateway presents to workloads. Clones share them.
 #[derive(Clone, Default)]
 pub struct OwnIdentity {
     current: Arc<ArcSwapOption<Material>>,
@@ -212,11 +212,13 @@ impl ExpectedPeer for Expected {
         let Some(material) = self.own.current.load_full() else {
             return Err(refused(PeerError::NoIdentity));
         };
+
         material.trust.verify_server(chain)?;
         let id = material
             .trust
             .identity(chain.leaf)
             .map_err(|error| refused(error.into()))?;
+
         let is_same = |wanted: &SpiffeId| {
             (id.namespace(), id.service_account()) == (wanted.namespace(), wanted.service_account())
         };

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use rustls_pki_types::CertificateDer;
 
 use bundle::Bundle;
-pub(crate) use certificate::Certificate;
+pub(crate) use certificate::PathCertificate;
 pub use error::{ChainError, Refusal, TrustError};
 pub use findings::Finding;
 pub use lists::RevocationList;
@@ -40,7 +40,7 @@ pub(crate) use signature::PSS_SCHEMES;
 /// Certificates of one path, with the leaf and the anchor.
 const MAX_LENGTH: usize = 12;
 
-/// Where peers differ in their rules.
+/// The set of rules by which chains are validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
     /// As nginx verifies clients and backends. If there are revocation lists, each issuer needs a current one.
@@ -49,23 +49,26 @@ pub enum Profile {
     Mesh,
 }
 
+/// The role of the peer, which its key usages must allow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     Client,
     Server,
 }
 
-/// Clones share their certificates and lists.
+/// Trusted CAs and their revocation lists, against which chains are validated. Clones share them.
 #[derive(Clone)]
 pub struct Trust {
     profile: Profile,
     bundle: Arc<Bundle>,
     lists: Vec<Arc<RevocationList>>,
+    /// A certificate is rejected unless a current list of its issuer covers it.
     needs_lists: bool,
     /// The operator has named a list that is not here yet, so no issuer is taken to be offline.
     awaits_list: bool,
 }
 
+/// The result of a successful validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ValidPath {
     /// Certificates above the leaf that only the peer has supplied.
@@ -92,25 +95,27 @@ impl Trust {
             .map(AsRef::as_ref)
             .map(parse)
             .collect::<Result<Vec<_>, _>>()?;
+
         let faults: Vec<_> = lists
             .iter()
             .filter_map(|list| list.fault_in(&bundle))
             .collect();
-        match faults.first() {
-            Some(fault) if profile == Profile::Mesh || faults.len() == lists.len() => {
-                Err(TrustError::List(fault))
-            }
-            _ => Ok(Self {
-                profile,
-                bundle,
-                needs_lists: profile == Profile::Edge && !lists.is_empty(),
-                awaits_list: false,
-                lists,
-            }),
+        if let Some(fault) = faults.first()
+            && (profile == Profile::Mesh || faults.len() == lists.len())
+        {
+            return Err(TrustError::List(fault));
         }
+
+        Ok(Self {
+            profile,
+            bundle,
+            needs_lists: profile == Profile::Edge && !lists.is_empty(),
+            awaits_list: false,
+            lists,
+        })
     }
 
-    /// With further lists. Each issuer needs one, even if there are none yet.
+    /// Returns a copy with further lists. Each issuer then needs one, even if there are none yet.
     #[must_use]
     pub fn with_lists(
         &self,
@@ -135,87 +140,104 @@ impl Trust {
         purpose: Purpose,
         now: u64,
     ) -> Result<ValidPath, Refusal> {
-        self.validate_at(leaf, above, purpose, (now, now))
+        self.validate_at(leaf, above, purpose, now, now)
     }
 
-    /// For a peer whose connection outlives its certificates: their dates are judged at `then`, and only those of the
-    /// bundle at `now`.
+    /// Like [`Self::validate`], for a peer whose connection outlives its certificates. Their dates
+    /// are checked at `presented_at`, and only those of the bundle at `now`.
     pub(crate) fn validate_at(
         &self,
         leaf: &CertificateDer<'_>,
         above: &[CertificateDer<'_>],
         purpose: Purpose,
-        (then, now): (u64, u64),
+        presented_at: u64,
+        now: u64,
     ) -> Result<ValidPath, Refusal> {
-        let leaf = Certificate::parse(leaf).ok_or(Refusal::unreadable())?;
+        let leaf = PathCertificate::parse(leaf).ok_or(Refusal::unreadable())?;
         let refuse = |error| Refusal::new(error, &leaf);
-        leaf.check_time(then).map_err(refuse)?;
+        leaf.check_time(presented_at).map_err(refuse)?;
         if self.profile == Profile::Mesh && leaf.is_ca() {
             return Err(refuse(ChainError::LeafIsCa));
         }
+
+        // A leaf that is itself in the bundle needs no path.
         if self.bundle.pins(&leaf) {
-            let path = ValidPath {
+            if self.needs_lists {
+                // Revocation is required, and nothing could revoke this certificate.
+                return Err(refuse(ChainError::NoList));
+            }
+            return Ok(ValidPath {
                 intermediates: 0,
                 until: leaf.not_after,
-            };
-            // Nothing could revoke it.
-            return if self.needs_lists {
-                Err(refuse(ChainError::NoList))
-            } else {
-                Ok(path)
-            };
+            });
         }
+
         if !leaf.has_extended_usage(purpose) {
             return Err(refuse(ChainError::Purpose));
         }
+
         let unknown = above.iter().filter(|der| !self.bundle.contains(der));
-        let presented: Vec<_> = unknown.filter_map(|der| Certificate::parse(der)).collect();
-        Search::new(self, &presented, purpose, now).of_leaf(&leaf, then)
+        let presented: Vec<_> = unknown
+            .filter_map(|der| PathCertificate::parse(der))
+            .collect();
+        Search::new(self, &presented, purpose, now).of_leaf(&leaf, presented_at)
     }
 
     /// Whether `chain` can have become invalid by a change from `before`, apart from its dates. It verifies no signature.
     pub fn may_reject(&self, chain: &[CertificateDer<'_>], before: &Self) -> bool {
-        let is_listed = |it: &Certificate| self.lists.iter().any(|list| list.names(it));
-        let is_revocable =
-            |der: &CertificateDer<'_>| Certificate::parse(der).is_none_or(|it| is_listed(&it));
-        !self.bundle.extends(&before.bundle)
-            || !self.lists.is_empty()
-                && (self.bundle.certificates().any(is_listed) || chain.iter().any(is_revocable))
+        if !self.bundle.extends(&before.bundle) {
+            return true;
+        }
+        if self.lists.is_empty() {
+            return false;
+        }
+
+        let is_listed = |certificate: &PathCertificate| {
+            self.lists
+                .iter()
+                .any(|list| list.has_entry_for(certificate))
+        };
+        self.bundle.certificates().any(is_listed)
+            || chain
+                .iter()
+                .any(|der| PathCertificate::parse(der).as_ref().is_none_or(is_listed))
     }
 
     /// Whether a CA of the bundle has signed `list` and may do so. Otherwise returns what is wrong with it.
     pub fn check_list(&self, list: &RevocationList) -> Result<(), &'static str> {
-        match list.fault_in(&self.bundle) {
-            Some(fault) => Err(fault),
-            None if self
-                .bundle
-                .named(&list.issuer)
-                .any(|it| list.is_known_of(&it.certificate)) =>
-            {
-                Ok(())
-            }
-            None => Err("its issuer is not in ca.crt"),
+        // This verifies the signature, and the list remembers its signer.
+        if let Some(fault) = list.fault_in(&self.bundle) {
+            return Err(fault);
         }
+
+        let mut issuers = self.bundle.named(&list.issuer);
+        if !issuers.any(|issuer| list.was_verified_with(&issuer.certificate)) {
+            return Err("its issuer is not in ca.crt");
+        }
+        Ok(())
     }
 
     pub fn certificates(&self) -> impl Iterator<Item = CertificateDer<'static>> {
         self.bundle
             .certificates()
-            .map(|it| it.signed.der().to_vec().into())
+            .map(|certificate| certificate.signed.der().to_vec().into())
     }
 
     /// The first and the last second of each certificate, in Unix time.
     pub fn periods(&self) -> impl Iterator<Item = (u64, u64)> {
         self.bundle
             .certificates()
-            .map(|it| (it.not_before, it.not_after))
+            .map(|certificate| (certificate.not_before, certificate.not_after))
     }
 
     /// The subjects of the certificates that have not expired at `now`, in DER.
     pub fn subjects(&self, now: u64) -> Vec<rustls::DistinguishedName> {
-        let current = self.bundle.certificates().filter(|it| now <= it.not_after);
+        let current = self
+            .bundle
+            .certificates()
+            .filter(|certificate| now <= certificate.not_after);
         current
-            .filter_map(|it| Some(it.raw_subject()?.into()))
+            .filter_map(|certificate| Some(certificate.raw_subject()?.into()))
             .collect()
     }
 
@@ -229,7 +251,7 @@ impl Trust {
             .filter(move |list| !list.is_delta && !is_replaced(list))
     }
 
-    /// The `nextUpdate` of each of them, in Unix seconds.
+    /// The `nextUpdate` of each current list, in Unix seconds.
     pub fn list_ends(&self) -> impl Iterator<Item = u64> {
         self.current_lists().filter_map(|list| list.next_update)
     }

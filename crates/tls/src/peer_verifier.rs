@@ -16,7 +16,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use webpki::{EndEntityCert, RawPublicKeyEntity};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use crate::path::{Certificate, PSS_SCHEMES};
+use crate::path::{PSS_SCHEMES, PathCertificate};
 
 /// Decides which peers are accepted.
 pub trait ExpectedPeer: fmt::Debug + Send + Sync {
@@ -52,6 +52,7 @@ pub struct PresentedChain<'a> {
     pub now: UnixTime,
 }
 
+/// Adapts an [`ExpectedPeer`] to the verifier traits of rustls.
 #[derive(Debug)]
 pub struct PeerVerifier<E> {
     expected: E,
@@ -97,6 +98,9 @@ impl<E: ExpectedPeer> ServerCertVerifier for PeerVerifier<E> {
         if EndEntityCert::try_from(certificate).is_ok() {
             return verify_tls12_signature(message, certificate, signature, &self.algorithms);
         }
+
+        // webpki cannot parse some certificates of private CAs, such as those of version 1, so only
+        // the key is used. In TLS 1.2, one scheme can stand for several algorithms.
         let key = key_of(certificate)?;
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| bad_encoding())?;
         let all = self
@@ -105,10 +109,12 @@ impl<E: ExpectedPeer> ServerCertVerifier for PeerVerifier<E> {
             .iter()
             .filter(|(scheme, _)| *scheme == signature.scheme);
         let mut algorithms = all.flat_map(|(_, algorithms)| algorithms.iter());
-        if algorithms.any(|algorithm| {
+        let is_valid = algorithms.any(|algorithm| {
             key.verify_signature(*algorithm, message, signature.signature())
                 .is_ok()
-        }) {
+        });
+
+        if is_valid {
             Ok(HandshakeSignatureValid::assertion())
         } else {
             Err(CertificateError::BadSignature.into())
@@ -130,6 +136,8 @@ impl<E: ExpectedPeer> ServerCertVerifier for PeerVerifier<E> {
         if EndEntityCert::try_from(certificate).is_ok() {
             return verify_tls13_signature(message, certificate, signature, &self.algorithms);
         }
+
+        // As for TLS 1.2, a certificate that webpki cannot parse still has a usable key.
         verify_tls13_signature_with_raw_key(
             message,
             &key_of(certificate)?,
@@ -188,7 +196,7 @@ impl<E: ExpectedClient> ClientCertVerifier for PeerVerifier<E> {
     }
 }
 
-/// `None` for the schemes that rustls knows.
+/// Verifies the signature of an RSA-PSS key. Returns `None` for the schemes that rustls knows.
 fn verify_with_pss_key(
     message: &[u8],
     certificate: &CertificateDer<'_>,
@@ -197,15 +205,15 @@ fn verify_with_pss_key(
     let (_, hash) = PSS_SCHEMES
         .into_iter()
         .find(|(scheme, _)| *scheme == signature.scheme)?;
-    let is_valid = Certificate::parse(certificate).is_some_and(|it| {
-        it.key
+    let is_valid = PathCertificate::parse(certificate).is_some_and(|parsed| {
+        parsed
+            .key
             .has_signed_handshake(hash, message, signature.signature())
     });
-    Some(
-        is_valid
-            .then(HandshakeSignatureValid::assertion)
-            .ok_or(CertificateError::BadSignature.into()),
-    )
+    if !is_valid {
+        return Some(Err(CertificateError::BadSignature.into()));
+    }
+    Some(Ok(HandshakeSignatureValid::assertion()))
 }
 
 /// The public key of a certificate that webpki cannot parse.

@@ -15,12 +15,14 @@ use rustls::{CipherSuite, ServerConfig, SupportedCipherSuite, SupportedProtocolV
 use rustls_pki_types::CertificateDer;
 
 use super::client_auth::{AnyClient, BoundTickets, ClientAuthorities, ValidClient};
+use super::hello::RECORD_HEADER;
 use super::mesh::{ClientOfMesh, MeshClient, MeshTrust};
 use super::peer_verifier::PeerVerifier;
 use super::tickets::Tickets;
 
+/// All parameters of a server handshake except the certificate.
 pub struct TlsPolicy {
-    /// Without a certificate, which is added for each handshake.
+    /// The configuration without a certificate, which is added for each handshake.
     base: ServerConfig,
     clients: ClientPolicy,
     versions: Vec<&'static SupportedProtocolVersion>,
@@ -115,29 +117,29 @@ impl TlsPolicy {
         authorities: &Arc<ClientAuthorities>,
         is_required: bool,
     ) -> Result<Arc<Self>, TlsPolicyError> {
-        self.variant(
-            Variant::ClientAuth {
-                authorities: *authorities.id(),
-                is_required,
-            },
-            || {
-                let any = AnyClient(authorities.clone());
-                let verifier: Arc<dyn ClientCertVerifier> = if is_required {
-                    Arc::new(PeerVerifier::new(ValidClient(any)))
-                } else {
-                    Arc::new(PeerVerifier::new(any))
-                };
-                let mut policy = self.rebuild(self.base.crypto_provider().clone(), verifier)?;
-                policy.clients = ClientPolicy::Edge(authorities.clone());
-                if let Some(tickets) = self.tickets.clone() {
-                    policy.base.ticketer = Arc::new(BoundTickets {
-                        tickets,
-                        authorities: authorities.clone(),
-                    });
-                }
-                Ok(policy)
-            },
-        )
+        let key = Variant::ClientAuth {
+            authorities: *authorities.id(),
+            is_required,
+        };
+        self.variant(key, || {
+            let any = AnyClient(authorities.clone());
+            let verifier: Arc<dyn ClientCertVerifier> = if is_required {
+                Arc::new(PeerVerifier::new(ValidClient(any)))
+            } else {
+                Arc::new(PeerVerifier::new(any))
+            };
+
+            let mut policy = self.rebuild(self.base.crypto_provider().clone(), verifier)?;
+            policy.clients = ClientPolicy::Edge(authorities.clone());
+            // A session must not be resumed under other authorities than those that verified it.
+            if let Some(tickets) = self.tickets.clone() {
+                policy.base.ticketer = Arc::new(BoundTickets {
+                    tickets,
+                    authorities: authorities.clone(),
+                });
+            }
+            Ok(policy)
+        })
     }
 
     /// This policy with other cipher suites. Hosts with equal preferences share the result.
@@ -150,12 +152,14 @@ impl TlsPolicy {
                     .cipher_suites
                     .retain(|suite| self.versions.contains(&suite.version()));
             }
+
             let mut policy = self.rebuild(Arc::new(provider), Arc::new(NoClientAuth))?;
             policy.base.ignore_client_order = !preference.follows_client;
             Ok(policy)
         })
     }
 
+    /// Returns the derived policy for `key`, and builds it unless a host still uses one.
     fn variant(
         &self,
         key: Variant,
@@ -165,6 +169,7 @@ impl TlsPolicy {
         if let Some(known) = variants.get(&key).and_then(Weak::upgrade) {
             return Ok(known);
         }
+
         variants.retain(|_, policy| policy.strong_count() > 0);
         let policy = Arc::new(build()?);
         variants.insert(key, Arc::downgrade(&policy));
@@ -183,6 +188,7 @@ impl TlsPolicy {
         base.max_fragment_size = self.base.max_fragment_size;
         base.send_tls13_tickets = self.base.send_tls13_tickets;
         base.ticketer = self.base.ticketer.clone();
+
         let versions = self.versions.clone();
         let tickets = self.tickets.clone();
         Ok(Self {
@@ -233,7 +239,7 @@ impl TlsPolicy {
     }
 
     /// The mesh identity of a client that presented `certificates` in a handshake of this policy, if any.
-    pub(super) fn client(
+    pub(super) fn mesh_client(
         &self,
         certificates: Option<&[CertificateDer<'static>]>,
     ) -> Option<MeshClient> {
@@ -324,6 +330,7 @@ pub(super) fn client_of(
     Some(MeshClient::new(id, chain).verified_by(trust.clone()))
 }
 
+/// Builds the server configuration that the `ssl-*` settings describe.
 fn base(
     settings: &Settings,
     versions: &[&'static SupportedProtocolVersion],
@@ -336,20 +343,23 @@ fn base(
         kx_groups: groups(&settings.ssl_ecdh_curve)?,
         ..CryptoProvider::clone(&portcullis_certs::crypto::provider())
     };
+
     if versions.is_empty() {
         return Err(TlsPolicyError::NoVersion);
     }
     let mut base = config(Arc::new(provider), versions, clients)?;
-    let protocols = settings
-        .use_http2
-        .then_some("h2")
-        .into_iter()
-        .chain(["http/1.1", "http/1.0"]);
-    base.alpn_protocols = protocols.map(Vec::from).collect();
-    // rustls counts the five bytes of the header too.
+
+    let protocols: &[&str] = if settings.use_http2 {
+        &["h2", "http/1.1", "http/1.0"]
+    } else {
+        &["http/1.1", "http/1.0"]
+    };
+    base.alpn_protocols = protocols.iter().copied().map(Vec::from).collect();
+
+    // rustls counts the header too.
     base.max_fragment_size = settings
         .ssl_buffer_size
-        .map(|size| size.clamp(512, 16 << 10) as usize + 5);
+        .map(|size| size.clamp(512, 16 << 10) as usize + RECORD_HEADER);
     Ok(base)
 }
 
@@ -409,20 +419,16 @@ fn versions(wanted: &[TlsVersion]) -> Vec<&'static SupportedProtocolVersion> {
 /// AES-128-GCM comes first, because it is the fastest.
 fn cipher_suites(wanted: &[String]) -> Result<Vec<SupportedCipherSuite>, TlsPolicyError> {
     let all = aws_lc_rs::ALL_CIPHER_SUITES;
-    let first =
-        |suite: &&SupportedCipherSuite| suite.suite() == CipherSuite::TLS13_AES_128_GCM_SHA256;
     let tls13 = all.iter().filter(|suite| suite.tls13().is_some());
-    let mut suites: Vec<_> = tls13
-        .clone()
-        .filter(first)
-        .chain(tls13.filter(|s| !first(s)))
-        .copied()
-        .collect();
+    let mut suites: Vec<_> = tls13.copied().collect();
+    suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+
     if wanted.is_empty() {
         suites.extend(all.iter().filter(|suite| suite.tls13().is_none()));
         suites.sort_by_key(|suite| !format!("{:?}", suite.suite()).contains("AES_128_GCM"));
         return Ok(suites);
     }
+
     for name in wanted {
         let found = all
             .iter()
@@ -473,9 +479,13 @@ const GROUPS: [(&str, &dyn SupportedKxGroup); 7] = [
     ("secp256r1", aws_lc_rs::kx_group::SECP256R1),
 ];
 
+/// The number of [`GROUPS`] before the aliases start.
+const DISTINCT_GROUPS: usize = 4;
+
 fn groups(wanted: &[String]) -> Result<Vec<&'static dyn SupportedKxGroup>, TlsPolicyError> {
     if wanted.is_empty() || wanted == ["auto"] {
-        return Ok(GROUPS.iter().take(4).map(|(_, group)| *group).collect());
+        let all = GROUPS.iter().take(DISTINCT_GROUPS);
+        return Ok(all.map(|(_, group)| *group).collect());
     }
     let find = |name: &String| {
         let group = GROUPS
@@ -491,7 +501,7 @@ fn groups(wanted: &[String]) -> Result<Vec<&'static dyn SupportedKxGroup>, TlsPo
 fn group_names() -> String {
     GROUPS
         .iter()
-        .take(4)
+        .take(DISTINCT_GROUPS)
         .map(|(name, _)| *name)
         .collect::<Vec<_>>()
         .join(", ")

@@ -24,12 +24,14 @@ use rustls_pki_types::CertificateDer;
 
 use super::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
 use super::client_auth::{ClientCertificate, Verification, continue_verification};
-use super::hello::find_extension;
+use super::hello::{CLIENT_HELLO, HANDSHAKE, find_extension};
 use super::policy::TlsPolicy;
 use super::{causes, compression};
 
 /// Maximum size of a ClientHello: one TLS record.
 const MAX_HELLO: usize = 16 * 1024;
+/// A handshake message starts with its type and three bytes of length.
+const MESSAGE_HEADER: usize = 4;
 /// Type of the extension `quic_transport_parameters`.
 const TRANSPORT_PARAMETERS: [u8; 2] = [0, 0x39];
 
@@ -43,6 +45,7 @@ pub struct QuicTls {
     initial: Suite,
 }
 
+/// The result of a completed handshake.
 pub struct Established {
     pub identity: ServedIdentity,
     pub resumed: bool,
@@ -89,18 +92,17 @@ impl QuicHandshake {
     }
 
     pub async fn finish(&mut self) -> Result<(QuicConnection, Box<Established>), HandshakeError> {
-        let data = self
-            .connection
-            .as_mut()
-            .ok_or(HandshakeError::NotTls)?
-            .handshake()
-            .await;
-        let data = data
-            .map_err(|error| handshake_error(&error, self.incomplete().and_then(|it| it.cause)))?;
-        self.connection
-            .take()
-            .zip(data.and_then(|data| data.downcast().ok()))
-            .ok_or(HandshakeError::NotTls)
+        let connection = self.connection.as_mut().ok_or(HandshakeError::NotTls)?;
+        let data = connection.handshake().await.map_err(|error| {
+            let cause = self.incomplete().and_then(|incomplete| incomplete.cause);
+            handshake_error(&error, cause)
+        })?;
+
+        let established = data.and_then(|data| data.downcast().ok());
+        match (self.connection.take(), established) {
+            (Some(connection), Some(established)) => Ok((connection, established)),
+            _ => Err(HandshakeError::NotTls),
+        }
     }
 
     /// The requested server name of a handshake that did not complete.
@@ -128,6 +130,7 @@ fn handshake_error(error: &ConnectionError, own: Option<HandshakeCause>) -> Hand
         | ConnectionError::TimedOut => HandshakeCause::Aborted,
         _ => HandshakeCause::Other,
     });
+
     match cause {
         HandshakeCause::UnrecognizedName => HandshakeError::UnrecognizedName,
         // The reason may be text from the client.
@@ -188,13 +191,14 @@ impl crypto::ServerConfig for QuicTls {
     }
 }
 
+/// The TLS side of one connection. It collects the ClientHello before it creates a rustls session.
 struct Session {
     tls: Arc<QuicTls>,
     phase: Phase,
     selected: Option<Selected>,
     failure: Option<Incomplete>,
     verification: Option<Verification>,
-    /// For key updates.
+    /// The secrets from which key updates are derived.
     secrets: Option<Secrets>,
 }
 
@@ -225,45 +229,43 @@ struct Selected {
 }
 
 impl Session {
+    /// Selects the certificate and policy for a complete ClientHello, and starts rustls with them.
     fn start(&mut self, hello: &Accepted, parameters: Vec<u8>) -> Result<(), TransportError> {
         let hello = Hello(hello.client_hello());
-        let HandshakeParameters {
+        let Ok(HandshakeParameters {
             identity,
             certified,
             stapled,
             ..
-        } = (self.tls.decide)(&hello).map_err(|_| {
+        }) = (self.tls.decide)(&hello)
+        else {
             self.fail(HandshakeCause::UnrecognizedName, hello.host_name());
-            alert(
+            return Err(alert(
                 AlertDescription::UnrecognisedName,
                 "no HTTP/3 for this server name",
-            )
-        })?;
+            ));
+        };
+
         let mut config = identity.policy.for_certificate(certified);
         let own = Arc::make_mut(&mut config);
         own.alpn_protocols = vec![b"h3".to_vec()];
         compression::enable(own);
-        let connection =
-            ServerConnection::new(config, Version::V1, parameters).map_err(|error| {
+        let connection = match ServerConnection::new(config, Version::V1, parameters) {
+            Ok(connection) => connection,
+            // QUIC requires TLS 1.3, which the policy may have disabled.
+            Err(error) => {
                 self.fail(HandshakeCause::ProtocolVersion, hello.host_name());
-                alert(AlertDescription::ProtocolVersion, error)
-            })?;
-        let ServedIdentity {
-            sni,
-            certificate,
-            default,
-            known,
-            policy,
-            listener,
-            ..
-        } = identity;
+                return Err(alert(AlertDescription::ProtocolVersion, error));
+            }
+        };
+
         self.selected = Some(Selected {
-            sni,
-            certificate,
-            default,
-            known,
-            policy,
-            listener,
+            sni: identity.sni,
+            certificate: identity.certificate,
+            default: identity.default,
+            known: identity.known,
+            policy: identity.policy,
+            listener: identity.listener,
             stapled,
         });
         self.phase = Phase::Handshake(Box::new(connection));
@@ -288,8 +290,8 @@ pub(crate) fn parse_hello(received: &[u8]) -> Result<Option<Accepted>, Transport
     let Some(&[kind, a, b, c]) = received.first_chunk() else {
         return Ok(None);
     };
-    let length = 4 + u32::from_be_bytes([0, a, b, c]) as usize;
-    if kind != 1 {
+    let length = MESSAGE_HEADER + u32::from_be_bytes([0, a, b, c]) as usize;
+    if kind != CLIENT_HELLO {
         return Err(alert(
             AlertDescription::UnexpectedMessage,
             "expected a ClientHello",
@@ -304,11 +306,14 @@ pub(crate) fn parse_hello(received: &[u8]) -> Result<Option<Accepted>, Transport
     let Some(message) = received.get(..length) else {
         return Ok(None);
     };
+
     // The acceptor only reads TLS records, which QUIC does not have.
-    let record = [&[22, 3, 1][..], &(length as u16).to_be_bytes(), message].concat();
+    let type_and_version: &[u8] = &[HANDSHAKE, 3, 1];
+    let record = [type_and_version, &(length as u16).to_be_bytes(), message].concat();
     let mut acceptor = Acceptor::default();
     let mut rest = &record[..];
     while !rest.is_empty() && matches!(acceptor.read_tls(&mut rest), Ok(1..)) {}
+
     match acceptor.accept() {
         // rustls also accepts the extension from drafts of QUIC, which RFC 9001, section 8.2, does not allow.
         Ok(Some(_)) if find_extension(message, TRANSPORT_PARAMETERS).is_none() => Err(alert(
@@ -353,9 +358,11 @@ impl crypto::Session for Session {
                 let Some(hello) = parse_hello(received)? else {
                     return Ok(false);
                 };
+
                 let received = mem::take(received);
                 let parameters = mem::take(parameters);
                 self.start(&hello, parameters)?;
+                // The new rustls session has not seen the ClientHello yet.
                 self.read_handshake(&received)
             }
             Phase::Handshake(tls) => {
@@ -379,6 +386,7 @@ impl crypto::Session for Session {
         let Phase::Handshake(tls) = &mut self.phase else {
             return None;
         };
+
         match tls.write_hs(output) {
             Some(KeyChange::Handshake { keys: new }) => Some(keys(new)),
             Some(KeyChange::OneRtt { keys: new, next }) => {
@@ -386,11 +394,12 @@ impl crypto::Session for Session {
                 Some(keys(new))
             }
             None if tls.is_handshaking() => None,
+            // The last message is written, so only the results of the session are kept.
             None => {
                 let resumed = tls.handshake_kind() == Some(HandshakeKind::Resumed);
                 let cipher = tls
                     .negotiated_cipher_suite()
-                    .map_or("", |it| crate::policy::openssl_name(it.suite()));
+                    .map_or("", |cipher| crate::policy::openssl_name(cipher.suite()));
                 self.phase = Phase::Done {
                     resumed,
                     cipher,
@@ -405,6 +414,7 @@ impl crypto::Session for Session {
         !matches!(self.phase, Phase::Done { .. })
     }
 
+    /// Returns an [`Established`] after the handshake, and an [`Incomplete`] before its end.
     fn handshake_data(&self) -> Option<Box<dyn Any>> {
         let Phase::Done {
             resumed,
@@ -418,6 +428,7 @@ impl crypto::Session for Session {
             };
             return Some(Box::new(self.failure.clone().unwrap_or_else(pending)));
         };
+
         let Selected {
             sni,
             certificate,
@@ -429,13 +440,12 @@ impl crypto::Session for Session {
         } = self.selected.clone()?;
         // A resumed session has no verification result; its first request verifies the certificates again.
         let client_certificate = policy.authorities().and_then(|authorities| {
-            ClientCertificate::new(
-                chain,
-                self.verification
-                    .map(|result| (authorities.clone(), result)),
-            )
-            .map(Into::into)
+            let verified = self
+                .verification
+                .map(|result| (authorities.clone(), result));
+            ClientCertificate::new(chain, verified).map(Into::into)
         });
+
         let identity = ServedIdentity {
             sni,
             certificate,

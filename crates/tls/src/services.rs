@@ -84,6 +84,7 @@ impl ServiceTls {
         if hints.is_empty() {
             return Err(ServiceTlsError::NoRoot);
         }
+
         let verifier = PeerVerifier::new(AnyWorkload {
             trust: trust.clone(),
             hints,
@@ -95,6 +96,7 @@ impl ServiceTls {
             .with_single_cert(chain, key)
             .map_err(ServiceTlsError::Certificate)?;
         config.alpn_protocols = protocol.alpn();
+
         // On a resumed session the client certificate would not be verified again.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
@@ -150,6 +152,7 @@ impl ServiceClient {
         let roots: Vec<_> = roots.into_iter().cloned().collect();
         let trust = Trust::new(Profile::Edge, &roots, &[[]; 0])
             .map_err(|error| TlsError::General(error.to_string()))?;
+
         let builder = ClientConfig::builder_with_provider(portcullis_certs::crypto::provider())
             .with_safe_default_protocol_versions()?
             .dangerous()

@@ -17,6 +17,7 @@ const MAX_LENGTH: usize = 2048;
 /// Maximum length of a trust domain in bytes (SPIFFE-ID, section 2.3).
 const MAX_TRUST_DOMAIN: usize = 255;
 
+/// The validated identity of a workload. Clones are cheap.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SpiffeId {
     uri: Arc<str>,
@@ -49,6 +50,7 @@ impl SpiffeId {
         check_trust_domain(trust_domain)?;
         check_segment(namespace)?;
         check_segment(service_account)?;
+
         let uri = format!("{SCHEME}{trust_domain}/ns/{namespace}/sa/{service_account}");
         if uri.len() > MAX_LENGTH {
             return Err(SpiffeError::TooLong);

@@ -26,10 +26,11 @@ const FIRST_BYTES: usize = 16 << 10;
 const SHORT_RECORD: usize = 4 << 10;
 
 thread_local! {
-    /// Not that of `net::scratch`, which callers use for the plaintext.
+    /// The buffer for received records. Callers already use `net::scratch` for the plaintext.
     static RECORDS: RefCell<Box<[u8]>> = RefCell::new(vec![0; MAX_RECEIVE].into());
 }
 
+/// The server side of a TLS connection, which reads and writes plaintext.
 pub struct TlsStream<S = TcpStream> {
     socket: S,
     pub(super) session: ServerConnection,
@@ -74,8 +75,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
                 ready!(self.poll_send(cx))?;
                 ready!(self.poll_receive(cx, &mut ReadBuf::new(&mut []), MAX_UNREAD))?;
             }
+
             match self.session.protocol_version() {
-                // Only tickets are left to send.
+                // Only tickets are left to send, and they go out with the first response.
                 Some(ProtocolVersion::TLSv1_3) => Poll::Ready(Ok(())),
                 _ => self.poll_send(cx),
             }
@@ -98,6 +100,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
                 // Without `close_notify`, the data may be truncated.
                 return Poll::Ready(Err(ErrorKind::UnexpectedEof.into()));
             }
+
             // rustls takes nothing after `close_notify`.
             while !records.is_empty() && self.session.read_tls(&mut records)? > 0 {
                 self.process(cx)?;
@@ -129,6 +132,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
         Ok(())
     }
 
+    /// Encrypts the first bytes of the connection in short records. Returns how many it took.
     #[cold]
     fn encrypt_first(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let mut taken = 0;
@@ -139,39 +143,41 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
             for slice in slices {
                 first.extend_from_slice(&slice[..slice.len().min(self.first_bytes - first.len())]);
             }
+
             while taken < first.len() {
-                match self
-                    .session
-                    .writer()
-                    .write(&first[taken..first.len().min(taken + SHORT_RECORD)])?
-                {
+                let end = first.len().min(taken + SHORT_RECORD);
+                match self.session.writer().write(&first[taken..end])? {
                     0 => break,
                     length => taken += length,
                 }
             }
         }
+
         self.first_bytes = self.first_bytes.saturating_sub(taken);
         Ok(taken)
     }
 
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.wants_write() {
-            let failed = match self.session.write_tls(&mut SocketWriter {
+            let mut writer = SocketWriter {
                 socket: &mut self.socket,
                 cx,
-            }) {
+            };
+            let unfinished = match self.session.write_tls(&mut writer) {
                 Ok(0) => Poll::Ready(Err(ErrorKind::WriteZero.into())),
                 Ok(_) => continue,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
                 Err(error) => Poll::Ready(Err(error)),
             };
+
             // rustls reports the length only here. All received records are already processed.
             self.buffered = self
                 .session
                 .process_new_packets()
                 .map_or(0, |state| state.tls_bytes_to_write());
-            return failed;
+            return unfinished;
         }
+
         self.buffered = 0;
         Poll::Ready(Ok(()))
     }
@@ -185,6 +191,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<S> {
     ) -> Poll<io::Result<()>> {
         let room = plaintext.remaining();
         self.take_plaintext(plaintext)?;
+
+        // An empty read would mean the end of the stream, so this goes on until there is plaintext.
         while room > 0 && plaintext.remaining() == room && self.session.wants_read() {
             // Only the part of a record that arrived earlier can exceed the room. A large buffer leaves space for it,
             // because the rest would be read and forwarded on its own.
@@ -194,12 +202,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<S> {
                 room
             };
             if self.poll_receive(cx, plaintext, limit)?.is_pending() {
+                // There is no request yet whose response could carry the session tickets.
                 if self.is_new {
                     ready!(self.poll_send(cx))?;
                 }
                 return Poll::Pending;
             }
         }
+
         self.is_new = false;
         Poll::Ready(Ok(()))
     }
@@ -221,11 +231,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TlsStream<S> {
     ) -> Poll<io::Result<usize>> {
         self.session
             .set_buffer_limit(Some(2 * buffers::read_size(MAX_UNSENT / 2)));
+
         loop {
             let taken = match self.first_bytes {
                 0 => self.session.writer().write_vectored(slices)?,
                 _ => self.encrypt_first(slices)?,
             };
+
+            // Bytes that rustls took count as written. Only a full buffer waits for the socket.
             let is_full = taken == 0 && self.session.wants_write();
             let sent = self.poll_send(cx)?;
             if !is_full {

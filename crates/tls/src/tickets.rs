@@ -37,6 +37,7 @@ const MAX_TICKET: usize = 16 * 1024;
 /// the two versions are incompatible, which costs a full handshake.
 const FORMAT: &[u8] = &[1];
 
+/// The keys that encrypt and decrypt session tickets. They are replaced without a lock.
 pub struct Tickets {
     keys: ArcSwap<Vec<Arc<TicketKey>>>,
     lifetime: AtomicU32,
@@ -66,11 +67,9 @@ impl Tickets {
     pub fn rotate(&self) -> Result<(), NoRandom> {
         let fresh = Arc::new(TicketKey::random()?);
         let old = self.keys.load();
-        self.keys.store(Arc::new(
-            std::iter::once(fresh)
-                .chain(old.iter().take(KEPT - 1).cloned())
-                .collect(),
-        ));
+        let kept = old.iter().take(KEPT - 1).cloned();
+        let keys = std::iter::once(fresh).chain(kept).collect();
+        self.keys.store(Arc::new(keys));
         Ok(())
     }
 
@@ -78,12 +77,8 @@ impl Tickets {
     /// changed.
     pub fn use_shared_keys(&self, keys: &SharedKeys) -> bool {
         let old = self.keys.load();
-        if keys.is_empty()
-            || old
-                .iter()
-                .map(|key| &key.name)
-                .eq(keys.iter().map(|key| &key.name))
-        {
+        let old_names = old.iter().map(|key| &key.name);
+        if keys.is_empty() || old_names.eq(keys.iter().map(|key| &key.name)) {
             return false;
         }
         self.keys.store(Arc::new(keys.to_vec()));
@@ -115,10 +110,12 @@ impl Tickets {
         if cipher.len() > MAX_TICKET {
             return None;
         }
+
         let (name, sealed) = cipher.split_at_checked(NAME_LEN)?;
         let keys = self.keys.load();
         let key = keys.iter().find(|key| key.name == name)?;
         let mut plain = key.open(sealed, &[FORMAT, context].concat())?;
+
         let issued = u64::from_be_bytes(*plain.first_chunk()?);
         // The clocks of replicas differ, so the time of issue may be slightly in the future.
         let age = milliseconds(now).abs_diff(issued);

@@ -17,11 +17,13 @@ impl Hello<'_> {
         let config = config
             .with_root_certificates(RootCertStore::empty())
             .with_no_client_auth();
+
         let mut sent = Vec::new();
         ClientConnection::new(Arc::new(config), name)
             .ok()?
             .write_tls(&mut sent)
             .ok()?;
+
         let mut acceptor = Acceptor::default();
         acceptor.read_tls(&mut sent.as_slice()).ok()?;
         let accepted = acceptor.accept().ok()??;

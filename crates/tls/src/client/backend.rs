@@ -10,9 +10,9 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use rustls::{CertificateError, Error};
 
-use super::{AnyServer, ClientTls, Handshakes, default_roots};
+use super::{AnyServer, ClientTls, ConfigTemplate, default_roots};
 use crate::client_auth::ClientAuthorities;
-use crate::path::{Certificate, ChainError, Purpose, Refusal, Trust};
+use crate::path::{ChainError, PathCertificate, Purpose, Refusal, Trust};
 use crate::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 use crate::policy::{self, TlsPolicyError};
 
@@ -39,6 +39,24 @@ pub enum BackendTrust {
     Named(Arc<ClientAuthorities>, Box<[ExpectedName]>),
 }
 
+impl BackendTrust {
+    fn verifier(&self) -> Arc<dyn ServerCertVerifier> {
+        let expected = match self {
+            Self::Any => return Arc::new(PeerVerifier::new(AnyServer)),
+            Self::Public => return default_roots::verifier(),
+            Self::IssuedBy(authorities, limit) => IssuedBy {
+                max_intermediates: *limit,
+                ..IssuedBy::new(authorities.trust().clone())
+            },
+            Self::Named(authorities, names) => IssuedBy {
+                names: names.clone(),
+                ..IssuedBy::new(authorities.trust().clone())
+            },
+        };
+        Arc::new(PeerVerifier::new(expected))
+    }
+}
+
 /// An alternative name in the certificate of a backend.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExpectedName {
@@ -48,44 +66,28 @@ pub enum ExpectedName {
 
 impl ClientTls {
     /// Equal options give equal results, so that pooled connections survive a compile.
-    pub fn to_backends(stated: &BackendTlsOptions<'_>) -> Result<Self, TlsPolicyError> {
-        let verifier: Arc<dyn ServerCertVerifier> = match &stated.accepted {
-            BackendTrust::Any => Arc::new(PeerVerifier::new(AnyServer)),
-            BackendTrust::Public => default_roots::verifier(),
-            &BackendTrust::IssuedBy(ref authorities, most_intermediates) => {
-                Arc::new(PeerVerifier::new(IssuedBy {
-                    most_intermediates,
-                    ..IssuedBy::new(authorities.trust().clone())
-                }))
-            }
-            BackendTrust::Named(authorities, names) => Arc::new(PeerVerifier::new(IssuedBy {
-                names: names.clone(),
-                ..IssuedBy::new(authorities.trust().clone())
-            })),
-        };
-        let (provider, versions) = policy::for_backends(stated.versions, stated.ciphers)?;
-        let own = stated
+    pub fn to_backends(options: &BackendTlsOptions<'_>) -> Result<Self, TlsPolicyError> {
+        let verifier = options.accepted.verifier();
+        let (provider, versions) = policy::for_backends(options.versions, options.ciphers)?;
+        let own = options
             .own
             .map(|own| Arc::new(SingleCertAndKey::from(own.certified.clone())) as _);
-        let handshakes = Handshakes {
+        let template = ConfigTemplate {
             provider,
             versions: &versions,
             verifier,
             own,
         };
-        let verifies_names = !matches!(stated.accepted, BackendTrust::Any);
-        let with_name = |mut config: rustls::ClientConfig| {
-            config.enable_sni = stated.sends_name;
-            config
-        };
-        let configs = handshakes
+
+        let mut configs = template
             .configs()
             .map_err(|_| TlsPolicyError::NothingInCommon)?;
-        Ok(Self::of(
-            configs.map(with_name),
-            verifies_names,
-            Some(stated.id()),
-        ))
+        for config in &mut configs {
+            config.enable_sni = options.sends_name;
+        }
+
+        let verifies_names = !matches!(options.accepted, BackendTrust::Any);
+        Ok(Self::of(configs, verifies_names, Some(options.id())))
     }
 }
 
@@ -97,9 +99,9 @@ impl BackendTlsOptions<'_> {
         match &self.accepted {
             BackendTrust::Any => context.update(b"any"),
             BackendTrust::Public => context.update(b"public"),
-            BackendTrust::IssuedBy(authorities, most_intermediates) => {
+            BackendTrust::IssuedBy(authorities, max_intermediates) => {
                 context.update(authorities.id());
-                context.update(&most_intermediates.to_be_bytes());
+                context.update(&max_intermediates.to_be_bytes());
             }
             BackendTrust::Named(authorities, names) => {
                 context.update(authorities.id());
@@ -109,6 +111,7 @@ impl BackendTlsOptions<'_> {
         context.update(
             format!("{:?} {:?} {}", self.versions, self.ciphers, self.sends_name).as_bytes(),
         );
+
         let mut id = [0; 32];
         id.copy_from_slice(context.finish().as_ref());
         id
@@ -119,7 +122,7 @@ impl BackendTlsOptions<'_> {
 #[derive(Debug)]
 pub struct IssuedBy {
     trust: Trust,
-    most_intermediates: usize,
+    max_intermediates: usize,
     /// The certificate must have one of them. If empty, it must have the name of the connection.
     names: Box<[ExpectedName]>,
 }
@@ -128,7 +131,7 @@ impl IssuedBy {
     pub fn new(trust: Trust) -> Self {
         Self {
             trust,
-            most_intermediates: usize::MAX,
+            max_intermediates: usize::MAX,
             names: Box::default(),
         }
     }
@@ -137,7 +140,7 @@ impl IssuedBy {
 impl ExpectedPeer for IssuedBy {
     fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
         let refusal = match self.trust.admits(chain, Purpose::Server) {
-            Ok(path) if path.intermediates <= self.most_intermediates => return Ok(()),
+            Ok(path) if path.intermediates <= self.max_intermediates => return Ok(()),
             Ok(_) => Refusal::about(ChainError::TooLong, chain.leaf),
             Err(refusal) => refusal,
         };
@@ -146,13 +149,14 @@ impl ExpectedPeer for IssuedBy {
     }
 
     fn admits_name(&self, leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
-        let leaf = Certificate::parse(leaf).ok_or(CertificateError::BadEncoding)?;
+        let leaf = PathCertificate::parse(leaf).ok_or(CertificateError::BadEncoding)?;
         let has = |name: &ExpectedName| match name {
             ExpectedName::Host(host) => {
                 ServerName::try_from(&**host).is_ok_and(|name| leaf.has_name(&name))
             }
             ExpectedName::Uri(uri) => leaf.has_uri(uri),
         };
+
         let is_expected = if self.names.is_empty() {
             leaf.is_for(name)
         } else {

@@ -12,7 +12,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error};
 
 use super::IssuedBy;
-use crate::path::{Certificate, Profile, Trust};
+use crate::path::{PathCertificate, Profile, Trust};
 use crate::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 
 static PRIVATE: LazyLock<Option<IssuedBy>> = LazyLock::new(|| issued_by(&[]));
@@ -21,12 +21,14 @@ fn issued_by(further: &[CertificateDer<'static>]) -> Option<IssuedBy> {
     let roots = OF_MACHINE
         .iter()
         .chain(further)
-        .filter(|der| Certificate::parse(der).is_some());
+        .filter(|der| PathCertificate::parse(der).is_some());
     let roots: Vec<_> = roots.cloned().collect();
-    Trust::new(Profile::Edge, &roots, &[[]; 0])
-        .ok()
-        .filter(|_| !roots.is_empty())
-        .map(IssuedBy::new)
+    if roots.is_empty() {
+        return None;
+    }
+
+    let trust = Trust::new(Profile::Edge, &roots, &[[]; 0]).ok()?;
+    Some(IssuedBy::new(trust))
 }
 
 pub fn verifier() -> Arc<dyn ServerCertVerifier> {
@@ -37,7 +39,7 @@ pub fn verifier_with(further: &[CertificateDer<'static>]) -> Arc<dyn ServerCertV
     Arc::new(PeerVerifier::new(DefaultRoots(issued_by(further))))
 }
 
-/// With other private roots than those of the machine alone.
+/// Accepts the public roots, and these private ones. `None` stands for the roots of the machine.
 #[derive(Debug)]
 struct DefaultRoots(Option<IssuedBy>);
 
@@ -59,22 +61,30 @@ impl ExpectedPeer for DefaultRoots {
                 algorithms,
             )
         });
-        public.or_else(|error| match self.private() {
-            Some(private) if error == CertificateError::UnknownIssuer.into() => {
-                private.admits(chain)
-            }
-            Some(private) => private.admits(chain).or(Err(error)),
-            None => Err(error),
-        })
+        let Err(public_error) = public else {
+            return Ok(());
+        };
+        let Some(private) = self.private() else {
+            return Err(public_error);
+        };
+
+        // If both fail, the first error is reported, unless it only says that the CA is not public.
+        if public_error == CertificateError::UnknownIssuer.into() {
+            private.admits(chain)
+        } else {
+            private.admits(chain).or(Err(public_error))
+        }
     }
 
     fn admits_name(&self, leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
         let public =
             ParsedCertificate::try_from(leaf).and_then(|leaf| verify_server_name(&leaf, name));
-        public.or_else(|error| {
-            self.private()
-                .and_then(|it| it.admits_name(leaf, name).ok())
-                .ok_or(error)
-        })
+        if public.is_err()
+            && let Some(private) = self.private()
+            && private.admits_name(leaf, name).is_ok()
+        {
+            return Ok(());
+        }
+        public
     }
 }

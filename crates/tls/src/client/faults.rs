@@ -11,7 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::BackendTlsStream;
 use crate::causes::tls_error;
 
-/// `error` is `None` if the connection ended without an alert.
+/// Finds the likely cause of a failed handshake. `error` is `None` if the connection ended without
+/// an alert. `has_certificate` says whether the server got as far as sending its certificate.
 pub(super) fn of_handshake(error: Option<&Error>, has_certificate: bool) -> TlsFault {
     match error {
         // TLS 1.2 has no alert for a missing certificate.
@@ -82,10 +83,10 @@ impl SecuredStream {
     }
 
     fn explain(&self, error: io::Error) -> io::Error {
-        let is_old = self.is_tls12();
+        let is_tls12 = self.is_tls12();
         let fault = match tls_error(&error) {
             _ if self.has_refused => Some(TlsFault::Renegotiation),
-            Some(Error::AlertReceived(Alert::HandshakeFailure)) if is_old => {
+            Some(Error::AlertReceived(Alert::HandshakeFailure)) if is_tls12 => {
                 Some(TlsFault::Renegotiation)
             }
             Some(Error::AlertReceived(Alert::HandshakeFailure)) => {
@@ -109,6 +110,7 @@ impl AsyncRead for SecuredStream {
     ) -> Poll<io::Result<()>> {
         let was_writing = self.tls.get_ref().1.wants_write();
         let filled = buffer.filled().len();
+
         match Pin::new(&mut self.tls).poll_read(cx, buffer) {
             // rustls queues its `no_renegotiation` for the next write, but the server waits for it.
             Poll::Pending if self.tls.get_ref().1.wants_write() => {
@@ -118,6 +120,7 @@ impl AsyncRead for SecuredStream {
                 Poll::Pending
             }
             Poll::Pending => Poll::Pending,
+            // The server has closed the connection in response to the refusal.
             Poll::Ready(Ok(())) if self.has_refused && buffer.filled().len() == filled => {
                 Poll::Ready(Err(io::Error::other(TlsFault::Renegotiation)))
             }

@@ -56,6 +56,7 @@ impl ClientCa {
     pub fn new(certificates: &[u8], lists: Option<&[u8]>) -> Arc<Self> {
         static KNOWN: LazyLock<Mutex<HashMap<[u8; 32], Weak<ClientCa>>>> =
             LazyLock::new(Mutex::default);
+
         let id = digest([
             &[u8::from(lists.is_some())],
             certificates,
@@ -65,9 +66,12 @@ impl ClientCa {
         if let Some(shared) = known.get(&id).and_then(Weak::upgrade) {
             return shared;
         }
+
+        // Entries that are no longer used are removed only when the map would have to grow.
         if known.len() == known.capacity() {
             known.retain(|_, shared| shared.strong_count() > 0);
         }
+
         let certificates = certificates.into();
         let lists = lists.map(Into::into);
         let new = Arc::new(Self {
@@ -81,9 +85,11 @@ impl ClientCa {
 
     /// `ca.crt`, if it has only certificates and there are no revocation lists.
     pub fn public_pem(&self) -> Option<&str> {
-        let pem = std::str::from_utf8(&self.certificates)
-            .ok()
-            .filter(|_| self.lists.is_none())?;
+        if self.lists.is_some() {
+            return None;
+        }
+
+        let pem = std::str::from_utf8(&self.certificates).ok()?;
         pem.split("-----BEGIN ")
             .skip(1)
             .all(|block| block.starts_with("CERTIFICATE-"))
@@ -107,8 +113,9 @@ impl ClientCa {
 /// Trusted authorities and their revocation lists.
 pub struct ClientAuthorities {
     trust: Trust,
+    /// The names of the authorities, for the CertificateRequest.
     hints: Vec<DistinguishedName>,
-    /// In Unix seconds.
+    /// The `nextUpdate` of each current list, in Unix seconds.
     list_ends: Vec<u64>,
     id: [u8; 32],
 }
@@ -124,14 +131,12 @@ impl ClientAuthorities {
 
     fn new(trust: Trust, id: [u8; 32]) -> Self {
         let mut hints = trust.subjects(0);
-        if hints
-            .iter()
-            .map(|hint| hint.as_ref().len() + 2)
-            .sum::<usize>()
-            > MAX_HINTS
-        {
+        // Each name is sent with a length of two bytes.
+        let encoded_size: usize = hints.iter().map(|hint| hint.as_ref().len() + 2).sum();
+        if encoded_size > MAX_HINTS {
             hints.clear();
         }
+
         Self {
             list_ends: trust.list_ends().collect(),
             trust,
@@ -141,27 +146,25 @@ impl ClientAuthorities {
     }
 
     fn read(certificates: &[u8], lists: Option<&[u8]>) -> Result<Self, AuthoritiesError> {
-        let certificates = pem::saved::<CertificateDer>(certificates)
-            .ok()
-            .filter(|all| !all.is_empty());
-        let certificates = certificates.ok_or(AuthoritiesError::NoCertificate)?;
-        let lists = lists.map(|text| {
-            let lists = pem::saved::<CertificateRevocationListDer>(text)
-                .ok()
-                .filter(|all| !all.is_empty());
-            lists.ok_or(AuthoritiesError::NoList)
-        });
-        let lists = lists.transpose()?.unwrap_or_default();
+        let certificates = match pem::saved::<CertificateDer>(certificates) {
+            Ok(certificates) if !certificates.is_empty() => certificates,
+            _ => return Err(AuthoritiesError::NoCertificate),
+        };
+        let lists = match lists.map(pem::saved::<CertificateRevocationListDer>) {
+            None => Vec::new(),
+            Some(Ok(lists)) if !lists.is_empty() => lists,
+            Some(_) => return Err(AuthoritiesError::NoList),
+        };
+
         let trust =
             Trust::new(Profile::Edge, &certificates, &lists).map_err(|error| match error {
                 TrustError::Certificate { .. } => AuthoritiesError::Certificate(error.to_string()),
                 TrustError::List(_) => AuthoritiesError::List(error.to_string()),
             })?;
-        let parts = certificates.iter().map(|it| &**it).chain([&b"lists"[..]]);
-        Ok(Self::new(
-            trust,
-            digest(parts.chain(lists.iter().map(|list| &**list))),
-        ))
+
+        let parts = certificates.iter().map(|der| &**der).chain([&b"lists"[..]]);
+        let id = digest(parts.chain(lists.iter().map(|list| &**list)));
+        Ok(Self::new(trust, id))
     }
 
     /// See [`Trust::with_lists`].
@@ -218,25 +221,25 @@ impl ClientAuthorities {
 
     /// Verifies a client certificate chain. `now` is in Unix seconds.
     pub(super) fn verify(&self, chain: &[CertificateDer<'_>], now: u64) -> Verification {
-        let result = chain
-            .split_first()
-            .ok_or_else(Refusal::unreadable)
-            .and_then(|(leaf, above)| {
-                self.trust
-                    .validate(leaf, above, Purpose::Client, now)
-                    .inspect_err(|refusal| log(refusal, leaf))
-            });
-        match result {
+        let rejected = |refusal: Refusal| Verification {
+            trust: ChainTrust::Bad(refusal.error),
+            until: u64::MAX,
+        };
+        let Some((leaf, above)) = chain.split_first() else {
+            return rejected(Refusal::unreadable());
+        };
+
+        match self.trust.validate(leaf, above, Purpose::Client, now) {
             Ok(path) => Verification {
                 trust: ChainTrust::Good {
                     intermediates: path.intermediates,
                 },
                 until: path.until,
             },
-            Err(refusal) => Verification {
-                trust: ChainTrust::Bad(refusal.error),
-                until: u64::MAX,
-            },
+            Err(refusal) => {
+                log(&refusal, leaf);
+                rejected(refusal)
+            }
         }
     }
 }

@@ -5,14 +5,15 @@ use std::collections::{HashMap, HashSet};
 use rustls_pki_types::CertificateDer;
 
 use super::names::Name;
-use super::signature::Signatures;
-use super::{Certificate, ChainError, MAX_LENGTH, TrustError};
+use super::signature::SignatureBudget;
+use super::{ChainError, MAX_LENGTH, PathCertificate, TrustError};
 
 /// Signatures that are verified to sort one bundle. Only certificates without matching key identifiers need one.
 const MAX_SIGNATURES: usize = 256;
 /// Versions of the issuer that are remembered for one certificate.
 const MAX_ISSUERS: usize = 8;
 
+/// The trusted certificates, each linked to its issuers among them.
 pub struct Bundle {
     all: Vec<Trusted>,
     /// Positions in `all`.
@@ -20,8 +21,9 @@ pub struct Bundle {
     ders: HashSet<Box<[u8]>>,
 }
 
+/// A certificate of the bundle.
 pub struct Trusted {
-    pub certificate: Certificate,
+    pub certificate: PathCertificate,
     /// Positions in the bundle.
     issuers: Vec<usize>,
 }
@@ -42,7 +44,7 @@ impl Bundle {
         for (index, der) in certificates.iter().enumerate() {
             if bundle.ders.insert((**der).into()) {
                 let certificate =
-                    Certificate::parse(der).ok_or(TrustError::Certificate { index })?;
+                    PathCertificate::parse(der).ok_or(TrustError::Certificate { index })?;
                 bundle
                     .by_subject
                     .entry(certificate.subject.clone())
@@ -54,50 +56,48 @@ impl Bundle {
                 });
             }
         }
-        let mut signatures = Signatures(MAX_SIGNATURES);
-        let issuers: Vec<_> = bundle
-            .certificates()
-            .map(|it| bundle.issuers_of(it, &mut signatures))
-            .collect();
-        // CAs that have only certified each other stay anchors.
-        let mut has_anchor: Vec<_> = issuers.iter().map(Vec::is_empty).collect();
-        for _ in 1..MAX_LENGTH {
-            let reaches = |(own, of): (&bool, &Vec<usize>)| {
-                *own || of.iter().any(|at| has_anchor.get(*at) == Some(&true))
-            };
-            has_anchor = has_anchor.iter().zip(&issuers).map(reaches).collect();
-        }
-        for ((trusted, issuers), has_anchor) in bundle.all.iter_mut().zip(issuers).zip(has_anchor) {
-            trusted.issuers = if has_anchor { issuers } else { Vec::new() };
-        }
+
+        bundle.link_issuers();
         Ok(bundle)
     }
 
-    fn issuers_of(&self, child: &Certificate, signatures: &mut Signatures) -> Vec<usize> {
+    /// Records the issuers of each certificate, which makes it an intermediate.
+    fn link_issuers(&mut self) {
+        let mut signatures = SignatureBudget(MAX_SIGNATURES);
+        let issuers: Vec<_> = self
+            .certificates()
+            .map(|child| self.issuers_of(child, &mut signatures))
+            .collect();
+
+        // Each round finds the certificates that are one step further from an anchor.
+        let mut reaches_anchor: Vec<_> = issuers.iter().map(Vec::is_empty).collect();
+        for _ in 1..MAX_LENGTH {
+            let before = reaches_anchor.clone();
+            for (reaches, issuers) in reaches_anchor.iter_mut().zip(&issuers) {
+                *reaches |= issuers.iter().any(|&issuer| before[issuer]);
+            }
+        }
+
+        // CAs that have only certified each other reach none, and stay anchors themselves.
+        for (position, issuers) in issuers.into_iter().enumerate() {
+            if reaches_anchor[position] {
+                self.all[position].issuers = issuers;
+            }
+        }
+    }
+
+    /// Finds the positions of the certificates that issued `child`.
+    fn issuers_of(&self, child: &PathCertificate, signatures: &mut SignatureBudget) -> Vec<usize> {
+        // A self-issued certificate is a root, unless it names another key of its CA as the signer.
         let key_id = child.extensions.issuer_key_id.as_deref();
-        if child.is_self_issued() && child.is_identified_by(key_id) != Some(false) {
+        if child.is_self_issued() && !child.has_other_key_id(key_id) {
             return Vec::new();
         }
-        let is_issuer = |at: &usize| {
-            let other = self.all.get(*at).map(|it| &it.certificate);
-            let Some(other) = other.filter(|it| !child.is_self_issued() || it.key != child.key)
-            else {
-                return false;
-            };
-            let is_identified = other.is_identified_by(key_id);
-            is_identified == Some(true)
-                || match child.signed.verify(&other.key, signatures) {
-                    Ok(()) => true,
-                    Err(ChainError::BadSignature) => false,
-                    Err(_) => is_identified.is_none(),
-                }
-        };
-        self.by_subject
-            .get(&child.issuer)
-            .into_iter()
-            .flatten()
+
+        let named = self.by_subject.get(&child.issuer).into_iter().flatten();
+        named
             .copied()
-            .filter(is_issuer)
+            .filter(|&position| has_issued(&self.all[position].certificate, child, signatures))
             .take(MAX_ISSUERS)
             .collect()
     }
@@ -106,8 +106,8 @@ impl Bundle {
         self.all.iter()
     }
 
-    pub fn certificates(&self) -> impl Iterator<Item = &Certificate> {
-        self.all.iter().map(|it| &it.certificate)
+    pub fn certificates(&self) -> impl Iterator<Item = &PathCertificate> {
+        self.all.iter().map(|trusted| &trusted.certificate)
     }
 
     pub fn named(&self, subject: &Name) -> impl Iterator<Item = &Trusted> + use<'_> {
@@ -127,13 +127,13 @@ impl Bundle {
     }
 
     /// Whether `leaf` is an anchor that stands for a peer, and not only for a CA.
-    pub fn pins(&self, leaf: &Certificate) -> bool {
+    pub fn pins(&self, leaf: &PathCertificate) -> bool {
         (leaf.is_self_issued() || !leaf.is_ca()) && self.find(leaf).is_some_and(Trusted::is_anchor)
     }
 
-    fn find(&self, certificate: &Certificate) -> Option<&Trusted> {
+    fn find(&self, certificate: &PathCertificate) -> Option<&Trusted> {
         self.named(&certificate.subject)
-            .find(|it| it.certificate.signed.der() == certificate.signed.der())
+            .find(|trusted| trusted.certificate.signed.der() == certificate.signed.der())
     }
 
     /// Whether each certificate of `before` is here, in the same role.
@@ -142,5 +142,29 @@ impl Bundle {
             self.find(&old.certificate)
                 .is_some_and(|new| new.is_anchor() == old.is_anchor())
         })
+    }
+}
+
+/// Whether `issuer`, which has the right name, issued `child`. This only sorts the bundle: the
+/// signatures of a path are checked when it is validated.
+fn has_issued(
+    issuer: &PathCertificate,
+    child: &PathCertificate,
+    signatures: &mut SignatureBudget,
+) -> bool {
+    if child.is_self_issued() && issuer.key == child.key {
+        return false;
+    }
+
+    let key_id = child.extensions.issuer_key_id.as_deref();
+    if issuer.is_identified_by(key_id) == Some(true) {
+        return true;
+    }
+
+    match child.signed.verify(&issuer.key, signatures) {
+        Ok(()) => true,
+        Err(ChainError::BadSignature) => false,
+        // The signature cannot be checked, so the name decides unless the identifiers contradict it.
+        Err(_) => !issuer.has_other_key_id(key_id),
     }
 }

@@ -1,14 +1,17 @@
 //! The fields of a certificate that validation reads (RFC 5280, section 4).
 
+use std::collections::BTreeSet;
+
 use data_encoding::HEXLOWER;
 use rustls_pki_types::ServerName;
 use x509_parser::asn1_rs::Oid;
 use x509_parser::certificate::{X509Certificate, X509CertificateParser};
+use x509_parser::extensions::X509Extension;
 use x509_parser::nom::Parser;
 use x509_parser::oid_registry::{OID_PKCS9_EMAIL_ADDRESS, OID_X509_COMMON_NAME};
 use x509_parser::x509::X509Version;
 
-use super::der::{self, BOOLEAN, Element, Extension, INTEGER, OCTET_STRING, OID};
+use super::der::{self, BOOLEAN, Element, INTEGER, OCTET_STRING, OID, id_ce};
 use super::name_constraints::Constraints;
 use super::names::{GeneralName, Name};
 use super::policies::Policies;
@@ -28,10 +31,18 @@ const KEY_AGREEMENT: u8 = 0x08;
 const CERTIFICATE_SIGN: u8 = 0x04;
 const CRL_SIGN: u8 = 0x02;
 
+// Bits of Netscape's certificate type.
+const SSL_CLIENT: u8 = 0x80;
+const SSL_SERVER: u8 = 0x40;
+
+/// The tag of the name in a `DistributionPoint`.
+const POINT_NAME: u8 = 0xa0;
+
 /// Characters of a subject in a message.
 const MAX_SHOWN: usize = 200;
 
-pub struct Certificate {
+/// A certificate of a peer or of the bundle, parsed for path validation.
+pub struct PathCertificate {
     pub(super) signed: SignedBytes,
     pub(super) subject: Name,
     pub(super) issuer: Name,
@@ -62,30 +73,17 @@ pub(super) struct Extensions {
     pub distribution_points: Vec<GeneralName>,
 }
 
-impl Certificate {
+impl PathCertificate {
     pub fn parse(der: &[u8]) -> Option<Self> {
-        let x509 = shallow(der).filter(|it| it.signature == it.signature_algorithm)?;
-        let issuer = Name::of(x509.issuer());
-        let validity = x509.validity();
-        let is_version_1 = x509.version() == X509Version::V1;
-        let mut extensions = Extensions::default();
-        let mut seen = std::collections::BTreeSet::new();
-        for it in x509.extensions() {
-            let extension = Extension {
-                oid: it.oid.as_bytes(),
-                is_critical: it.critical,
-                value: it.value,
-            };
-            let is_allowed = x509.version() == X509Version::V3 && seen.insert(extension.oid);
-            let defect = match extensions.read(&extension, &issuer) {
-                Some(false) => extension
-                    .is_critical
-                    .then_some(ChainError::CriticalExtension),
-                Some(true) if is_allowed => None,
-                _ => Some(ChainError::Rejected),
-            };
-            extensions.defect = extensions.defect.or(defect);
+        let x509 = parse_shallow(der)?;
+        // The signed and the unsigned copy of the algorithm must agree (RFC 5280, section 4.1.1.2).
+        if x509.signature != x509.signature_algorithm {
+            return None;
         }
+
+        let issuer = Name::of(x509.issuer());
+        let extensions = Extensions::of(&x509, &issuer);
+        let validity = x509.validity();
         Some(Self {
             signed: SignedBytes::new(der),
             subject: Name::of(x509.subject()),
@@ -94,7 +92,7 @@ impl Certificate {
             not_before: u64::try_from(validity.not_before.timestamp()).unwrap_or(0),
             not_after: u64::try_from(validity.not_after.timestamp()).unwrap_or(0),
             key: PublicKey::read(x509.public_key().raw)?,
-            is_version_1,
+            is_version_1: x509.version() == X509Version::V1,
             extensions,
         })
     }
@@ -119,6 +117,12 @@ impl Certificate {
         Some(self.extensions.key_id.as_deref()? == key_id?)
     }
 
+    /// Whether `key_id` and the identifier of this key are both present, and differ.
+    #[inline]
+    pub(super) fn has_other_key_id(&self, key_id: Option<&[u8]>) -> bool {
+        self.is_identified_by(key_id) == Some(false)
+    }
+
     pub(super) fn is_ca(&self) -> bool {
         self.extensions.is_ca == Some(true)
     }
@@ -140,11 +144,14 @@ impl Certificate {
             .is_none_or(|all| all.contains(&purpose))
     }
 
-    /// For a leaf.
+    /// Whether the key usage and the Netscape type of a leaf allow `purpose`.
     pub(super) fn has_key_usage(&self, purpose: Purpose) -> bool {
         let (usage, netscape_type) = match purpose {
-            Purpose::Client => (DIGITAL_SIGNATURE | KEY_AGREEMENT, 0x80),
-            Purpose::Server => (DIGITAL_SIGNATURE | KEY_AGREEMENT | KEY_ENCIPHERMENT, 0x40),
+            Purpose::Client => (DIGITAL_SIGNATURE | KEY_AGREEMENT, SSL_CLIENT),
+            Purpose::Server => (
+                DIGITAL_SIGNATURE | KEY_AGREEMENT | KEY_ENCIPHERMENT,
+                SSL_SERVER,
+            ),
         };
         self.allows(usage)
             && self
@@ -164,7 +171,7 @@ impl Certificate {
         self.has_name(server) || self.common_names().iter().any(|name| name.covers(server))
     }
 
-    /// Among its alternative names.
+    /// Whether one of its alternative names covers `server`.
     pub fn has_name(&self, server: &ServerName<'_>) -> bool {
         self.extensions.names.iter().any(|name| name.covers(server))
     }
@@ -175,14 +182,10 @@ impl Certificate {
             .contains(&GeneralName::Uri(uri.as_bytes().into()))
     }
 
-    /// As DNS names; empty if it has others.
+    /// Returns the common names as DNS names, or none if an alternative name is a DNS name.
     pub(super) fn common_names(&self) -> Vec<GeneralName> {
-        if self
-            .extensions
-            .names
-            .iter()
-            .any(|name| matches!(name, GeneralName::Dns(_)))
-        {
+        let names = &self.extensions.names;
+        if names.iter().any(|name| matches!(name, GeneralName::Dns(_))) {
             return Vec::new();
         }
         self.attributes(&OID_X509_COMMON_NAME, GeneralName::Dns)
@@ -193,22 +196,28 @@ impl Certificate {
     }
 
     fn attributes(&self, kind: &Oid<'_>, name: fn(Box<[u8]>) -> GeneralName) -> Vec<GeneralName> {
-        let Some(x509) = shallow(self.signed.der()) else {
+        let Some(x509) = parse_shallow(self.signed.der()) else {
             return Vec::new();
         };
         x509.subject()
             .iter_by_oid(kind)
-            .map(|it| name(it.as_slice().into()))
+            .map(|attribute| name(attribute.as_slice().into()))
             .collect()
     }
 
     pub(super) fn raw_subject(&self) -> Option<Vec<u8>> {
-        Some(shallow(self.signed.der())?.subject().as_raw().to_vec())
+        Some(
+            parse_shallow(self.signed.der())?
+                .subject()
+                .as_raw()
+                .to_vec(),
+        )
     }
 
     /// Its subject and serial number, in printable ASCII.
     pub(super) fn describe(&self) -> String {
-        let subject = shallow(self.signed.der()).map(|it| distinguished_name::text(it.subject()));
+        let subject =
+            parse_shallow(self.signed.der()).map(|x509| distinguished_name::text(x509.subject()));
         let subject: String = subject
             .unwrap_or_default()
             .chars()
@@ -226,52 +235,83 @@ impl Certificate {
     }
 }
 
-fn shallow(der: &[u8]) -> Option<X509Certificate<'_>> {
-    let ([], x509) = X509CertificateParser::new()
-        .with_deep_parse_extensions(false)
-        .parse(der)
-        .ok()?
-    else {
-        return None;
-    };
-    Some(x509)
+/// Parses a certificate without the contents of its extensions.
+fn parse_shallow(der: &[u8]) -> Option<X509Certificate<'_>> {
+    let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
+    let (rest, x509) = parser.parse(der).ok()?;
+    rest.is_empty().then_some(x509)
+}
+
+/// Whether validation enforces an extension. Only then may it be critical.
+enum Support {
+    Enforced,
+    NotEnforced,
 }
 
 impl Extensions {
-    /// Returns whether the extension may be critical, because validation enforces it. `None` if it is invalid.
-    fn read(&mut self, extension: &Extension<'_>, issuer: &Name) -> Option<bool> {
-        let value = Element::read(extension.value);
-        match extension.standard() {
-            Some(14) => {
-                self.key_id = value.and_then(|it| it.expect(OCTET_STRING)).map(Into::into);
-                return Some(false);
-            }
-            Some(35) => {
-                self.issuer_key_id = der::authority_key(extension.value);
-                return Some(false);
-            }
-            Some(15) => self.key_usage = Some(value?.flags()?),
-            Some(17) => self.names = GeneralName::all(value?)?,
-            Some(19) => self.read_basic_constraints(value?)?,
-            Some(30) => self.constraints = Some(Constraints::read(value?)?),
-            // Without them, fewer lists cover the certificate.
-            Some(31) => {
-                self.distribution_points = distribution_points(value, issuer).unwrap_or_default()
-            }
-            Some(32) => self
-                .policies
-                .read_asserted(value)
-                .or((!extension.is_critical).then_some(()))?,
-            Some(33) => self.policies.read_mappings(value?)?,
-            Some(36) => self.policies.read_constraints(value?)?,
-            Some(37) => self.extended_usage = Some(purposes(value?)?),
-            Some(54) => self.policies.inhibit_any = Some(value?.count()?),
-            _ if extension.oid == NETSCAPE_TYPE => self.netscape_type = Some(value?.flags()?),
-            // It restricts nothing.
-            _ if extension.oid == OCSP_NO_CHECK => {}
-            _ => return Some(false),
+    /// Reads all extensions, and records the first problem as the `defect`.
+    #[inline]
+    fn of(x509: &X509Certificate<'_>, issuer: &Name) -> Self {
+        let mut extensions = Self::default();
+        let mut seen = BTreeSet::new();
+
+        for extension in x509.extensions() {
+            // Only version 3 has extensions, each at most once (RFC 5280, sections 4.1.2.9 and 4.2).
+            let is_allowed =
+                x509.version() == X509Version::V3 && seen.insert(extension.oid.as_bytes());
+            let defect = match extensions.read(extension, issuer) {
+                Some(Support::NotEnforced) if extension.critical => ChainError::CriticalExtension,
+                Some(Support::NotEnforced) => continue,
+                Some(Support::Enforced) if is_allowed => continue,
+                Some(Support::Enforced) | None => ChainError::Rejected,
+            };
+            extensions.defect.get_or_insert(defect);
         }
-        Some(true)
+        extensions
+    }
+
+    /// Stores the value of one extension. Returns `None` if it is malformed.
+    fn read(&mut self, extension: &X509Extension<'_>, issuer: &Name) -> Option<Support> {
+        let oid = extension.oid.as_bytes();
+        let value = Element::read(extension.value);
+
+        match id_ce::number_of(oid) {
+            // Key identifiers are only hints for the search.
+            Some(id_ce::SUBJECT_KEY_IDENTIFIER) => {
+                self.key_id = value.and_then(|id| id.expect(OCTET_STRING)).map(Into::into);
+                return Some(Support::NotEnforced);
+            }
+            Some(id_ce::AUTHORITY_KEY_IDENTIFIER) => {
+                self.issuer_key_id = der::authority_key(extension.value);
+                return Some(Support::NotEnforced);
+            }
+
+            Some(id_ce::KEY_USAGE) => self.key_usage = Some(value?.flags()?),
+            Some(id_ce::EXTENDED_KEY_USAGE) => self.extended_usage = Some(purposes(value?)?),
+            Some(id_ce::SUBJECT_ALT_NAME) => self.names = GeneralName::all(value?)?,
+            Some(id_ce::BASIC_CONSTRAINTS) => self.read_basic_constraints(value?)?,
+            Some(id_ce::NAME_CONSTRAINTS) => self.constraints = Some(Constraints::read(value?)?),
+            // Malformed points are safe to ignore: without them, fewer lists cover the certificate.
+            Some(id_ce::CRL_DISTRIBUTION_POINTS) => {
+                self.distribution_points = distribution_points(value, issuer).unwrap_or_default();
+            }
+
+            Some(id_ce::CERTIFICATE_POLICIES) => {
+                let is_malformed = self.policies.read_asserted(value).is_none();
+                if is_malformed && extension.critical {
+                    return None;
+                }
+            }
+            Some(id_ce::POLICY_MAPPINGS) => self.policies.read_mappings(value?)?,
+            Some(id_ce::POLICY_CONSTRAINTS) => self.policies.read_constraints(value?)?,
+            Some(id_ce::INHIBIT_ANY_POLICY) => self.policies.inhibit_any = Some(value?.count()?),
+
+            _ if oid == NETSCAPE_TYPE => self.netscape_type = Some(value?.flags()?),
+            // This extension restricts nothing.
+            _ if oid == OCSP_NO_CHECK => {}
+            _ => return Some(Support::NotEnforced),
+        }
+        Some(Support::Enforced)
     }
 
     fn read_basic_constraints(&mut self, value: Element<'_>) -> Option<()> {
@@ -291,7 +331,7 @@ fn purposes(value: Element<'_>) -> Option<Vec<Purpose>> {
     let oids: Vec<_> = value
         .sequence()?
         .into_iter()
-        .map(|it| it.expect(OID))
+        .map(|oid| oid.expect(OID))
         .collect::<Option<_>>()?;
     let known = [
         (SERVER_AUTH, Purpose::Server),
@@ -306,11 +346,13 @@ fn purposes(value: Element<'_>) -> Option<Vec<Purpose>> {
     )
 }
 
-/// Leaves out those for some reasons only, and those of another issuer.
+/// Reads the names of the distribution points, except those with `reasons` or a `cRLIssuer`.
 fn distribution_points(value: Option<Element<'_>>, issuer: &Name) -> Option<Vec<GeneralName>> {
     let mut names = Vec::new();
     for point in value?.sequence()? {
-        if let [field @ Element { tag: 0xa0, .. }] = *point.sequence()? {
+        if let [field] = *point.sequence()?
+            && field.tag == POINT_NAME
+        {
             names.extend(GeneralName::of_distribution_point(field, issuer)?);
         }
     }

@@ -3,12 +3,16 @@
 
 use super::link::Link;
 use super::names::GeneralName;
-use super::signature::Signatures;
+use super::signature::SignatureBudget;
 use super::{
-    Certificate, ChainError, Profile, Purpose, Trust, ValidPath, name_constraints, policies,
+    ChainError, PathCertificate, Profile, Purpose, Trust, ValidPath, name_constraints, policies,
     revocation,
 };
 
+/// Stands for the last second of a list where none is required.
+const NO_EXPIRY: u64 = u64::MAX;
+
+/// The inputs of validation, and the work that is left for all paths of one search.
 pub struct Checks<'a> {
     pub trust: &'a Trust,
     pub purpose: Purpose,
@@ -16,35 +20,42 @@ pub struct Checks<'a> {
     pub now: u64,
     /// Takes the place of `now` for the certificates of the peer.
     pub presented_at: u64,
-    pub signatures: Signatures,
+    pub signatures: SignatureBudget,
     /// How many names and policies may still be compared.
     pub comparisons: usize,
 }
 
 impl<'a> Checks<'a> {
     /// `path` ends with its anchor. An error comes with the certificate that causes it.
-    pub fn check(&mut self, path: &[Link<'a>]) -> Result<ValidPath, (ChainError, &'a Certificate)> {
+    pub fn check(
+        &mut self,
+        path: &[Link<'a>],
+    ) -> Result<ValidPath, (ChainError, &'a PathCertificate)> {
+        // Signatures are verified from the anchor down, so that no uncertified key is ever used.
         for (child, issuer) in path.iter().zip(path.iter().skip(1)).rev() {
             self.check_signature(*child, *issuer)
                 .map_err(|error| (error, child.certificate()))?;
         }
+
         let mut until = u64::MAX;
         for (at, link) in path.iter().enumerate().rev() {
             let below = path.get(..at).unwrap_or_default();
             let above = path.get(at + 1..).unwrap_or_default();
             let blame = |error| (error, link.certificate());
+
             self.check_certificate(*link, below).map_err(blame)?;
             self.check_names(*link, above).map_err(blame)?;
-            until = until
-                .min(link.certificate().not_after)
-                .min(self.check_lists(*link, above).map_err(blame)?);
+            let listed_until = self.check_lists(*link, above).map_err(blame)?;
+            until = until.min(link.certificate().not_after).min(listed_until);
         }
+
         policies::check(path, &mut self.comparisons)?;
+
+        let presented = path
+            .iter()
+            .filter(|link| matches!(link, Link::Presented(_)));
         Ok(ValidPath {
-            intermediates: path
-                .iter()
-                .filter(|it| matches!(it, Link::Presented(_)))
-                .count(),
+            intermediates: presented.count(),
             until,
         })
     }
@@ -52,119 +63,142 @@ impl<'a> Checks<'a> {
     fn check_signature(&mut self, child: Link<'_>, issuer: Link<'_>) -> Result<(), ChainError> {
         let certificate = child.certificate();
         let signer = issuer.certificate();
+        let key_id = certificate.extensions.issuer_key_id.as_deref();
         let is_in_bundle = || match child {
             Link::Trusted(child) => self
                 .trust
                 .bundle
                 .issuers(child)
-                .any(|it| std::ptr::eq(&it.certificate, signer)),
+                .any(|known| std::ptr::eq(&known.certificate, signer)),
             _ => false,
         };
+
         match certificate.signed.verify(&signer.key, &mut self.signatures) {
             // The operator vouches for both, so an old algorithm allows no forgery.
             Err(ChainError::Algorithm | ChainError::KeySize) if is_in_bundle() => Ok(()),
-            Err(_)
-                if signer.is_identified_by(certificate.extensions.issuer_key_id.as_deref())
-                    == Some(false) =>
-            {
-                Err(ChainError::UnknownIssuer)
-            }
+            // The certificate names another key, so the search has only tried the wrong issuer.
+            Err(_) if signer.has_other_key_id(key_id) => Err(ChainError::UnknownIssuer),
             result => result,
         }
     }
 
+    /// Checks that a certificate is well-formed, current, and fit for its place in the path.
     fn check_certificate(&self, link: Link<'_>, below: &[Link<'_>]) -> Result<(), ChainError> {
         let certificate = link.certificate();
-        certificate.extensions.defect.map_or(Ok(()), Err)?;
-        certificate.check_time(if let Link::Trusted(_) = link {
-            self.now
-        } else {
-            self.presented_at
-        })?;
-        if let Link::Leaf(_) = link {
-            certificate.key.check_size()?;
-            return if certificate.has_key_usage(self.purpose) {
-                Ok(())
-            } else {
-                Err(ChainError::KeyUsage)
-            };
+        if let Some(defect) = certificate.extensions.defect {
+            return Err(defect);
         }
-        let counts =
-            |it: &&Link<'_>| !matches!(it, Link::Leaf(_)) && !it.certificate().is_self_issued();
-        if !certificate.may_sign_certificates(link.is_anchor()) {
-            Err(ChainError::NoCa)
-        } else if !certificate.has_extended_usage(self.purpose) {
-            Err(ChainError::Purpose)
-        } else if certificate
-            .extensions
-            .path_length
-            .is_some_and(|limit| below.iter().filter(counts).count() > limit)
-        {
-            Err(ChainError::PathLength)
-        } else {
-            Ok(())
+
+        let time = match link {
+            Link::Trusted(_) => self.now,
+            Link::Leaf(_) | Link::Presented(_) => self.presented_at,
+        };
+        certificate.check_time(time)?;
+
+        match link {
+            Link::Leaf(leaf) => self.check_leaf(leaf),
+            Link::Presented(_) | Link::Trusted(_) => self.check_authority(link, below),
         }
     }
 
+    #[inline]
+    fn check_leaf(&self, leaf: &PathCertificate) -> Result<(), ChainError> {
+        leaf.key.check_size()?;
+        if !leaf.has_key_usage(self.purpose) {
+            return Err(ChainError::KeyUsage);
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn check_authority(&self, link: Link<'_>, below: &[Link<'_>]) -> Result<(), ChainError> {
+        let certificate = link.certificate();
+        if !certificate.may_sign_certificates(link.is_anchor()) {
+            return Err(ChainError::NoCa);
+        }
+        if !certificate.has_extended_usage(self.purpose) {
+            return Err(ChainError::Purpose);
+        }
+
+        // Neither the leaf nor a self-issued CA counts (RFC 5280, section 4.2.1.9).
+        let counted = below
+            .iter()
+            .filter(|link| !link.is_leaf() && !link.certificate().is_self_issued());
+        if let Some(limit) = certificate.extensions.path_length
+            && counted.count() > limit
+        {
+            return Err(ChainError::PathLength);
+        }
+        Ok(())
+    }
+
+    /// Checks the names of a certificate against the name constraints of all CAs above it.
     fn check_names(&mut self, link: Link<'_>, above: &[Link<'_>]) -> Result<(), ChainError> {
         let certificate = link.certificate();
-        let is_leaf = matches!(link, Link::Leaf(_));
-        let mut all = above
+        let mut constraints = above
             .iter()
-            .filter_map(|it| it.certificate().extensions.constraints.as_ref())
+            .filter_map(|link| link.certificate().extensions.constraints.as_ref())
             .peekable();
-        // A self-issued CA only renews a key.
-        if all.peek().is_none() || certificate.is_self_issued() && !is_leaf {
+
+        // A self-issued CA only renews a key, and is exempt (RFC 5280, section 4.2.1.10).
+        if constraints.peek().is_none() || (certificate.is_self_issued() && !link.is_leaf()) {
             return Ok(());
         }
+
         let mut names = [
             certificate.emails_in_subject(),
             certificate.extensions.names.clone(),
         ]
         .concat();
-        names.extend(
-            (!certificate.subject.is_empty())
-                .then(|| GeneralName::Directory(certificate.subject.clone())),
-        );
-        if is_leaf && self.trust.profile == Profile::Edge {
-            names.extend(
-                certificate
-                    .common_names()
-                    .into_iter()
-                    .filter(name_constraints::is_like_host),
-            );
+        if !certificate.subject.is_empty() {
+            names.push(GeneralName::Directory(certificate.subject.clone()));
         }
-        all.try_for_each(|constraints| constraints.check(&names, &mut self.comparisons))
+        // At the edge a common name can stand for a DNS name, so it must not evade the constraints.
+        if link.is_leaf() && self.trust.profile == Profile::Edge {
+            let common_names = certificate.common_names().into_iter();
+            names.extend(common_names.filter(name_constraints::is_like_host));
+        }
+
+        for constraint in constraints {
+            constraint.check(&names, &mut self.comparisons)?;
+        }
+        Ok(())
     }
 
-    /// Returns the last second of the list that is required.
+    /// Checks that a certificate is not revoked. Returns the last second of the list that shows it.
     fn check_lists(&mut self, link: Link<'_>, above: &[Link<'_>]) -> Result<u64, ChainError> {
         let certificate = link.certificate();
-        if above.is_empty() || self.trust.lists.is_empty() && !self.trust.needs_lists {
-            return Ok(u64::MAX);
+        let is_anchor = above.is_empty();
+        let uses_lists = !self.trust.lists.is_empty() || self.trust.needs_lists;
+        if is_anchor || !uses_lists {
+            return Ok(NO_EXPIRY);
         }
+
         // After a renewal of its key, a CA may sign all its lists with either one.
         let signers: Vec<_> = above
             .iter()
-            .map(|it| it.certificate())
-            .filter(|it| it.subject == certificate.issuer)
+            .map(|link| link.certificate())
+            .filter(|signer| signer.subject == certificate.issuer)
             .collect();
-        match revocation::check(
+        let status = revocation::check(
             &self.trust.lists,
             certificate,
             &signers,
             self.now,
             &mut self.signatures,
-        ) {
+        );
+
+        match status {
+            // These count even where lists are optional.
             Err(error @ (ChainError::Revoked | ChainError::BadList | ChainError::TooComplex)) => {
                 Err(error)
             }
-            _ if !self.trust.needs_lists => Ok(u64::MAX),
+            _ if !self.trust.needs_lists => Ok(NO_EXPIRY),
             // Many roots are offline, and their lists are not at hand.
             Err(ChainError::NoList | ChainError::ListScope)
                 if matches!(link, Link::Trusted(_)) && !self.trust.awaits_list =>
             {
-                Ok(u64::MAX)
+                Ok(NO_EXPIRY)
             }
             result => result,
         }

@@ -1,9 +1,10 @@
 //! Why a chain or a bundle is rejected.
 
-use super::Certificate;
+use super::PathCertificate;
 
 macro_rules! chain_errors {
     ($($name:ident: $openssl:literal, $predicate:literal;)+) => {
+        /// Why a chain is not valid.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum ChainError {
             $($name,)+
@@ -68,6 +69,7 @@ impl ChainError {
     }
 }
 
+/// Why a chain is rejected, and which of its certificates is the cause.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the certificate {certificate} {}", error.predicate())]
 pub struct Refusal {
@@ -77,16 +79,16 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    pub(crate) fn new(error: ChainError, certificate: &Certificate) -> Self {
+    pub(crate) fn new(error: ChainError, certificate: &PathCertificate) -> Self {
         Self {
             error,
             certificate: certificate.describe(),
         }
     }
 
-    /// About a leaf in DER.
+    /// Attributes `error` to a leaf in DER.
     pub fn about(error: ChainError, leaf: &[u8]) -> Self {
-        Certificate::parse(leaf).map_or_else(Self::unreadable, |leaf| Self::new(error, &leaf))
+        PathCertificate::parse(leaf).map_or_else(Self::unreadable, |leaf| Self::new(error, &leaf))
     }
 
     pub(crate) fn unreadable() -> Self {
@@ -97,6 +99,7 @@ impl Refusal {
     }
 }
 
+/// Why CA certificates or their revocation lists cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TrustError {
     #[error("certificate {} is malformed", index + 1)]

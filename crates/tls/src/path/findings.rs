@@ -7,7 +7,7 @@ use super::{ChainError, Purpose, Refusal, RevocationList, Trust};
 /// Certificates of one bundle that are examined. A longer one is public, and has only anchors.
 const MAX_EXAMINED: usize = 64;
 
-/// Each string describes a certificate.
+/// A property of a bundle that may surprise its operator. Each string describes a certificate.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Finding {
     /// It is no CA, so it vouches only for itself.
@@ -30,12 +30,13 @@ impl Trust {
         let current = self
             .bundle
             .iter()
-            .filter(|it| it.certificate.check_time(now).is_ok())
+            .filter(|trusted| trusted.certificate.check_time(now).is_ok())
             .take(MAX_EXAMINED);
-        let of_certificates = current.flat_map(|it| self.findings_about(it, purpose, now));
+        let of_certificates =
+            current.flat_map(|trusted| self.findings_about(trusted, purpose, now));
         let lists = self.lists.iter().take(MAX_EXAMINED);
         let mut found: Vec<_> = of_certificates
-            .chain(lists.filter_map(|it| self.finding_about_list(it, now)))
+            .chain(lists.filter_map(|list| self.finding_about_list(list, now)))
             .collect();
         found.dedup();
         found
@@ -43,21 +44,25 @@ impl Trust {
 
     fn finding_about_list(&self, list: &RevocationList, now: u64) -> Option<Finding> {
         let issuer = || list.issuer_text.clone();
-        let of_issuer = || {
-            self.lists
-                .iter()
-                .filter(|it| it.issuer == list.issuer && !it.is_delta)
-        };
-        match list.fault_in(&self.bundle) {
-            Some(fault) => Some(Finding::UnusedList(issuer(), fault)),
-            None if !self.needs_lists || list.is_delta => None,
-            None if !of_issuer().any(|it| it.has_started(now)) => {
-                Some(Finding::UnusedList(issuer(), "it starts in the future"))
-            }
-            None => of_issuer()
-                .all(|it| it.has_point())
-                .then(|| Finding::ScopedLists(issuer())),
+        if let Some(fault) = list.fault_in(&self.bundle) {
+            return Some(Finding::UnusedList(issuer(), fault));
         }
+        if !self.needs_lists || list.is_delta {
+            return None;
+        }
+
+        // Another complete list of the same issuer can make up for this one.
+        let mut siblings = self
+            .lists
+            .iter()
+            .filter(|other| other.issuer == list.issuer && !other.is_delta);
+        if !siblings.clone().any(|other| other.has_started(now)) {
+            return Some(Finding::UnusedList(issuer(), "it starts in the future"));
+        }
+        if siblings.all(|other| other.has_point()) {
+            return Some(Finding::ScopedLists(issuer()));
+        }
+        None
     }
 
     fn findings_about(&self, trusted: &Trusted, purpose: Purpose, now: u64) -> Vec<Finding> {
@@ -66,35 +71,54 @@ impl Trust {
         if !certificate.is_ca() && !certificate.may_sign_certificates(trusted.is_anchor()) {
             return vec![Finding::Pinned(name())];
         }
-        let has_twin = || {
-            self.bundle
-                .named(&certificate.subject)
-                .any(|it| it.is_anchor() && it.certificate.key == certificate.key)
-        };
-        if !trusted.is_anchor() && has_twin() {
+
+        // Paths can end at the anchor, so the problems of its cross-signed copy do not matter.
+        if self.is_cross_signed_anchor(trusted) {
             return Vec::new();
         }
-        match Search::new(self, &[], purpose, now).of_authority(trusted) {
-            Err(refusal) if refusal.error != ChainError::TooComplex => {
-                return vec![Finding::Unusable(name(), refusal)];
-            }
-            _ if trusted.is_anchor() => return Vec::new(),
-            _ => {}
+
+        // A search that ran out of its budget has not shown that there is no valid path.
+        if let Err(refusal) = Search::new(self, &[], purpose, now).of_authority(trusted)
+            && refusal.error != ChainError::TooComplex
+        {
+            return vec![Finding::Unusable(name(), refusal)];
         }
-        let constrains = |issuer: &Trusted| {
-            let extensions = &issuer.certificate.extensions;
-            extensions.constraints.is_some()
-                || !issuer.is_anchor() && extensions.policies.require_explicit.is_some()
-        };
-        let is_constrained = self.bundle.issuers(trusted).any(constrains)
-            || certificate.extensions.policies.require_explicit.is_some();
+        if trusted.is_anchor() {
+            return Vec::new();
+        }
+
+        let mut findings = Vec::new();
+        if self.is_constrained(trusted) {
+            findings.push(Finding::Constrained(name()));
+        }
         let is_listed = self
             .lists
             .iter()
             .any(|list| list.issuer == certificate.issuer && list.covers(certificate));
-        let constrained = is_constrained.then(|| Finding::Constrained(name()));
-        let unlisted = (self.needs_lists && !self.lists.is_empty() && !is_listed)
-            .then(|| Finding::Unlisted(name()));
-        constrained.into_iter().chain(unlisted).collect()
+        if self.needs_lists && !self.lists.is_empty() && !is_listed {
+            findings.push(Finding::Unlisted(name()));
+        }
+        findings
+    }
+
+    /// Whether `trusted` is an intermediate with the name and the key of an anchor.
+    fn is_cross_signed_anchor(&self, trusted: &Trusted) -> bool {
+        let certificate = &trusted.certificate;
+        let mut named = self.bundle.named(&certificate.subject);
+        !trusted.is_anchor()
+            && named.any(|other| other.is_anchor() && other.certificate.key == certificate.key)
+    }
+
+    /// Whether the leaves of `intermediate` need a policy, or names that its issuer permits.
+    fn is_constrained(&self, intermediate: &Trusted) -> bool {
+        // The policies of an anchor do not count, but its name constraints do.
+        let requires_policy = |ca: &Trusted| {
+            let policies = &ca.certificate.extensions.policies;
+            !ca.is_anchor() && policies.require_explicit.is_some()
+        };
+        requires_policy(intermediate)
+            || self.bundle.issuers(intermediate).any(|issuer| {
+                issuer.certificate.extensions.constraints.is_some() || requires_policy(issuer)
+            })
     }
 }

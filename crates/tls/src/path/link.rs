@@ -1,23 +1,29 @@
 //! One certificate of a path.
 
-use super::Certificate;
+use super::PathCertificate;
 use super::bundle::Trusted;
 
+/// A certificate of a path, and where it comes from.
 #[derive(Clone, Copy)]
 pub enum Link<'a> {
-    Leaf(&'a Certificate),
-    Presented(&'a Certificate),
+    Leaf(&'a PathCertificate),
+    /// A CA certificate that only the peer has supplied.
+    Presented(&'a PathCertificate),
     Trusted(&'a Trusted),
 }
 
 impl<'a> Link<'a> {
-    pub fn certificate(self) -> &'a Certificate {
+    pub fn certificate(self) -> &'a PathCertificate {
         match self {
             Self::Leaf(certificate) | Self::Presented(certificate) => certificate,
             Self::Trusted(trusted) => &trusted.certificate,
         }
     }
 
+    #[inline]
+    pub fn is_leaf(self) -> bool {
+        matches!(self, Self::Leaf(_))
+    }
     pub fn is_anchor(self) -> bool {
         matches!(self, Self::Trusted(trusted) if trusted.is_anchor())
     }

@@ -7,10 +7,10 @@ use portcullis_certs::lifetime::{self, Dated};
 use x509_parser::prelude::{ASN1Time, FromDer, X509Name};
 
 use super::bundle::Bundle;
-use super::der::{self, Element, Extension, INTEGER, SEQUENCE};
+use super::der::{self, Element, Extension, INTEGER, SEQUENCE, id_ce};
 use super::names::{GeneralName, Name};
-use super::signature::{Signatures, SignedBytes};
-use super::{Certificate, ChainError};
+use super::signature::{SignatureBudget, SignedBytes};
+use super::{ChainError, PathCertificate};
 
 /// The reason of an entry in a delta CRL that ends a hold, as an ENUMERATED.
 const REMOVE_FROM_CRL: &[u8] = &[0x0a, 1, 8];
@@ -19,12 +19,13 @@ const MAX_SKEW: u64 = 300;
 /// CAs of one name that are tried as the signer of a list.
 const MAX_SIGNERS: usize = 8;
 
+/// A CRL, indexed for lookups in handshakes. Its signature is verified when its issuer is known.
 pub struct RevocationList {
     pub(super) signed: SignedBytes,
     /// SHA-256 of the list.
     pub id: [u8; 32],
     pub(super) issuer: Name,
-    /// For messages.
+    /// The short name of the issuer, for messages.
     pub(super) issuer_text: String,
     pub(super) issuer_key_id: Option<Box<[u8]>>,
     /// In Unix seconds.
@@ -37,11 +38,11 @@ pub struct RevocationList {
     /// It has a critical extension that is not supported, or is an indirect list.
     pub(super) is_unsupported: bool,
     revoked: Serials,
-    /// Those whose hold has ended since the complete list.
+    /// The certificates whose hold has ended since the complete list.
     released: Serials,
 }
 
-/// Where the DER of a list has serial numbers, sorted by those.
+/// The positions of serial numbers in the DER of a list, sorted by serial number.
 #[derive(Default)]
 struct Serials(Box<[Range<u32>]>);
 
@@ -75,7 +76,7 @@ struct Scope {
     point: Option<Vec<GeneralName>>,
     only_leaves: bool,
     only_authorities: bool,
-    /// It is only for some reasons, or for attribute certificates.
+    /// The encoding of further restrictions: to some reasons, or to attribute certificates.
     rest: Vec<u8>,
 }
 
@@ -84,16 +85,20 @@ impl RevocationList {
         let [body, algorithm, _] = *Element::read(der)?.sequence()? else {
             return None;
         };
+
         let mut fields = body.sequence()?.into_iter().peekable();
-        let version = fields.next_if(|it| it.tag == INTEGER);
-        if version.is_some_and(|it| !matches!(it.count(), Some(0 | 1)))
+        let version = fields.next_if(|field| field.tag == INTEGER);
+        if version.is_some_and(|number| !matches!(number.count(), Some(0 | 1)))
             || fields.next()?.whole != algorithm.whole
         {
             return None;
         }
+
         let issuer = fields.next()?.whole;
         let this_update = time(fields.next()?)?;
-        let next_update = fields.next_if(|it| matches!(it.tag, 0x17 | 0x18));
+        let next_update =
+            fields.next_if(|field| matches!(field.tag, der::UTC_TIME | der::GENERALIZED_TIME));
+
         let mut list = Self {
             signed: SignedBytes::new(der),
             id: digest(&SHA256, der).as_ref().try_into().ok()?,
@@ -112,13 +117,14 @@ impl RevocationList {
             revoked: Serials::default(),
             released: Serials::default(),
         };
-        if let Some(entries) = fields.next_if(|it| it.tag == SEQUENCE) {
+
+        if let Some(entries) = fields.next_if(|field| field.tag == SEQUENCE) {
             list.read_entries(entries, der)?;
         }
-        if let Some(extensions) = fields.next_if(|it| it.tag == 0xa0) {
-            Extension::all(Element::read(extensions.contents)?)?
-                .iter()
-                .try_for_each(|it| list.read_extension(it))?;
+        if let Some(extensions) = fields.next_if(|field| field.tag == 0xa0) {
+            for extension in Extension::all(Element::read(extensions.contents)?)? {
+                list.read_extension(&extension)?;
+            }
         }
         fields.next().is_none().then_some(list)
     }
@@ -132,50 +138,69 @@ impl RevocationList {
                 [serial, _, extensions] => (serial, Extension::all(extensions)?),
                 _ => return None,
             };
-            // The reason, the instruction for a hold, and the date of invalidity.
-            self.is_unsupported |= extensions
-                .iter()
-                .any(|it| it.is_critical && !matches!(it.standard(), Some(21 | 23 | 24)));
-            let is_released = extensions
-                .iter()
-                .any(|it| it.standard() == Some(21) && it.value == REMOVE_FROM_CRL);
-            if is_released {
-                &mut released
-            } else {
-                &mut revoked
+
+            let mut is_released = false;
+            for extension in extensions {
+                match id_ce::number_of(extension.oid) {
+                    Some(id_ce::REASON_CODE) => is_released |= extension.value == REMOVE_FROM_CRL,
+                    Some(id_ce::HOLD_INSTRUCTION | id_ce::INVALIDITY_DATE) => {}
+                    // One such entry makes the whole list unusable (RFC 5280, section 5.3).
+                    _ => self.is_unsupported |= extension.is_critical,
+                }
             }
-            .push(serial.integer()?);
+
+            let serial = serial.integer()?;
+            if is_released {
+                released.push(serial);
+            } else {
+                revoked.push(serial);
+            }
         }
-        (self.revoked, self.released) = (Serials::new(revoked, der)?, Serials::new(released, der)?);
+
+        self.revoked = Serials::new(revoked, der)?;
+        self.released = Serials::new(released, der)?;
         Some(())
     }
 
     fn read_extension(&mut self, extension: &Extension<'_>) -> Option<()> {
-        match extension.standard() {
-            Some(20) => self.number = Element::read(extension.value)?.integer()?.into(),
-            Some(27) => self.is_delta = true,
-            Some(28) => {
-                for field in Element::read(extension.value)?.sequence()? {
-                    match field.tag {
-                        0xa0 => {
-                            self.scope.point =
-                                Some(GeneralName::of_distribution_point(field, &self.issuer)?)
-                        }
-                        0x81 => self.scope.only_leaves = field.is_true(),
-                        0x82 => self.scope.only_authorities = field.is_true(),
-                        0x84 => self.is_unsupported |= field.is_true(),
-                        0x85 if !field.is_true() => {}
-                        _ => self.scope.rest.extend(field.whole),
-                    }
-                }
+        let value = Element::read(extension.value);
+        match id_ce::number_of(extension.oid) {
+            Some(id_ce::CRL_NUMBER) => self.number = value?.integer()?.into(),
+            Some(id_ce::DELTA_CRL_INDICATOR) => self.is_delta = true,
+            Some(id_ce::ISSUING_DISTRIBUTION_POINT) => self.read_scope(value?)?,
+            Some(id_ce::AUTHORITY_KEY_IDENTIFIER) => {
+                self.issuer_key_id = der::authority_key(extension.value)
             }
-            Some(35) => self.issuer_key_id = der::authority_key(extension.value),
             _ => self.is_unsupported |= extension.is_critical,
         }
         Some(())
     }
 
-    /// `None` if it does not expire.
+    /// Reads an `IssuingDistributionPoint` (RFC 5280, section 5.2.5).
+    fn read_scope(&mut self, value: Element<'_>) -> Option<()> {
+        const DISTRIBUTION_POINT: u8 = 0xa0;
+        const ONLY_USER_CERTS: u8 = 0x81;
+        const ONLY_CA_CERTS: u8 = 0x82;
+        const INDIRECT_CRL: u8 = 0x84;
+        const ONLY_ATTRIBUTE_CERTS: u8 = 0x85;
+
+        for field in value.sequence()? {
+            match field.tag {
+                DISTRIBUTION_POINT => {
+                    let names = GeneralName::of_distribution_point(field, &self.issuer)?;
+                    self.scope.point = Some(names);
+                }
+                ONLY_USER_CERTS => self.scope.only_leaves = field.is_true(),
+                ONLY_CA_CERTS => self.scope.only_authorities = field.is_true(),
+                INDIRECT_CRL => self.is_unsupported |= field.is_true(),
+                ONLY_ATTRIBUTE_CERTS if !field.is_true() => {}
+                _ => self.scope.rest.extend(field.whole),
+            }
+        }
+        Some(())
+    }
+
+    /// Returns its issuer and period, or `None` if it does not expire.
     pub fn dated(&self) -> Option<Dated> {
         let not_before = self.this_update.cast_signed();
         let not_after = self.next_update?.cast_signed();
@@ -201,39 +226,40 @@ impl RevocationList {
     }
 
     /// Whether it has the issuer and the serial number of `certificate`, whichever key has signed it.
-    pub(super) fn names(&self, certificate: &Certificate) -> bool {
+    pub(super) fn has_entry_for(&self, certificate: &PathCertificate) -> bool {
         self.issuer == certificate.issuer && self.revoked.contains(&certificate.serial, self.der())
     }
 
     /// Whether it overrules the entry of `other` for `certificate`, as after the end of a hold.
-    pub(super) fn overrules(&self, other: &Self, certificate: &Certificate) -> bool {
-        let releases =
-            || self.released.contains(&certificate.serial, self.der()) && !self.is_unsupported;
-        self.replaces(other)
-            || self.is_same_series(other) && self.is_newer_than(other) && releases()
+    pub(super) fn overrules(&self, other: &Self, certificate: &PathCertificate) -> bool {
+        if self.replaces(other) {
+            return true;
+        }
+
+        // A delta list does not replace a complete one, but it can release single entries.
+        self.is_same_series(other)
+            && self.is_newer_than(other)
+            && self.released.contains(&certificate.serial, self.der())
+            && !self.is_unsupported
     }
 
-    /// Whether it would have `certificate` of its issuer after any revocation.
-    pub(super) fn covers(&self, certificate: &Certificate) -> bool {
-        let Scope {
-            point,
-            only_leaves,
-            only_authorities,
-            rest,
-        } = &self.scope;
-        let is_named =
-            |name: &GeneralName| certificate.extensions.distribution_points.contains(name);
-        !(self.is_delta
-            || self.is_unsupported
-            || if certificate.is_ca() {
-                *only_leaves
-            } else {
-                *only_authorities
-            })
-            && rest.is_empty()
-            && point
-                .as_ref()
-                .is_none_or(|names| names.iter().any(is_named))
+    /// Whether the lack of an entry shows that `certificate`, which is of its issuer, is not revoked.
+    pub(super) fn covers(&self, certificate: &PathCertificate) -> bool {
+        let scope = &self.scope;
+        let is_for_other_kind = if certificate.is_ca() {
+            scope.only_leaves
+        } else {
+            scope.only_authorities
+        };
+        if self.is_delta || self.is_unsupported || is_for_other_kind || !scope.rest.is_empty() {
+            return false;
+        }
+
+        let points = &certificate.extensions.distribution_points;
+        match &scope.point {
+            Some(names) => names.iter().any(|name| points.contains(name)),
+            None => true,
+        }
     }
 
     /// Whether it is only for certificates that name its distribution point.
@@ -247,6 +273,7 @@ impl RevocationList {
     }
 
     pub fn is_newer_than(&self, other: &Self) -> bool {
+        // CRL numbers are big-endian without leading zeros, so a longer one is greater.
         (self.this_update, self.number.len(), &self.number)
             > (other.this_update, other.number.len(), &other.number)
     }
@@ -270,7 +297,7 @@ impl RevocationList {
     }
 
     /// Whether a verification has shown that `authority` signed it.
-    pub(super) fn is_known_of(&self, authority: &Certificate) -> bool {
+    pub(super) fn was_verified_with(&self, authority: &PathCertificate) -> bool {
         self.issuer == authority.subject && self.signed.known_signer() == Some(&authority.key)
     }
 
@@ -281,13 +308,16 @@ impl RevocationList {
                 "it is an indirect list, or has a critical extension that is not supported",
             );
         }
+
+        // Only a few signatures are verified, so CAs with another key identifier come last.
         let mut named: Vec<_> = bundle
             .named(&self.issuer)
-            .map(|it| &it.certificate)
+            .map(|trusted| &trusted.certificate)
             .collect();
-        named.sort_by_key(|it| it.is_identified_by(self.issuer_key_id.as_deref()) == Some(false));
+        named.sort_by_key(|issuer| issuer.has_other_key_id(self.issuer_key_id.as_deref()));
+
         let mut fault = None;
-        let mut signatures = Signatures(MAX_SIGNERS);
+        let mut signatures = SignatureBudget(MAX_SIGNERS);
         for issuer in named {
             match self.signed.verify(&issuer.key, &mut signatures) {
                 Ok(()) if issuer.may_sign_lists() => return None,

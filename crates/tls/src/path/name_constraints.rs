@@ -4,8 +4,21 @@ use std::net::Ipv4Addr;
 
 use super::der::Element;
 use super::names::GeneralName;
-use super::{Certificate, ChainError};
+use super::{ChainError, PathCertificate};
 
+// Tags of the fields of `NameConstraints` and `GeneralSubtree`.
+const PERMITTED_SUBTREES: u8 = 0xa0;
+const EXCLUDED_SUBTREES: u8 = 0xa1;
+const MINIMUM: u8 = 0x80;
+
+/// The list that a constraint is in. A doubtful name counts as excluded, but never as permitted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Subtree {
+    Permitted,
+    Excluded,
+}
+
+/// The names that a CA permits and excludes for the certificates below it.
 #[derive(Default)]
 pub struct Constraints {
     permitted: Vec<GeneralName>,
@@ -17,23 +30,17 @@ impl Constraints {
         let mut read = Self::default();
         for field in value.sequence()? {
             let bases = match field.tag {
-                0xa0 => &mut read.permitted,
-                0xa1 => &mut read.excluded,
+                PERMITTED_SUBTREES => &mut read.permitted,
+                EXCLUDED_SUBTREES => &mut read.excluded,
                 _ => return None,
             };
+
             for subtree in field.children()? {
                 // The RFC allows neither a maximum nor a minimum above zero.
-                let ([base]
-                | [
-                    base,
-                    Element {
-                        tag: 0x80,
-                        contents: [0],
-                        ..
-                    },
-                ]) = *subtree.sequence()?
-                else {
-                    return None;
+                let base = match *subtree.sequence()? {
+                    [base] => base,
+                    [base, field] if field.tag == MINIMUM && field.contents == [0] => base,
+                    _ => return None,
                 };
                 bases.push(GeneralName::read(base)?);
             }
@@ -50,6 +57,7 @@ impl Constraints {
         *comparisons = comparisons
             .checked_sub(work)
             .ok_or(ChainError::TooComplex)?;
+
         for name in names {
             let mut permitted = self
                 .permitted
@@ -57,12 +65,13 @@ impl Constraints {
                 .filter(|base| base.is_same_kind(name))
                 .peekable();
             if permitted.peek().is_some()
-                && !permitted.any(|base| is_within(name, base, false) == Some(true))
+                && !permitted.any(|base| is_within(name, base, Subtree::Permitted) == Some(true))
             {
                 return Err(ChainError::Names);
             }
+
             let mut excluded = self.excluded.iter().filter(|base| base.is_same_kind(name));
-            if excluded.any(|base| is_within(name, base, true) != Some(false)) {
+            if excluded.any(|base| is_within(name, base, Subtree::Excluded) != Some(false)) {
                 return Err(ChainError::ExcludedName);
             }
         }
@@ -72,7 +81,7 @@ impl Constraints {
 
 /// An example of a host name that the constraints of a certificate permit in URIs, if there are any.
 pub fn permitted_uri_host(certificate: &[u8]) -> Option<String> {
-    let permitted = Certificate::parse(certificate)?
+    let permitted = PathCertificate::parse(certificate)?
         .extensions
         .constraints?
         .permitted;
@@ -109,44 +118,58 @@ fn text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
 }
 
-/// `None` if the name or the constraint cannot be compared.
-fn is_within(name: &GeneralName, base: &GeneralName, is_excluded: bool) -> Option<bool> {
+/// Whether `name` is in the subtree of `base`. Returns `None` if they cannot be compared.
+fn is_within(name: &GeneralName, base: &GeneralName, subtree: Subtree) -> Option<bool> {
     use GeneralName::{Address, Directory, Dns, Email, Uri};
-    Some(match (name, base) {
-        (Directory(name), Directory(base)) => name.starts_with(base),
-        (Dns(name), Dns(base)) => {
-            let name = text(name)?.trim_end_matches('.');
-            let base = text(base)?;
-            let stands_for_base = |parent: &str| {
-                base.split_once('.')
-                    .is_some_and(|it| it.1.eq_ignore_ascii_case(parent))
-            };
-            base.is_empty()
-                || host_matches(name, base)
-                || host_matches(name, &format!(".{base}"))
-                || is_excluded && name.strip_prefix("*.").is_some_and(stands_for_base)
+    match (name, base) {
+        (Directory(name), Directory(base)) => Some(name.starts_with(base)),
+        (Dns(name), Dns(base)) => Some(dns_name_matches(text(name)?, text(base)?, subtree)),
+        (Address(address), Address(base)) => address_matches(address, base),
+        // RFC 5280 does not define these. Go and NSS let them match every name; here they never
+        // permit one.
+        (_, Uri(base) | Email(base)) if base.is_empty() => Some(subtree == Subtree::Excluded),
+        (Uri(uri), Uri(base)) => Some(host_matches(host_of(text(uri)?)?, text(base)?)),
+        (Email(address), Email(base)) => email_matches(text(address)?, text(base)?),
+        _ => None,
+    }
+}
+
+fn dns_name_matches(name: &str, base: &str, subtree: Subtree) -> bool {
+    let name = name.trim_end_matches('.');
+    if base.is_empty() || host_matches(name, base) || host_matches(name, &format!(".{base}")) {
+        return true;
+    }
+
+    // `*.example.com` is excluded along with `a.example.com`, because it can stand for that name.
+    if subtree == Subtree::Excluded
+        && let Some(parent) = name.strip_prefix("*.")
+        && let Some((_, parent_of_base)) = base.split_once('.')
+    {
+        return parent_of_base.eq_ignore_ascii_case(parent);
+    }
+    false
+}
+
+/// `base` is an IPv4 or IPv6 network, followed by its mask.
+fn address_matches(address: &[u8], base: &[u8]) -> Option<bool> {
+    if !matches!((address.len(), base.len()), (4 | 16, 8 | 32)) {
+        return None;
+    }
+
+    let (network, mask) = base.split_at(base.len() / 2);
+    let mut bytes = address.iter().zip(network).zip(mask);
+    Some(address.len() == mask.len() && bytes.all(|((a, b), mask)| a & mask == b & mask))
+}
+
+/// `base` is a mailbox, a host, or a domain with a leading dot.
+fn email_matches(address: &str, base: &str) -> Option<bool> {
+    let (mailbox, host) = address.rsplit_once('@')?;
+    let host = host_name(host)?;
+    Some(match base.rsplit_once('@') {
+        Some((wanted, base)) => {
+            (wanted.is_empty() || mailbox == wanted) && host.eq_ignore_ascii_case(base)
         }
-        (Address(address), Address(base))
-            if matches!((address.len(), base.len()), (4 | 16, 8 | 32)) =>
-        {
-            let (network, mask) = base.split_at(base.len() / 2);
-            address.len() == mask.len()
-                && (address.iter().zip(network).zip(mask)).all(|((a, b), mask)| (a ^ b) & mask == 0)
-        }
-        // RFC 5280 does not define these. Go and NSS let them match every name; here they never permit one.
-        (_, Uri(base) | Email(base)) if base.is_empty() => is_excluded,
-        (Uri(uri), Uri(base)) => host_matches(host_of(text(uri)?)?, text(base)?),
-        (Email(address), Email(base)) => {
-            let ((mailbox, host), base) = (text(address)?.rsplit_once('@')?, text(base)?);
-            let host = host_name(host)?;
-            match base.rsplit_once('@') {
-                Some((wanted, base)) => {
-                    (wanted.is_empty() || mailbox == wanted) && host.eq_ignore_ascii_case(base)
-                }
-                None => host_matches(host, base),
-            }
-        }
-        _ => return None,
+        None => host_matches(host, base),
     })
 }
 

@@ -10,7 +10,22 @@ use super::der::{self, Element};
 /// `id-on-SmtpUTF8Mailbox` (RFC 9598).
 const UTF8_MAILBOX: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 8, 9];
 
-/// Equal for all spellings of a name. It has a digest for each relative distinguished name.
+// Tags of the choices of `GeneralName`.
+const OTHER_NAME: u8 = 0xa0;
+const RFC822_NAME: u8 = 0x81;
+const DNS_NAME: u8 = 0x82;
+const X400_ADDRESS: u8 = 0xa3;
+const DIRECTORY_NAME: u8 = 0xa4;
+const EDI_PARTY_NAME: u8 = 0xa5;
+const URI: u8 = 0x86;
+const IP_ADDRESS: u8 = 0x87;
+const REGISTERED_ID: u8 = 0x88;
+
+// Tags of the choices of `DistributionPointName`.
+const FULL_NAME: u8 = 0xa0;
+const RELATIVE_NAME: u8 = 0xa1;
+
+/// A distinguished name, equal for all its spellings: a digest of each relative distinguished name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Name(Box<[[u8; 32]]>);
 
@@ -35,6 +50,7 @@ impl Name {
     }
 }
 
+/// An alternative name, the base of a name constraint, or the name of a distribution point.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GeneralName {
     Email(Box<[u8]>),
@@ -51,19 +67,21 @@ impl GeneralName {
     pub fn read(element: Element<'_>) -> Option<Self> {
         let bytes = || element.contents.into();
         Some(match element.tag {
-            0x81 => Self::Email(bytes()),
-            0x82 => Self::Dns(bytes()),
-            0xa4 => Self::Directory(Name::read(element.contents)?),
-            0x86 => Self::Uri(bytes()),
-            0x87 => Self::Address(bytes()),
-            0xa0 => match *element.children()? {
+            RFC822_NAME => Self::Email(bytes()),
+            DNS_NAME => Self::Dns(bytes()),
+            DIRECTORY_NAME => Self::Directory(Name::read(element.contents)?),
+            URI => Self::Uri(bytes()),
+            IP_ADDRESS => Self::Address(bytes()),
+            OTHER_NAME => match *element.children()? {
                 [kind, value] if kind.contents == UTF8_MAILBOX => {
                     Self::Email(Element::read(value.contents)?.contents.into())
                 }
                 [kind, _] => Self::Other(element.tag, kind.contents.into()),
                 _ => return None,
             },
-            0xa3 | 0xa5 | 0x88 => Self::Other(element.tag, Box::default()),
+            X400_ADDRESS | EDI_PARTY_NAME | REGISTERED_ID => {
+                Self::Other(element.tag, Box::default())
+            }
             _ => return None,
         })
     }
@@ -75,16 +93,15 @@ impl GeneralName {
     /// The names in the field `distributionPoint` of a certificate or a list of `issuer`.
     pub fn of_distribution_point(field: Element<'_>, issuer: &Name) -> Option<Vec<Self>> {
         let choice = Element::read(field.contents)?;
-        if choice.tag == 0xa0 {
+        if choice.tag == FULL_NAME {
             return Self::all(choice);
         }
-        let relative = Name::read(&der::encode(
-            der::SEQUENCE,
-            &der::encode(der::SET, choice.expect(0xa1)?),
-        ))?;
-        Some(vec![Self::Directory(Name(
-            [&*issuer.0, &*relative.0].concat().into(),
-        ))])
+
+        // A relative name is appended to that of the issuer. It is wrapped to be parsed as a name.
+        let part = der::encode(der::SET, choice.expect(RELATIVE_NAME)?);
+        let relative = Name::read(&der::encode(der::SEQUENCE, &part))?;
+        let parts = [&*issuer.0, &*relative.0].concat();
+        Some(vec![Self::Directory(Name(parts.into()))])
     }
 
     pub fn covers(&self, server: &ServerName<'_>) -> bool {

@@ -7,13 +7,20 @@ use std::collections::BTreeSet;
 
 use super::der::{Element, OID};
 use super::link::Link;
-use super::{Certificate, ChainError};
+use super::{ChainError, PathCertificate};
 
 /// The contents of an OID.
 type Policy = Box<[u8]>;
 
+/// The OID `anyPolicy`.
 const ANY: &[u8] = &[0x55, 0x1d, 0x20, 0];
 
+// Tags of the fields of `PolicyConstraints`.
+const REQUIRE_EXPLICIT_POLICY: u8 = 0x80;
+const INHIBIT_POLICY_MAPPING: u8 = 0x81;
+
+/// The policy extensions of one certificate.
+///
 /// Each number counts the certificates below this one to which its rule does not apply yet.
 #[derive(Default)]
 pub struct Policies {
@@ -50,72 +57,130 @@ impl Policies {
     pub fn read_constraints(&mut self, value: Element<'_>) -> Option<()> {
         for field in value.sequence()? {
             match field.tag {
-                0x80 => self.require_explicit = Some(field.count()?),
-                0x81 => self.inhibit_mapping = Some(field.count()?),
+                REQUIRE_EXPLICIT_POLICY => self.require_explicit = Some(field.count()?),
+                INHIBIT_POLICY_MAPPING => self.inhibit_mapping = Some(field.count()?),
                 _ => return None,
             }
         }
         Some(())
     }
+
+    /// Whether a mapping has `anyPolicy` on either side, which section 6.1.4 (a) forbids.
+    #[inline]
+    fn maps_any_policy(&self) -> bool {
+        self.mappings
+            .iter()
+            .any(|(from, to)| **from == *ANY || **to == *ANY)
+    }
 }
 
+/// Checks from the top down that the path has a valid policy wherever a CA requires one.
+///
 /// `path` ends with its anchor, whose policies do not count.
 pub fn check<'a>(
     path: &[Link<'a>],
     comparisons: &mut usize,
-) -> Result<(), (ChainError, &'a Certificate)> {
-    let mut explicit = usize::MAX;
-    let mut mapping = usize::MAX;
-    let mut any = usize::MAX;
-    let mut expected = BTreeSet::from([ANY]);
-    for link in path.iter().rev().skip(1) {
+) -> Result<(), (ChainError, &'a PathCertificate)> {
+    let mut state = State {
+        expected: BTreeSet::from([ANY]),
+        explicit_policy: usize::MAX,
+        policy_mapping: usize::MAX,
+        inhibit_any_policy: usize::MAX,
+    };
+
+    for &link in path.iter().rev().skip(1) {
         let certificate = link.certificate();
-        let is_leaf = matches!(link, Link::Leaf(_));
         let own = &certificate.extensions.policies;
-        let work = expected.len() + own.asserted.len() + own.mappings.len();
+        let work = state.expected.len() + own.asserted.len() + own.mappings.len();
         *comparisons = comparisons
             .checked_sub(work)
             .ok_or((ChainError::TooComplex, certificate))?;
 
-        let counts = is_leaf || !certificate.is_self_issued();
-        let asserted = || own.asserted.iter().map(|it| &**it);
-        let is_expected = |policy: &&[u8]| {
-            *policy != ANY && (expected.contains(ANY) || expected.contains(policy))
-        };
-        let mut valid: BTreeSet<_> = asserted().filter(is_expected).collect();
-        if asserted().any(|policy| policy == ANY) && (any > 0 || !counts) {
-            valid.append(&mut expected);
+        // A self-issued CA may always assert `anyPolicy`, and does not count as a step of the path.
+        let is_self_issued_ca = !link.is_leaf() && certificate.is_self_issued();
+        let mut valid = state.matching_policies(own);
+        let asserts_any = own.asserted.iter().any(|policy| **policy == *ANY);
+        if asserts_any && (state.inhibit_any_policy > 0 || is_self_issued_ca) {
+            valid.append(&mut state.expected);
         }
-        let is_required = if is_leaf {
-            explicit <= 1 || own.require_explicit == Some(0)
-        } else {
-            explicit == 0
-        };
-        let maps_any = !is_leaf
-            && own
-                .mappings
-                .iter()
-                .any(|(from, to)| **from == *ANY || **to == *ANY);
-        if is_required && valid.is_empty() || maps_any {
+
+        let lacks_policy = valid.is_empty() && state.requires_policy(link);
+        if lacks_policy || (!link.is_leaf() && own.maps_any_policy()) {
             return Err((ChainError::Policy, certificate));
         }
 
-        let applied = own
-            .mappings
-            .iter()
-            .filter(|(from, _)| mapping > 0 && valid.contains(&**from));
-        expected = applied.map(|(_, to)| &**to).collect();
-        own.mappings
-            .iter()
-            .for_each(|(from, _)| _ = valid.remove(&**from));
-        expected.append(&mut valid);
-        let next = |left: usize, limit: Option<usize>| {
-            left.saturating_sub(counts.into())
-                .min(limit.unwrap_or(usize::MAX))
-        };
-        explicit = next(explicit, own.require_explicit);
-        mapping = next(mapping, own.inhibit_mapping);
-        any = next(any, own.inhibit_any);
+        state.apply_mappings(own, valid);
+        if !is_self_issued_ca {
+            state.count_down();
+        }
+        state.apply_constraints(own);
     }
     Ok(())
+}
+
+/// The state variables of section 6.1.2. Each counter is the number of certificates that may still
+/// follow before its restriction applies.
+struct State<'a> {
+    /// The policies that the next certificate can continue.
+    expected: BTreeSet<&'a [u8]>,
+    explicit_policy: usize,
+    policy_mapping: usize,
+    inhibit_any_policy: usize,
+}
+
+impl<'a> State<'a> {
+    /// Returns the specific policies of a certificate that are expected (section 6.1.3 (d) (1)).
+    #[inline]
+    fn matching_policies(&self, own: &'a Policies) -> BTreeSet<&'a [u8]> {
+        own.asserted
+            .iter()
+            .map(|policy| &**policy)
+            .filter(|policy| *policy != ANY)
+            .filter(|policy| self.expected.contains(ANY) || self.expected.contains(policy))
+            .collect()
+    }
+
+    #[inline]
+    fn requires_policy(&self, link: Link<'_>) -> bool {
+        if !link.is_leaf() {
+            return self.explicit_policy == 0;
+        }
+
+        // At the end the counter drops once more, and the leaf can set it to zero (section 6.1.5).
+        let own = &link.certificate().extensions.policies;
+        self.explicit_policy <= 1 || own.require_explicit == Some(0)
+    }
+
+    /// Derives the expected policies from the `valid` ones. A mapped policy is replaced by its
+    /// targets, or dropped if mapping is inhibited (section 6.1.4 (b)).
+    #[inline]
+    fn apply_mappings(&mut self, own: &'a Policies, mut valid: BTreeSet<&'a [u8]>) {
+        self.expected = own
+            .mappings
+            .iter()
+            .filter(|(from, _)| self.policy_mapping > 0 && valid.contains(&**from))
+            .map(|(_, to)| &**to)
+            .collect();
+
+        for (from, _) in &own.mappings {
+            valid.remove(&**from);
+        }
+        self.expected.append(&mut valid);
+    }
+
+    #[inline]
+    fn count_down(&mut self) {
+        self.explicit_policy = self.explicit_policy.saturating_sub(1);
+        self.policy_mapping = self.policy_mapping.saturating_sub(1);
+        self.inhibit_any_policy = self.inhibit_any_policy.saturating_sub(1);
+    }
+
+    /// A CA can lower the counters, but never raise them (section 6.1.4 (i) and (j)).
+    #[inline]
+    fn apply_constraints(&mut self, own: &Policies) {
+        let lowered = |left: usize, limit: Option<usize>| left.min(limit.unwrap_or(usize::MAX));
+        self.explicit_policy = lowered(self.explicit_policy, own.require_explicit);
+        self.policy_mapping = lowered(self.policy_mapping, own.inhibit_mapping);
+        self.inhibit_any_policy = lowered(self.inhibit_any_policy, own.inhibit_any);
+    }
 }

@@ -29,6 +29,7 @@ pub fn verify(key: &[u8], parameters: Parameters, message: &[u8], signature: &[u
     let digest = digest.as_ref();
     let hash = method(parameters.hash);
     let mask_hash = method(parameters.mask_hash);
+
     // SAFETY: Each pointer comes with the length of its slice, and AWS-LC keeps none of them. `rsa` is only used if it is
     // not null, and is freed once; `RSA_free` accepts null.
     unsafe {

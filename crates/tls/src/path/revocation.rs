@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
-use super::signature::Signatures;
-use super::{Certificate, ChainError, RevocationList};
+use super::signature::SignatureBudget;
+use super::{ChainError, PathCertificate, RevocationList};
 
 /// Returns the last second in which a list shows that `certificate` is not revoked. `signers` are the certificates of its
 /// issuer. `now` is in Unix seconds.
 pub fn check(
     lists: &[Arc<RevocationList>],
-    certificate: &Certificate,
-    signers: &[&Certificate],
+    certificate: &PathCertificate,
+    signers: &[&PathCertificate],
     now: u64,
-    signatures: &mut Signatures,
+    signatures: &mut SignatureBudget,
 ) -> Result<u64, ChainError> {
-    let mut own = Vec::new();
+    // Only lists that the issuer has signed count. `fault` is the error if there is none.
+    let mut verified = Vec::new();
     let mut fault = ChainError::NoList;
     for list in lists
         .iter()
@@ -22,26 +23,33 @@ pub fn check(
     {
         for signer in signers {
             let is_of_other_key = list.signed.known_signer().is_some()
-                || signer.is_identified_by(list.issuer_key_id.as_deref()) == Some(false);
+                || signer.has_other_key_id(list.issuer_key_id.as_deref());
             match list.signed.verify(&signer.key, signatures) {
-                Ok(()) if signer.may_sign_lists() => own.push(list),
+                Ok(()) if signer.may_sign_lists() => verified.push(list),
                 Err(ChainError::TooComplex) => return Err(ChainError::TooComplex),
+                // The list of another key with the same name is not a damaged one.
                 Err(_) if is_of_other_key => {}
                 _ => fault = ChainError::BadList,
             }
         }
     }
+
+    // An entry revokes even if its list has expired, is a delta list or has another scope.
     let is_overruled = |list: &RevocationList| {
-        own.iter()
-            .any(|it| it.has_started(now) && it.overrules(list, certificate))
+        verified
+            .iter()
+            .any(|newer| newer.has_started(now) && newer.overrules(list, certificate))
     };
-    if own
+    if verified
         .iter()
-        .any(|list| list.names(certificate) && !is_overruled(list))
+        .any(|list| list.has_entry_for(certificate) && !is_overruled(list))
     {
         return Err(ChainError::Revoked);
     }
-    let covering = || own.iter().filter(|list| list.covers(certificate));
+
+    // The lack of an entry only counts in a current list that covers the certificate. Without
+    // one, the error describes the list that came closest.
+    let covering = || verified.iter().filter(|list| list.covers(certificate));
     let ends = covering()
         .filter(|list| list.has_started(now))
         .map(|list| list.next_update.unwrap_or(u64::MAX));
@@ -49,8 +57,8 @@ pub fn check(
         Some(end) if now < end => Ok(end - 1),
         Some(_) => Err(ChainError::ListExpired),
         None if covering().next().is_some() => Err(ChainError::ListNotYetValid),
-        None if own.iter().any(|list| list.is_unsupported) => Err(ChainError::ListUnsupported),
-        None if own.iter().any(|list| !list.is_delta) => Err(ChainError::ListScope),
+        None if verified.iter().any(|list| list.is_unsupported) => Err(ChainError::ListUnsupported),
+        None if verified.iter().any(|list| !list.is_delta) => Err(ChainError::ListScope),
         None => Err(fault),
     }
 }

@@ -6,25 +6,31 @@
 use super::bundle::Trusted;
 use super::checks::Checks;
 use super::link::Link;
-use super::signature::Signatures;
-use super::{Certificate, ChainError, MAX_LENGTH, Purpose, Refusal, Trust, ValidPath};
+use super::signature::SignatureBudget;
+use super::{ChainError, MAX_LENGTH, PathCertificate, Purpose, Refusal, Trust, ValidPath};
 
 // The limits of one search, for all its paths together.
 const MAX_CANDIDATES: usize = 256;
 const MAX_SIGNATURES: usize = 100;
 const MAX_COMPARISONS: usize = 250_000;
 
+/// One search for a valid path, with the budget that it has left.
 pub struct Search<'a> {
     checks: Checks<'a>,
-    presented: &'a [Certificate],
+    presented: &'a [PathCertificate],
     candidates_left: usize,
     /// The most telling failure so far.
-    failure: Option<(ChainError, &'a Certificate)>,
+    failure: Option<(ChainError, &'a PathCertificate)>,
 }
 
 impl<'a> Search<'a> {
-    pub fn new(trust: &'a Trust, presented: &'a [Certificate], purpose: Purpose, now: u64) -> Self {
-        let signatures = Signatures(MAX_SIGNATURES);
+    pub fn new(
+        trust: &'a Trust,
+        presented: &'a [PathCertificate],
+        purpose: Purpose,
+        now: u64,
+    ) -> Self {
+        let signatures = SignatureBudget(MAX_SIGNATURES);
         let comparisons = MAX_COMPARISONS;
         let checks = Checks {
             trust,
@@ -45,7 +51,7 @@ impl<'a> Search<'a> {
     /// `presented_at` is when the certificates of the peer must be valid.
     pub fn of_leaf(
         mut self,
-        leaf: &'a Certificate,
+        leaf: &'a PathCertificate,
         presented_at: u64,
     ) -> Result<ValidPath, Refusal> {
         self.checks.presented_at = presented_at;
@@ -58,37 +64,41 @@ impl<'a> Search<'a> {
     }
 
     fn run(mut self, start: Link<'a>) -> Result<ValidPath, Refusal> {
-        self.extend(&mut vec![start]).ok_or_else(|| {
-            let start = start.certificate();
-            let unknown = if start.is_self_issued() {
-                ChainError::SelfSigned
-            } else {
-                ChainError::UnknownIssuer
-            };
-            let (error, certificate) = self.failure.unwrap_or((unknown, start));
-            Refusal::new(error, certificate)
+        if let Some(valid) = self.extend(&mut vec![start]) {
+            return Ok(valid);
+        }
+
+        let start = start.certificate();
+        Err(match self.failure {
+            Some((error, certificate)) => Refusal::new(error, certificate),
+            None if start.is_self_issued() => Refusal::new(ChainError::SelfSigned, start),
+            None => Refusal::new(ChainError::UnknownIssuer, start),
         })
     }
 
+    /// Tries each issuer of the last certificate of `path`, until a path to an anchor is valid.
     fn extend(&mut self, path: &mut Vec<Link<'a>>) -> Option<ValidPath> {
         let last = *path.last()?;
         if last.is_anchor() {
-            return self
-                .checks
-                .check(path)
-                .map_err(|failure| self.note(failure))
-                .ok();
+            return match self.checks.check(path) {
+                Ok(valid) => Some(valid),
+                Err((error, certificate)) => {
+                    self.record_failure(error, certificate);
+                    None
+                }
+            };
         }
+
         for issuer in self.issuers_of(last.certificate(), path) {
-            if path.len() >= MAX_LENGTH || self.candidates_left == 0 {
-                let error = if self.candidates_left == 0 {
-                    ChainError::TooComplex
-                } else {
-                    ChainError::TooLong
-                };
-                self.note((error, last.certificate()));
+            if self.candidates_left == 0 {
+                self.record_failure(ChainError::TooComplex, last.certificate());
                 break;
             }
+            if path.len() >= MAX_LENGTH {
+                self.record_failure(ChainError::TooLong, last.certificate());
+                break;
+            }
+
             self.candidates_left -= 1;
             path.push(issuer);
             if let Some(valid) = self.extend(path) {
@@ -99,8 +109,8 @@ impl<'a> Search<'a> {
         None
     }
 
-    /// The most promising first.
-    fn issuers_of(&self, child: &Certificate, path: &[Link<'a>]) -> Vec<Link<'a>> {
+    /// Lists the certificates with the name of the issuer of `child`, the most promising first.
+    fn issuers_of(&self, child: &PathCertificate, path: &[Link<'a>]) -> Vec<Link<'a>> {
         let trusted = self
             .checks
             .trust
@@ -110,41 +120,41 @@ impl<'a> Search<'a> {
         let presented = self
             .presented
             .iter()
-            .filter(|it| it.subject == child.issuer)
+            .filter(|issuer| issuer.subject == child.issuer)
             .map(Link::Presented);
-        let is_repeated = |new: &Certificate| {
+
+        // CAs that have cross-signed each other would otherwise form a loop.
+        let is_repeated = |new: &PathCertificate| {
             let mut authorities = path
                 .iter()
-                .filter(|it| !matches!(it, Link::Leaf(_)))
-                .map(|it| it.certificate());
-            authorities.any(|it| it.subject == new.subject && it.key == new.key)
+                .filter(|link| !link.is_leaf())
+                .map(|link| link.certificate());
+            authorities.any(|used| used.subject == new.subject && used.key == new.key)
         };
         let mut issuers: Vec<_> = trusted
             .chain(presented)
-            .filter(|it| !is_repeated(it.certificate()))
+            .filter(|link| !is_repeated(link.certificate()))
             .collect();
+
         issuers.sort_by_key(|link| {
             let issuer = link.certificate();
-            let has_other_id =
-                issuer.is_identified_by(child.extensions.issuer_key_id.as_deref()) == Some(false);
-            (
-                has_other_id,
-                issuer.check_time(self.checks.now).is_err(),
-                !link.is_anchor(),
-            )
+            let has_other_id = issuer.has_other_key_id(child.extensions.issuer_key_id.as_deref());
+            let is_out_of_date = issuer.check_time(self.checks.now).is_err();
+            (has_other_id, is_out_of_date, !link.is_anchor())
         });
         issuers
     }
 
-    fn note(&mut self, failure: (ChainError, &'a Certificate)) {
-        // These may only show that the path was a wrong guess.
+    /// Keeps the first of the failures that explain most.
+    fn record_failure(&mut self, error: ChainError, certificate: &'a PathCertificate) {
+        // Errors with a low weight may only show that the path was a wrong guess.
         let weight = |error| match error {
             ChainError::UnknownIssuer => 0,
             ChainError::BadSignature | ChainError::TooLong | ChainError::TooComplex => 1,
             _ => 2,
         };
-        if weight(failure.0) > self.failure.map_or(0, |(error, _)| weight(error)) {
-            self.failure = Some(failure);
+        if weight(error) > self.failure.map_or(0, |(known, _)| weight(known)) {
+            self.failure = Some((error, certificate));
         }
     }
 }

@@ -5,17 +5,20 @@ use std::sync::OnceLock;
 use aws_lc_rs::digest::{self, SHA256, SHA384, SHA512};
 use portcullis_certs::ocsp::signed::Signed;
 use rustls::SignatureScheme;
+use rustls_pki_types::SignatureVerificationAlgorithm;
 
 use super::ChainError;
 use super::der::{self, BIT_STRING, Element, OID};
 use super::pss;
 
-/// With their tags, as at the start of an `AlgorithmIdentifier`.
+// The first two OIDs include their tags, as at the start of an `AlgorithmIdentifier`.
 const RSA: &[u8] = &[OID, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 1];
 const RSA_PSS: &[u8] = &[OID, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 10];
 const MGF1: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 8];
+/// The OID below which NIST numbers its hash algorithms.
+const NIST_HASHES: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2];
 
-/// In bytes.
+/// The accepted sizes of an RSA modulus, in bytes.
 const MODULUS: std::ops::RangeInclusive<usize> = 256..=1024;
 
 /// `rsa_pss_pss_*` (RFC 8446, section 4.2.3), which rustls has no names for.
@@ -25,6 +28,7 @@ pub const PSS_SCHEMES: [(SignatureScheme, &digest::Algorithm); 3] = [
     (SignatureScheme::Unknown(0x080b), &SHA512),
 ];
 
+/// The public key of a certificate.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PublicKey {
     /// The contents of its `AlgorithmIdentifier`.
@@ -33,7 +37,7 @@ pub struct PublicKey {
 }
 
 impl PublicKey {
-    /// From a `SubjectPublicKeyInfo`.
+    /// Reads a `SubjectPublicKeyInfo`.
     pub(super) fn read(der: &[u8]) -> Option<Self> {
         let [algorithm, bits] = *Element::read(der)?.sequence()? else {
             return None;
@@ -60,7 +64,7 @@ impl PublicKey {
         }
     }
 
-    /// For one of [`PSS_SCHEMES`].
+    /// Verifies a handshake signature in one of the [`PSS_SCHEMES`].
     pub fn has_signed_handshake(
         &self,
         hash: &'static digest::Algorithm,
@@ -79,24 +83,12 @@ impl PublicKey {
 
     fn verify(&self, signed: &Signed<'_>) -> Result<(), ChainError> {
         self.check_size()?;
+
         let is_valid = if let Some(parameters) = signed.algorithm.strip_prefix(RSA_PSS) {
             let parameters = pss_parameters(parameters).ok_or(ChainError::Algorithm)?;
             self.is_rsa() && pss::verify(&self.bits, parameters, signed.message, signed.signature)
         } else {
-            let all = || webpki::ALL_VERIFICATION_ALGS.iter();
-            let of_key = |it: &&&dyn rustls_pki_types::SignatureVerificationAlgorithm| {
-                *it.public_key_alg_id() == *self.algorithm
-            };
-            let mut named = all()
-                .filter(|it| *it.signature_alg_id() == *signed.algorithm)
-                .peekable();
-            if named.peek().is_none() || !self.is_rsa() && all().find(of_key).is_none() {
-                return Err(ChainError::Algorithm);
-            }
-            named.filter(of_key).any(|it| {
-                it.verify_signature(&self.bits, signed.message, signed.signature)
-                    .is_ok()
-            })
+            self.verify_with_webpki(signed)?
         };
         if is_valid {
             Ok(())
@@ -104,39 +96,80 @@ impl PublicKey {
             Err(ChainError::BadSignature)
         }
     }
+
+    /// Returns whether the signature is valid, or an error if its algorithm or the key is unsupported.
+    #[inline]
+    fn verify_with_webpki(&self, signed: &Signed<'_>) -> Result<bool, ChainError> {
+        // webpki has one algorithm for each combination of a signature type and a key type.
+        let all = webpki::ALL_VERIFICATION_ALGS;
+        let fits_key = |algorithm: &&dyn SignatureVerificationAlgorithm| {
+            *algorithm.public_key_alg_id() == *self.algorithm
+        };
+        let mut candidates = all
+            .iter()
+            .copied()
+            .filter(|algorithm| *algorithm.signature_alg_id() == *signed.algorithm)
+            .peekable();
+
+        let is_key_supported = self.is_rsa() || all.iter().any(fits_key);
+        if candidates.peek().is_none() || !is_key_supported {
+            return Err(ChainError::Algorithm);
+        }
+
+        Ok(candidates.filter(fits_key).any(|algorithm| {
+            algorithm
+                .verify_signature(&self.bits, signed.message, signed.signature)
+                .is_ok()
+        }))
+    }
 }
 
 /// `RSASSA-PSS-params` (RFC 4055, section 3.1). `None` for SHA-1, which is their default.
 fn pss_parameters(der: &[u8]) -> Option<pss::Parameters> {
-    let hash_of = |identifier: Element<'_>| match identifier.sequence()?.first()?.expect(OID)? {
-        [0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, number] => [&SHA256, &SHA384, &SHA512]
-            .get(usize::from(*number).checked_sub(1)?)
-            .copied(),
-        _ => None,
-    };
+    const HASH: u8 = 0xa0;
+    const MASK_GENERATION: u8 = 0xa1;
+    const SALT_LENGTH: u8 = 0xa2;
+    const TRAILER: u8 = 0xa3;
+    const DEFAULT_SALT_LENGTH: usize = 20;
+
     let mut hash = None;
     let mut mask_hash = None;
-    let mut salt_length = 20;
+    let mut salt_length = DEFAULT_SALT_LENGTH;
     for field in Element::read(der)?.sequence()? {
         let value = Element::read(field.contents)?;
         match field.tag {
-            0xa0 => hash = hash_of(value),
-            0xa1 => {
+            HASH => hash = hash_of(value),
+            MASK_GENERATION => {
                 let [function, identifier] = *value.sequence()? else {
                     return None;
                 };
-                mask_hash = hash_of(identifier).filter(|_| function.expect(OID) == Some(MGF1));
+                mask_hash = match function.expect(OID) {
+                    Some(MGF1) => hash_of(identifier),
+                    _ => None,
+                };
             }
-            0xa2 => salt_length = value.count()?,
-            0xa3 if value.expect(der::INTEGER) == Some(&[1]) => {}
+            SALT_LENGTH => salt_length = value.count()?,
+            // The RFC allows no other value.
+            TRAILER if value.expect(der::INTEGER) == Some(&[1]) => {}
             _ => return None,
         }
     }
+
     Some(pss::Parameters {
         hash: hash?,
         mask_hash: mask_hash?,
         salt_length,
     })
+}
+
+fn hash_of(identifier: Element<'_>) -> Option<&'static digest::Algorithm> {
+    let oid = identifier.sequence()?.first()?.expect(OID)?;
+    match oid.strip_prefix(NIST_HASHES)? {
+        [1] => Some(&SHA256),
+        [2] => Some(&SHA384),
+        [3] => Some(&SHA512),
+        _ => None,
+    }
 }
 
 /// A certificate or a list that remembers its signer, so that the signature of a trusted one is verified only once.
@@ -146,7 +179,7 @@ pub(super) struct SignedBytes {
 }
 
 /// How many signatures may still be verified.
-pub(super) struct Signatures(pub usize);
+pub(super) struct SignatureBudget(pub usize);
 
 impl SignedBytes {
     pub fn new(der: &[u8]) -> Self {
@@ -164,7 +197,7 @@ impl SignedBytes {
         self.signer.get()
     }
 
-    pub fn verify(&self, key: &PublicKey, left: &mut Signatures) -> Result<(), ChainError> {
+    pub fn verify(&self, key: &PublicKey, left: &mut SignatureBudget) -> Result<(), ChainError> {
         if let Some(signer) = self.signer.get() {
             return if signer == key {
                 Ok(())
@@ -172,13 +205,13 @@ impl SignedBytes {
                 Err(ChainError::BadSignature)
             };
         }
+
         left.0 = left.0.checked_sub(1).ok_or(ChainError::TooComplex)?;
-        key.verify(
-            &Signed::read(&self.der)
-                .ok()
-                .filter(|it| it.rest.is_empty())
-                .ok_or(ChainError::Rejected)?,
-        )?;
+        let signed = match Signed::read(&self.der) {
+            Ok(signed) if signed.rest.is_empty() => signed,
+            _ => return Err(ChainError::Rejected),
+        };
+        key.verify(&signed)?;
         self.signer.get_or_init(|| key.clone());
         Ok(())
     }

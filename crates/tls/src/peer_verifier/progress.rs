@@ -6,7 +6,8 @@ tokio::task_local! {
     static HAS_CERTIFICATE: Cell<bool>;
 }
 
-/// Also returns whether the server got as far as its certificate, which rustls does not say after a failure.
+/// Runs a handshake, and returns whether the server got as far as its certificate. rustls does not
+/// report that after a failure.
 pub async fn observe<H: Future>(handshake: H) -> (H::Output, bool) {
     HAS_CERTIFICATE
         .scope(Cell::new(false), async {
@@ -17,5 +18,5 @@ pub async fn observe<H: Future>(handshake: H) -> (H::Output, bool) {
 
 pub fn note_certificate() {
     // Fails outside of `observe`.
-    let _ = HAS_CERTIFICATE.try_with(|it| it.set(true));
+    let _ = HAS_CERTIFICATE.try_with(|flag| flag.set(true));
 }

@@ -20,10 +20,11 @@ const MAX_FILE_SIZE: usize = 256;
 pub struct TicketKey {
     pub(super) name: [u8; NAME_LEN],
     aead: LessSafeKey,
-    /// For the next generation.
+    /// A copy of the key for the next generation, because `aead` does not return it.
     pub(super) secret: Zeroizing<[u8; KEY_LEN]>,
 }
 
+/// The random number generator of the system has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot generate a session ticket key: the system returned no random bytes")]
 pub struct NoRandom;
@@ -53,13 +54,11 @@ impl TicketKey {
             decode(file)
         };
         let bytes = decoded.as_ref().map_or(file, |bytes| bytes.as_slice());
-        let Some((first, rest)) = bytes
-            .split_first()
-            .filter(|_| FILE_LENGTHS.contains(&bytes.len()))
-        else {
+
+        if !FILE_LENGTHS.contains(&bytes.len()) {
             return Err(TicketKeyError::Length(bytes.len()));
-        };
-        if rest.iter().all(|byte| byte == first) {
+        }
+        if bytes.iter().all(|byte| *byte == bytes[0]) {
             return Err(TicketKeyError::NotRandom);
         }
         Self::derive(bytes).ok_or(TicketKeyError::Underivable)
@@ -106,12 +105,14 @@ impl TicketKey {
     pub(super) fn seal(&self, plain: &[u8], context: &[u8]) -> Option<Vec<u8>> {
         let mut nonce = [0; NONCE_LEN];
         rand::fill(&mut nonce).ok()?;
+
         let mut out =
             Vec::with_capacity(NAME_LEN + NONCE_LEN + plain.len() + AES_256_GCM.tag_len());
         out.extend_from_slice(&self.name);
         out.extend_from_slice(&nonce);
         let start = out.len();
         out.extend_from_slice(plain);
+
         let nonce = Nonce::assume_unique_for_key(nonce);
         let body = out.get_mut(start..)?;
         let aad = Aad::from([&self.name, context].concat());

@@ -2,7 +2,7 @@ use portcullis_base::pem;
 use portcullis_certs::testing::certificates::{Authority, Leaf};
 
 use super::builder::{Der, encode};
-use crate::path::{Certificate, ChainError};
+use crate::path::{ChainError, PathCertificate};
 
 fn chain(leaf: Leaf<'_>) -> Vec<Der> {
     pem::certificates(leaf.for_clients().issue().certificates_pem().as_bytes())
@@ -205,7 +205,8 @@ fn a_server_is_known_by_its_common_name_only_without_dns_names() {
         (&["web.example"], "common.example", false),
     ] {
         let leaf =
-            Certificate::parse(&chain(root.leaf(names).common_name("common.example"))[0]).unwrap();
+            PathCertificate::parse(&chain(root.leaf(names).common_name("common.example"))[0])
+                .unwrap();
         assert_eq!(
             leaf.is_for(&server.try_into().unwrap()),
             expected,
