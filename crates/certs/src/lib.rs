@@ -19,6 +19,8 @@ pub use resolver::status::OcspStatus;
 #[doc(hidden)]
 pub mod crypto;
 #[doc(hidden)]
+pub mod der;
+#[doc(hidden)]
 pub mod fetch;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]

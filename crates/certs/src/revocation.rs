@@ -3,6 +3,7 @@
 
 pub mod certificate;
 pub mod crl;
+pub mod crl_parser;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 

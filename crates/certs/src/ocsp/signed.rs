@@ -86,7 +86,7 @@ pub fn certificates(rest: &[u8], limit: usize) -> der::Result<Vec<CertificateDer
 }
 
 /// The contents of `der`, which must be a single element.
-pub(crate) fn contents(der: &[u8], tag: Tag) -> der::Result<&[u8]> {
+fn contents(der: &[u8], tag: Tag) -> der::Result<&[u8]> {
     let any = AnyRef::from_der(der)?;
     der::Tagged::tag(&any).assert_eq(tag)?;
     Ok(any.value())

@@ -39,15 +39,14 @@ pub enum OcspStatus {
 impl OcspStatus {
     /// `now` is in Unix seconds.
     pub(super) fn of(reported: &ocsp::OcspStatus, running: bool, now: u64) -> Self {
-        if let Some(staple) = reported
-            .staple
-            .as_ref()
-            .filter(|staple| staple.is_fresh(now))
+        if let Some(staple) = &reported.staple
+            && staple.is_fresh(now)
         {
             return Self::Good {
                 expires: system_time(staple.next_update),
             };
         }
+
         match reported.state {
             OcspState::NoResponder => Self::NoResponder,
             OcspState::IssuerUnknown => Self::IssuerMissing,
