@@ -30,6 +30,7 @@ pub const ENABLE_BY_DEFAULT: &str = "CITADEL_ENABLE_NAMESPACES_BY_DEFAULT";
 const ACCOUNT_ANNOTATION: &str = "istio.io/service-account.name";
 const NAME_PREFIX: &str = "istio.";
 
+/// Which ServiceAccounts get a Secret, and what its certificate contains.
 #[derive(Clone, Debug)]
 pub struct AccountOptions {
     pub trust_domain: String,

@@ -26,6 +26,7 @@ use super::certificate::Certificate;
 
 pub const MAX_TOKEN_BYTES: usize = 16 * 1024;
 
+/// An authenticated client of the CSR service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub id: SpiffeId,
@@ -41,6 +42,7 @@ pub struct CallerPod {
     pub uid: String,
 }
 
+/// The authenticator that accepted a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthnMethod {
     ClientCertificate,
@@ -48,6 +50,7 @@ pub enum AuthnMethod {
     TokenReview,
 }
 
+/// What a call presents to prove its identity.
 #[derive(Clone, Copy, Default)]
 pub struct Credentials<'a> {
     /// Result of verifying the client certificate for this call.
@@ -60,6 +63,7 @@ pub struct Credentials<'a> {
     pub source: Option<IpAddr>,
 }
 
+/// Why a call could not be authenticated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthnError {
     #[error("neither a client certificate nor a bearer token was presented")]
@@ -125,6 +129,7 @@ impl AuthnError {
     }
 }
 
+/// The configured ways to authenticate a call.
 #[derive(Clone)]
 pub struct Authenticators {
     pub trust_domain: String,
@@ -149,12 +154,14 @@ impl Authenticators {
                 Err(error) => failures.push(error),
             }
         }
+
         if let Some(token) = credentials.token {
             match self.authenticate_token(token, credentials, now).await {
                 Ok(caller) => return Ok(caller),
                 Err(error) => failures.push(error),
             }
         }
+
         Err(AuthnError::all_of(failures).unwrap_or(AuthnError::NoCredentials))
     }
 
@@ -182,18 +189,14 @@ impl Authenticators {
             .jwt
             .iter()
             .find(|trusted| issuer == Some(trusted.issuer.as_str()));
-        let known = || {
-            self.jwt
-                .iter()
-                .map(|trusted| trusted.issuer.clone())
-                .collect()
+        let Some(trusted) = trusted else {
+            let known = self.jwt.iter().map(|trusted| trusted.issuer.clone());
+            return Err(JwtError::Issuer(known.collect()));
         };
-        let verified = trusted.ok_or_else(|| JwtError::Issuer(known()))?.verify(
-            token,
-            &self.trust_domain,
-            now,
-        );
+
+        let verified = trusted.verify(token, &self.trust_domain, now);
         if verified == Err(TokenError::UnknownKey.into()) {
+            // The issuer may have rotated its keys, so they are fetched early.
             self.unknown_key.notify_one();
         }
         verified
@@ -208,6 +211,7 @@ impl Authenticators {
         if token.len() > MAX_TOKEN_BYTES {
             return Err(AuthnError::TokenTooLarge);
         }
+
         let mut failures = Vec::new();
         if !self.jwt.is_empty() {
             match self.verify_jwt(token, now) {
@@ -215,6 +219,7 @@ impl Authenticators {
                 Err(error) => failures.push(error.into()),
             }
         }
+
         if let Some(reviewer) = &self.token_review {
             let Credentials {
                 cluster, source, ..
@@ -227,6 +232,7 @@ impl Authenticators {
                 Err(error) => failures.push(error.into()),
             }
         }
+
         Err(AuthnError::all_of(failures).unwrap_or(AuthnError::NoTokenAuthenticator))
     }
 }

@@ -18,7 +18,7 @@ use portcullis_tls::path::{
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use time::OffsetDateTime;
 
-use self::accepted::Accepted;
+use self::accepted::AcceptedChains;
 pub use self::concerns::Concern;
 use self::errors::rejection;
 pub use self::errors::{CaMaterialError, ClientCertificateError, IssueError};
@@ -33,6 +33,7 @@ use super::profile::{self, LeafProfile, Signer, SubjectName, Usage};
 /// Subtracted from `notBefore`, for peers whose clock is behind.
 pub const BACKDATE: time::Duration = time::Duration::seconds(120);
 
+/// The lifetimes that clients of the CSR service can request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TtlPolicy {
     pub default: Duration,
@@ -66,6 +67,7 @@ impl TtlPolicy {
     }
 }
 
+/// A newly signed leaf certificate.
 #[derive(Clone, Debug)]
 pub struct IssuedCertificate {
     pub leaf: CertificateDer<'static>,
@@ -74,6 +76,8 @@ pub struct IssuedCertificate {
     pub not_after: OffsetDateTime,
 }
 
+/// A verified signing certificate with its key, chain, roots and CRLs. It issues all certificates,
+/// and is replaced as a whole when one of its parts changes.
 #[derive(Debug)]
 pub struct Authority {
     signer: Certificate,
@@ -81,16 +85,16 @@ pub struct Authority {
     chain: Vec<Certificate>,
     roots: RootBundle,
     revocations: Vec<CertificateRevocationListDer<'static>>,
-    /// `roots` and `revocations`.
+    /// The verifier that a peer builds from `roots` and `revocations`.
     trust: Trust,
     /// Set if `revocations` name the signing certificate or its chain.
     revoked: Option<Refusal>,
     expires_at: OffsetDateTime,
     edition: Edition,
     inherited: Inherited,
-    accepted: Accepted,
-    /// Of its files, for [`Self::concerns`].
-    flaws: Vec<Concern>,
+    accepted: AcceptedChains,
+    /// Problems in the CA's files, which [`Self::concerns`] reports as warnings.
+    file_warnings: Vec<Concern>,
 }
 
 /// The parts of an authority that are published, but not in its own Secret or files.
@@ -114,6 +118,7 @@ impl Authority {
         if roots.is_empty() {
             return Err(CaMaterialError::NoRoot);
         }
+
         let chain = order_chain(&signer, chain, &roots);
         if let Some(expired) = chain.iter().find(|link| link.not_after < now) {
             let subject = expired.subject_text.clone();
@@ -122,8 +127,10 @@ impl Authority {
                 at: expired.not_after,
             });
         }
+
         // A CRL of an intermediate must have a valid signature too.
         trust_in(chain.iter().chain(roots.iter()), &revocations)?;
+
         let authority = Self {
             trust: trust_in(roots.iter(), &revocations)?,
             edition: Edition::of(&signer, &roots),
@@ -131,23 +138,26 @@ impl Authority {
             key: Arc::new(key),
             revoked: None,
             inherited: Inherited::default(),
-            flaws: Vec::new(),
-            accepted: Accepted::default(),
+            file_warnings: Vec::new(),
+            accepted: AcceptedChains::default(),
             signer,
             chain,
             roots,
             revocations,
         };
-        authority.checked(now)
+        authority.self_test(now)
     }
 
-    /// For roots that differ from the stored ones, by expiry or by options.
-    pub(crate) fn of_edition(self, edition: Edition) -> Self {
+    /// Keeps the edition of the stored roots, although some have expired or options add others.
+    pub(crate) fn with_edition(self, edition: Edition) -> Self {
         Self { edition, ..self }
     }
 
-    pub(crate) fn with_flaws(self, flaws: Vec<Concern>) -> Self {
-        Self { flaws, ..self }
+    pub(crate) fn with_file_warnings(self, file_warnings: Vec<Concern>) -> Self {
+        Self {
+            file_warnings,
+            ..self
+        }
     }
 
     /// The certificates whose lists concern its workloads.
@@ -156,10 +166,10 @@ impl Authority {
     }
 
     pub(crate) fn has_issuer_of(&self, list: &RevocationList) -> bool {
-        self.issuers().any(|it| list.is_of(&it.subject))
+        self.issuers().any(|issuer| list.is_of(&issuer.subject))
     }
 
-    /// With more roots, and with lists that come on top of its own or replace them.
+    /// Returns a copy with more roots, and with lists that add to its own or replace them.
     pub(crate) fn inheriting(
         &self,
         inherited: Inherited,
@@ -167,9 +177,10 @@ impl Authority {
     ) -> Result<Self, CaMaterialError> {
         // What is published must stay so after the signer has expired.
         let now = now.min(self.expires_at - time::Duration::SECOND);
-        let roots = RootBundle::new(self.roots.iter().chain(inherited.roots.iter()).cloned());
+
+        let roots = self.roots.union(&inherited.roots);
         let is_current = |own: &&CertificateRevocationListDer<'_>| {
-            !inherited.lists.iter().any(|it| replaces(it, own))
+            !inherited.lists.iter().any(|list| replaces(list, own))
         };
         let revocations: Vec<_> = self
             .revocations
@@ -178,6 +189,7 @@ impl Authority {
             .chain(&inherited.lists)
             .cloned()
             .collect();
+
         let authority = Self {
             trust: trust_in(roots.iter(), &revocations)?,
             edition: self.edition,
@@ -185,14 +197,14 @@ impl Authority {
             key: Arc::clone(&self.key),
             revoked: None,
             inherited,
-            flaws: self.flaws.clone(),
-            accepted: Accepted::default(),
+            file_warnings: self.file_warnings.clone(),
+            accepted: AcceptedChains::default(),
             signer: self.signer.clone(),
             chain: self.chain.clone(),
             roots,
             revocations,
         };
-        authority.checked(now)
+        authority.self_test(now)
     }
 
     /// Issues a client and server certificate. Its lifetime ends with [`Self::expires_at`] at the latest.
@@ -224,10 +236,8 @@ impl Authority {
         ttl: Duration,
         now: OffsetDateTime,
     ) -> Result<IssuedCertificate, IssueError> {
-        self.verified(
-            self.sign(public_key, names, None, Usage::Server, ttl, now)?,
-            now,
-        )
+        let issued = self.sign(public_key, names, None, Usage::Server, ttl, now)?;
+        self.verified(issued, now)
     }
 
     /// Issues a certificate for this process, also with a revoked signer: the process must run to publish that list.
@@ -246,16 +256,18 @@ impl Authority {
                 sign(std::slice::from_ref(name)).and_then(|issued| self.verified(issued, now));
             issued.is_err_and(|error| error.is_about_names())
         };
+
         let (forbidden, permitted): (Vec<_>, Vec<_>) =
             names.iter().cloned().partition(is_forbidden);
         if !forbidden.is_empty() {
             tracing::warn!(names = ?forbidden, "the name constraints of the CA forbid these names of its service, so clients must use others");
         }
-        sign(if permitted.is_empty() {
-            names
+
+        if permitted.is_empty() {
+            sign(names)
         } else {
-            &permitted
-        })
+            sign(&permitted)
+        }
     }
 
     fn verified(
@@ -268,7 +280,7 @@ impl Authority {
         Ok(issued)
     }
 
-    /// The other purpose differs only in what [`Self::new`] has checked.
+    /// Validates `leaf` for a server. A client differs only in what [`Self::new`] has checked.
     fn validate(
         &self,
         leaf: &CertificateDer<'_>,
@@ -279,36 +291,29 @@ impl Authority {
     }
 
     /// Whether a peer with `trust` accepts the workloads of `trust_domain`.
-    pub(crate) fn is_accepted_by(
+    pub(crate) fn check_accepted_by(
         &self,
         trust: &Trust,
         trust_domain: &str,
         now: OffsetDateTime,
     ) -> Result<(), IssueError> {
-        let leaf = self.probe(trust_domain, now)?;
+        let leaf = self.sign_test_leaf(trust_domain, now)?;
         self.validate(&leaf, trust, now)
-            .map(drop)
-            .map_err(|refusal| rejection(refusal, &leaf))
+            .map_err(|refusal| rejection(refusal, &leaf))?;
+        Ok(())
     }
 
-    /// A certificate that is never handed out.
-    fn probe(
+    /// Signs a workload certificate with the longest possible lifetime. It is never handed out.
+    fn sign_test_leaf(
         &self,
         trust_domain: &str,
         now: OffsetDateTime,
     ) -> Result<CertificateDer<'static>, IssueError> {
         let name = SubjectName::Uri(format!("spiffe://{trust_domain}/ns/default/sa/default"));
         let key = PublicKey::from_own_key(&self.key);
-        Ok(self
-            .sign(
-                &key,
-                &[name],
-                None,
-                Usage::ServerAndClient,
-                Duration::MAX,
-                now,
-            )?
-            .leaf)
+        let usage = Usage::ServerAndClient;
+        let issued = self.sign(&key, &[name], None, usage, Duration::MAX, now)?;
+        Ok(issued.leaf)
     }
 
     /// Fails if no certificate of this authority can be valid, whatever its names.
@@ -340,9 +345,11 @@ impl Authority {
         if end <= now {
             return Err(IssueError::SignerExpired(end));
         }
+
         let ttl = time::Duration::try_from(ttl).unwrap_or(time::Duration::MAX);
         let not_after = now.checked_add(ttl).map_or(end, |wanted| wanted.min(end));
         let not_before = now - BACKDATE;
+
         let leaf = LeafProfile {
             names,
             common_name,
@@ -411,12 +418,13 @@ impl Authority {
 
     /// Ignores formatting and the order of the roots.
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
-        (&self.signer, &self.chain, &self.revocations)
-            == (&other.signer, &other.chain, &other.revocations)
-            && (self.published_edition(), &self.inherited.lists)
-                == (other.published_edition(), &other.inherited.lists)
+        self.signer == other.signer
+            && self.chain == other.chain
+            && self.revocations == other.revocations
+            && self.published_edition() == other.published_edition()
+            && self.inherited.lists == other.inherited.lists
             && self.roots.same_as(&other.roots)
-            && self.flaws == other.flaws
+            && self.file_warnings == other.file_warnings
     }
 
     /// The roots and CRLs, as peers apply them.
@@ -468,33 +476,18 @@ impl Authority {
     }
 
     /// Verifies a test certificate, which also shows when the chain ends and whether it is revoked.
-    fn checked(self, now: OffsetDateTime) -> Result<Self, CaMaterialError> {
-        let failed = |why: &dyn std::fmt::Display| CaMaterialError::NoPathToRoot(why.to_string());
+    fn self_test(self, now: OffsetDateTime) -> Result<Self, CaMaterialError> {
         // The test name must be within the name constraints.
-        let mut certificates = std::iter::once(&self.signer)
-            .chain(&self.chain)
-            .chain(self.roots.iter());
-        let domain = certificates.find_map(|certificate| permitted_uri_host(certificate.der()));
-        let leaf = self
-            .probe(domain.as_deref().unwrap_or("portcullis.invalid"), now)
-            .map_err(|it| failed(&it))?;
-        verify(&leaf, &self.chain, &self.roots, Purpose::Client, now)
-            .map_err(|why| failed(&why))?;
-        let first = self
-            .validate(&leaf, &trust_in(self.roots.iter(), &[])?, now)
-            .map_err(|why| failed(&why))?;
-        // Of several roots for the chain, such as a renewed one and its predecessor, the last to expire counts.
-        let by_root = self
-            .roots
-            .iter()
-            .filter(|root| root.is_self_issued())
-            .filter_map(|root| {
-                self.validate(&leaf, &trust_in([root].into_iter(), &[]).ok()?, now)
-                    .ok()
-            });
-        let until = by_root.map(|path| path.until).fold(first.until, u64::max);
-        let expires_at =
-            OffsetDateTime::from_unix_timestamp(until.cast_signed()).map_err(|it| failed(&it))?;
+        let permitted_domain = std::iter::once(&self.signer)
+            .chain(self.issuers())
+            .find_map(|certificate| permitted_uri_host(certificate.der()));
+        let domain = permitted_domain.as_deref().unwrap_or("portcullis.invalid");
+        let leaf = self.sign_test_leaf(domain, now).map_err(no_path)?;
+
+        // The CRLs are left out here: a revoked authority must still load, to publish them.
+        verify(&leaf, &self.chain, &self.roots, Purpose::Client, now).map_err(no_path)?;
+        let expires_at = self.latest_path_expiry(&leaf, now)?;
+
         let revoked = self.validate(&leaf, &self.trust, now).err();
         Ok(Self {
             expires_at,
@@ -502,8 +495,33 @@ impl Authority {
             ..self
         })
     }
+
+    /// When the last path from `leaf` to a root expires. A chain can have several roots, such as a
+    /// renewed one and its predecessor.
+    fn latest_path_expiry(
+        &self,
+        leaf: &CertificateDer<'_>,
+        now: OffsetDateTime,
+    ) -> Result<OffsetDateTime, CaMaterialError> {
+        let all_roots = trust_in(self.roots.iter(), &[])?;
+        let mut until = self.validate(leaf, &all_roots, now).map_err(no_path)?.until;
+
+        for root in self.roots.iter().filter(|root| root.is_self_issued()) {
+            if let Ok(only_this_root) = trust_in(std::iter::once(root), &[])
+                && let Ok(path) = self.validate(leaf, &only_this_root, now)
+            {
+                until = until.max(path.until);
+            }
+        }
+        OffsetDateTime::from_unix_timestamp(until.cast_signed()).map_err(no_path)
+    }
 }
 
+fn no_path(reason: impl std::fmt::Display) -> CaMaterialError {
+    CaMaterialError::NoPathToRoot(reason.to_string())
+}
+
+/// Verifies a chain against `roots`, without checking revocation.
 pub fn verify(
     leaf: &CertificateDer<'_>,
     intermediates: &[Certificate],
@@ -519,22 +537,28 @@ pub fn verify(
 }
 
 fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
-    certificates.iter().map(|it| it.der().clone()).collect()
+    certificates
+        .iter()
+        .map(|certificate| certificate.der().clone())
+        .collect()
 }
 
 /// Whether `list` is a later version of `other`.
 fn replaces(list: &[u8], other: &[u8]) -> bool {
-    RevocationList::parse(list)
-        .zip(RevocationList::parse(other))
-        .is_some_and(|(list, other)| list.replaces(&other))
+    match (RevocationList::parse(list), RevocationList::parse(other)) {
+        (Some(list), Some(other)) => list.replaces(&other),
+        _ => false,
+    }
 }
 
-/// As a peer of the mesh applies them.
+/// Builds the verifier of a mesh peer that has these trust anchors and CRLs.
 pub fn trust_in<'a>(
     certificates: impl Iterator<Item = &'a Certificate>,
     lists: &[CertificateRevocationListDer<'static>],
 ) -> Result<Trust, CaMaterialError> {
-    let certificates: Vec<_> = certificates.map(|it| it.der().clone()).collect();
+    let certificates: Vec<_> = certificates
+        .map(|certificate| certificate.der().clone())
+        .collect();
     Trust::new(Profile::Mesh, &certificates, lists).map_err(|error| match error {
         TrustError::Certificate { .. } => CaMaterialError::NoPathToRoot(error.to_string()),
         TrustError::List(_) => CaMaterialError::RevocationList(error.to_string()),

@@ -17,19 +17,16 @@ impl Edition {
     pub fn of(signer: &Certificate, roots: &RootBundle) -> Self {
         let mut roots: Vec<&[u8]> = roots.iter().map(|root| &**root.der()).collect();
         roots.sort_unstable();
+
         let mut digest = Context::new(&SHA256);
-        [&**signer.der()]
-            .into_iter()
-            .chain(roots)
-            .for_each(|der| digest.update(der));
-        Self(
-            digest
-                .finish()
-                .as_ref()
-                .iter()
-                .take(8)
-                .fold(0, |number, byte| number << 8 | u64::from(*byte)),
-        )
+        digest.update(signer.der());
+        for root in roots {
+            digest.update(root);
+        }
+        let digest = digest.finish();
+
+        let prefix = digest.as_ref().iter().take(size_of::<u64>());
+        Self(prefix.fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
     pub fn parse(text: &str) -> Option<Self> {
@@ -43,6 +40,7 @@ impl fmt::Display for Edition {
     }
 }
 
+/// A set of trusted roots, in the order in which they were added.
 #[derive(Clone, Debug, Default)]
 pub struct RootBundle {
     roots: Vec<Certificate>,
@@ -93,21 +91,26 @@ impl RootBundle {
 
     /// Whether this is `other`, except for missing roots that were renewed with the same subject and key.
     pub fn can_replace(&self, other: &Self) -> bool {
-        let is_renewed = |old: &Certificate| {
-            self.iter().any(|new| {
-                new.subject == old.subject
-                    && new.public_key_info == old.public_key_info
-                    && new.not_after >= old.not_after
-            })
-        };
+        let has_current_root = other.roots.first().is_some_and(|root| self.contains(root));
         other.contains_all(self)
-            && other
-                .roots
-                .first()
-                .is_some_and(|current| self.contains(current))
+            && has_current_root
             && other
                 .iter()
-                .all(|root| self.contains(root) || is_renewed(root))
+                .all(|root| self.contains(root) || self.has_renewal_of(root))
+    }
+
+    fn has_renewal_of(&self, old: &Certificate) -> bool {
+        self.iter().any(|new| {
+            new.subject == old.subject
+                && new.public_key_info == old.public_key_info
+                && new.not_after >= old.not_after
+        })
+    }
+
+    /// These roots, followed by the additional ones in `other`.
+    #[must_use]
+    pub(crate) fn union(&self, other: &Self) -> Self {
+        Self::new(self.iter().chain(other.iter()).cloned())
     }
 
     #[must_use]

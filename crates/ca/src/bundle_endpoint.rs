@@ -24,7 +24,6 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 
 use super::authority::Authority;
 use super::bundle::RootBundle;
-use super::certificate::Certificate;
 use super::csr::KeyKind;
 use super::own_certificate::OwnCertificateError;
 use super::server_certificate::{ServerCertificate, http1_tls};
@@ -44,6 +43,7 @@ const TIMEOUTS: Timeouts = Timeouts {
     lifetime: Some(Duration::from_secs(10)),
 };
 
+/// The HTTPS server that publishes the roots as a SPIFFE bundle.
 pub struct BundleEndpoint {
     authority: Arc<ArcSwap<Authority>>,
     certificate: ServerCertificate,
@@ -63,13 +63,12 @@ impl BundleEndpoint {
         let id = format!("spiffe://{trust_domain}{ID_PATH}");
         let certificate =
             ServerCertificate::with_uri(http1_tls, hosts, Some(id), authority.load_full(), now)?;
-        let (roots, sequence, document) = Default::default();
         let mut endpoint = Self {
             authority,
             certificate,
-            roots,
-            sequence,
-            document,
+            roots: RootBundle::default(),
+            sequence: 0,
+            document: watch::Sender::default(),
         };
         endpoint.refresh(now);
         Ok(endpoint)
@@ -86,6 +85,7 @@ impl BundleEndpoint {
             max_connections: MAX_CONNECTIONS,
             stop,
         };
+
         let serving = port.serve(move |stream: TcpStream, stop| {
             let permit = stream
                 .peer_addr()
@@ -104,12 +104,14 @@ impl BundleEndpoint {
                 http1::serve(stream, TIMEOUTS, stop, answer).await;
             }
         });
+
         let refreshing = async {
             loop {
                 sleep(TICK).await;
                 self.refresh(OffsetDateTime::now_utc());
             }
         };
+
         tokio::select! {
             () = serving => {}
             () = refreshing => {}
@@ -126,51 +128,47 @@ impl BundleEndpoint {
             self.document
                 .send_replace(encode(&self.roots, self.sequence).to_string().into());
         }
+
         if let Err(error) = self.certificate.refresh(&authority, now) {
             tracing::error!(%error, "cannot renew the certificate of the bundle endpoint; the current one stays in use");
         }
     }
 }
 
-/// On every path, so that a proxy in front need not rewrite it.
+/// Responds on every path, so that a proxy in front need not rewrite it.
 fn respond(method: &Method, document: Bytes) -> Response<Full<Bytes>> {
-    let (status, (name, value), body) = match *method {
-        Method::GET | Method::HEAD => {
-            (StatusCode::OK, (CONTENT_TYPE, "application/json"), document)
-        }
-        _ => (
-            StatusCode::METHOD_NOT_ALLOWED,
-            (ALLOW, "GET, HEAD"),
-            Bytes::new(),
-        ),
-    };
-    let mut response = Response::new(Full::new(body));
-    *response.status_mut() = status;
+    if !matches!(*method, Method::GET | Method::HEAD) {
+        let mut response = Response::new(Full::new(Bytes::new()));
+        *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
+        response
+            .headers_mut()
+            .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+        return response;
+    }
+
+    let mut response = Response::new(Full::new(document));
     response
         .headers_mut()
-        .insert(name, HeaderValue::from_static(value));
+        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
 
 /// A JWK Set (SPIFFE Trust Domain and Bundle, section 4), with the same roots as the ClusterTrustBundle.
 fn encode(roots: &RootBundle, sequence: u64) -> Value {
-    let key = |root: &Certificate| {
+    let mut keys = Vec::new();
+    for root in roots.iter().filter(|root| root.permissions.is_ca) {
         let Some(mut key) = public_key(&root.public_key_info) else {
             tracing::warn!(
                 subject = root.subject_text,
                 "the SPIFFE bundle omits a root with an unsupported key"
             );
-            return None;
+            continue;
         };
         key["use"] = json!("x509-svid");
         key["x5c"] = json!([STANDARD.encode(root.der())]);
-        Some(key)
-    };
-    let keys: Vec<_> = roots
-        .iter()
-        .filter(|root| root.permissions.is_ca)
-        .filter_map(key)
-        .collect();
+        keys.push(key);
+    }
+
     json!({ "keys": keys, "spiffe_sequence": sequence, "spiffe_refresh_hint": REFRESH_HINT.as_secs() })
 }
 
@@ -179,11 +177,13 @@ fn public_key(info: &[u8]) -> Option<Value> {
     let (_, info) = SubjectPublicKeyInfo::from_der(info).ok()?;
     let bits = &*info.subject_public_key.data;
     let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
+
     let curve = match KeyKind::of(&info).ok()? {
         KeyKind::Rsa => {
             let Ok(PublicKey::RSA(key)) = info.parsed() else {
                 return None;
             };
+            // DER puts a zero byte before a positive integer whose first bit is set; JWK does not.
             let unsigned = |integer: &[u8]| text(integer.strip_prefix(&[0]).unwrap_or(integer));
             return Some(
                 json!({ "kty": "RSA", "n": unsigned(key.modulus), "e": unsigned(key.exponent) }),
@@ -196,6 +196,7 @@ fn public_key(info: &[u8]) -> Option<Value> {
         KeyKind::P384 => "P-384",
         KeyKind::P521 => "P-521",
     };
+
     // An uncompressed point (SEC 1, section 2.3.3).
     let point = bits.strip_prefix(&[4])?;
     let (x, y) = point.split_at(point.len() / 2);

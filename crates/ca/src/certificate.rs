@@ -14,6 +14,7 @@ use time::OffsetDateTime;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+/// Why certificates could not be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
     #[error(transparent)]
@@ -51,10 +52,10 @@ impl FromStr for Fingerprint {
             .trim()
             .replace(':', "")
             .to_ascii_lowercase();
-        let is_digest = digits.len() == 64 && digits.bytes().all(|it| it.is_ascii_hexdigit());
-        is_digest
-            .then_some(Self(digits))
-            .ok_or("expected a SHA-256 fingerprint: 64 hexadecimal digits")
+        if digits.len() != 64 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return Err("expected a SHA-256 fingerprint: 64 hexadecimal digits");
+        }
+        Ok(Self(digits))
     }
 }
 
@@ -64,6 +65,7 @@ impl fmt::Display for Fingerprint {
     }
 }
 
+/// A certificate in DER, with the fields that the CA reads.
 #[derive(Clone)]
 pub struct Certificate {
     der: CertificateDer<'static>,
@@ -74,7 +76,7 @@ pub struct Certificate {
     /// DER of the names, copied unchanged into issued certificates.
     pub subject: Vec<u8>,
     pub issuer: Vec<u8>,
-    /// For display.
+    /// The subject as messages show it.
     pub subject_text: String,
     /// DER of `SubjectPublicKeyInfo`.
     pub public_key_info: Vec<u8>,
@@ -122,11 +124,11 @@ impl Certificate {
 
     /// Compares names and key identifiers only, not the signature.
     pub fn is_issued_by(&self, issuer: &Self) -> bool {
-        let ids = self
-            .authority_key_id
-            .as_ref()
-            .zip(issuer.subject_key_id.as_ref());
-        self.issuer == issuer.subject && ids.is_none_or(|(named, actual)| named == actual)
+        let key_ids_match = match (&self.authority_key_id, &issuer.subject_key_id) {
+            (Some(named), Some(actual)) => named == actual,
+            _ => true,
+        };
+        self.issuer == issuer.subject && key_ids_match
     }
 
     pub fn fingerprint(&self) -> Fingerprint {
@@ -141,7 +143,7 @@ impl Certificate {
         )
     }
 
-    /// For messages.
+    /// Names the certificate in messages, by subject and fingerprint.
     pub fn describe(&self) -> String {
         format!("{} (SHA-256 {})", self.subject_text, self.fingerprint())
     }
@@ -151,13 +153,15 @@ impl Certificate {
         self.not_before <= now && now <= self.not_after
     }
 
+    /// `index` is the position of the certificate in its file, counted from 1, for errors.
     fn parse(der: CertificateDer<'static>, index: usize) -> Result<Self, CertificateError> {
         let malformed = || CertificateError::Malformed(index);
         let (rest, parsed) = X509Certificate::from_der(&der).map_err(|_| malformed())?;
         if !rest.is_empty() {
             return Err(malformed());
         }
-        let validity = parsed.validity();
+
+        // An absent `keyUsage` or `extendedKeyUsage` restricts nothing.
         let mut permissions = Permissions {
             is_ca: false,
             can_sign_certificates: true,
@@ -197,6 +201,8 @@ impl Certificate {
                 _ => {}
             }
         }
+
+        let validity = parsed.validity();
         Ok(Self {
             serial: serial(parsed.raw_serial()),
             not_before: validity.not_before.to_datetime(),

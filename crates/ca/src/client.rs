@@ -12,6 +12,7 @@ use rustls_pki_types::{CertificateDer, ServerName};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Why no connection to a CSR service could be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum CaClientError {
     #[error("invalid address {0:?}: expected HOST:PORT")]
@@ -42,6 +43,7 @@ pub async fn connect<'a>(
         .trim_matches(['[', ']'])
         .to_owned();
     let name = ServerName::try_from(host).map_err(|_| malformed())?;
+
     let client = ServiceClient::new(roots, identity, Protocol::Http2)?;
     let open = async {
         let stream = portcullis_base::outgoing::connect_directly(address).await?;
@@ -53,6 +55,7 @@ pub async fn connect<'a>(
         .map_err(timed_out)
         .flatten();
     let stream = stream.map_err(|error| CaClientError::Connect(address.to_owned(), error))?;
+
     let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
         .await
         .map_err(|error| CaClientError::Http(address.to_owned(), error))?;

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::accounts::{self, AccountOptions, History, ReconcileSummary};
 use super::authority::{Authority, Concern};
-use super::distribution::{self, Role, RootConfigMaps};
+use super::distribution::{self, DistributionSummary, Role, RootConfigMaps};
 use super::hosts::{self, HostOptions};
 use super::metrics::Metrics;
 use super::ownership::Claims;
@@ -24,6 +24,7 @@ use super::store::{CaStore, ChangeToken, StoreError};
 const EXPIRY_WARNING_PERIOD: time::Duration = time::Duration::days(30);
 const EXPIRY_WARNING_INTERVAL: time::Duration = time::Duration::hours(1);
 
+/// The objects that a [`Controller`] maintains.
 #[derive(Clone, Debug)]
 pub struct ControllerOptions {
     pub root: RootOptions,
@@ -34,6 +35,7 @@ pub struct ControllerOptions {
     pub maps: RootConfigMaps,
 }
 
+/// Keeps the authority, its ConfigMaps and the issued Secrets up to date.
 pub struct Controller<S> {
     store: S,
     options: ControllerOptions,
@@ -43,11 +45,12 @@ pub struct Controller<S> {
     metrics: Metrics,
     /// Whether this replica is the leader; `None` without leader election.
     is_leader: Option<watch::Receiver<bool>>,
-    /// Before the last reconciliation.
+    /// The state of the store before the last reconciliation.
     last_token: Option<ChangeToken>,
     steady_state: Option<SteadyState>,
     last_expiry_warning: Option<OffsetDateTime>,
-    /// Of the last reconciliation, to log each error once. The root is read again until the error is gone.
+    /// The last error in reading or renewing the root, kept to log it once. The root is read again
+    /// until the error is gone.
     root_error: Option<String>,
     /// Errors of the last reconciliation, to log each one once.
     reported_errors: BTreeSet<String>,
@@ -111,22 +114,21 @@ impl<S: CaStore> Controller<S> {
     /// renewals, no object is read.
     pub async fn reconcile(&mut self, now: OffsetDateTime) {
         let token = self.store.change_token().await;
-        let steady = |this: &Self| {
-            let token = token.as_ref().ok();
-            token.is_some_and(|token| this.is_steady(token, &this.authority.load(), now))
-        };
-        let has_changed = !steady(self);
+        let has_changed = !token
+            .as_ref()
+            .is_ok_and(|token| self.is_steady(token, &self.authority.load(), now));
         if has_changed || self.signing_ca.needs_polling() {
             self.update_authority(has_changed, now).await;
         }
+
         let authority = self.authority.load_full();
         self.metrics.set_expiry(&authority, now);
         self.metrics.is_leader.set(self.is_leader().into());
         self.warn_before_expiry(&authority, now);
-        if steady(self) {
-            return;
-        }
+
         match token {
+            // This is checked again, because the authority may have just been replaced.
+            Ok(token) if self.is_steady(&token, &authority, now) => {}
             Ok(token) => self.update_objects(token, authority, now).await,
             Err(error) => {
                 tracing::warn!(%error, "cannot read the state of ConfigMaps and Secrets, retrying")
@@ -157,6 +159,7 @@ impl<S: CaStore> Controller<S> {
                 std::future::pending().await
             }
         };
+
         tokio::select! {
             () = store_changed => {}
             () = leader_changed => {}
@@ -169,6 +172,7 @@ impl<S: CaStore> Controller<S> {
             .is_none_or(|is_leader| *is_leader.borrow())
     }
 
+    /// Whether nothing has changed or become due since a reconciliation found nothing to do.
     fn is_steady(
         &self,
         token: &ChangeToken,
@@ -192,6 +196,7 @@ impl<S: CaStore> Controller<S> {
     ) {
         self.steady_state = None;
         self.last_token = Some(token.clone());
+
         let is_leader = self.is_leader();
         if !is_leader {
             self.history = History::default();
@@ -205,44 +210,44 @@ impl<S: CaStore> Controller<S> {
             }
             return;
         }
+
         let mut errors = BTreeSet::new();
-        let (maps_are_current, claims) =
-            log_store_error("ConfigMaps", self.distribute(&authority, &mut errors).await).unzip();
-        let claims = claims.unwrap_or_default();
-        let accounts = log_store_error(
-            "accounts",
-            self.reconcile_accounts(&authority, &claims, now, &mut errors)
-                .await,
-        );
-        let hosts = log_store_error(
-            "hosts",
-            self.reconcile_hosts(&authority, now, &mut errors).await,
-        );
-        errors
-            .difference(&self.reported_errors)
-            .for_each(|error| tracing::warn!("{error}"));
-        self.reported_errors = errors;
-        let (Some(maps_are_current), Some(accounts), Some(hosts)) =
-            (maps_are_current, accounts, hosts)
-        else {
+        let maps = self.distribute(&authority, &mut errors).await;
+        let (maps_are_current, claims) = match log_store_error("ConfigMaps", maps) {
+            Some(maps) => (maps.written == 0 && maps.failed.is_empty(), maps.claims),
+            None => (false, Claims::default()),
+        };
+
+        // Secrets come second, because the ConfigMaps show which namespaces another CA has claimed.
+        let accounts = self
+            .reconcile_accounts(&authority, &claims, now, &mut errors)
+            .await;
+        let accounts = log_store_error("accounts", accounts);
+        let hosts = self.reconcile_hosts(&authority, now, &mut errors).await;
+        let hosts = log_store_error("hosts", hosts);
+        self.log_new_errors(errors);
+
+        // Only a run without writes and errors lets later runs skip reading the objects.
+        let (Some(accounts), Some(hosts)) = (accounts, hosts) else {
             return;
         };
-        if self.root_error.is_none()
-            && maps_are_current
-            && accounts.is_unchanged()
-            && hosts.is_unchanged()
-        {
-            let until = [self.signing_ca.next_change(), accounts.next, hosts.next]
-                .into_iter()
-                .flatten()
-                .min();
+        let is_unchanged = maps_are_current && accounts.is_unchanged() && hosts.is_unchanged();
+        if is_unchanged && self.root_error.is_none() {
+            let renewals = [self.signing_ca.next_change(), accounts.next, hosts.next];
             self.steady_state = Some(SteadyState {
                 token,
                 authority,
                 is_leader,
-                until,
+                until: renewals.into_iter().flatten().min(),
             });
         }
+    }
+
+    fn log_new_errors(&mut self, errors: BTreeSet<String>) {
+        for error in errors.difference(&self.reported_errors) {
+            tracing::warn!("{error}");
+        }
+        self.reported_errors = errors;
     }
 
     fn warn_before_expiry(&mut self, authority: &Authority, now: OffsetDateTime) {
@@ -265,63 +270,71 @@ impl<S: CaStore> Controller<S> {
         } else {
             Ok(())
         };
-        let updated = read.and(self.signing_ca.update(&self.store, is_leader, now).await);
-        let error = updated.err().map(|error| error.to_string());
-        if let Some(error) = error
-            .as_ref()
-            .filter(|error| self.root_error.as_ref() != Some(*error))
+        let updated = self.signing_ca.update(&self.store, is_leader, now).await;
+
+        let error = read.and(updated).err().map(|error| error.to_string());
+        if error != self.root_error
+            && let Some(error) = &error
         {
             tracing::error!(%error, "cannot renew or reload the CA certificate; the current one stays in use");
         }
         self.root_error = error;
-        let next = self.signing_ca.authority();
-        let previous = self.authority.load_full();
-        if !Arc::ptr_eq(next, &previous) {
-            if previous
-                .is_accepted_by(next.trust(), &self.options.root.trust_domain, now)
-                .is_err()
-            {
-                tracing::warn!(
-                    "workloads that read the new roots and lists reject all certificates of the previous signer"
-                );
-            }
-            tracing::info!(
-                serial = next.signer().serial,
-                roots = next.roots().len(),
-                "the CA certificate, its roots or its lists were replaced"
-            );
-            self.authority.store(Arc::clone(next));
-        }
+
+        self.swap_authority(now);
     }
 
-    /// Returns whether all ConfigMaps were up to date, and who has them.
+    /// Hands a changed authority to the parts that issue certificates.
+    fn swap_authority(&self, now: OffsetDateTime) {
+        let next = self.signing_ca.authority();
+        let previous = self.authority.load_full();
+        if Arc::ptr_eq(next, &previous) {
+            return;
+        }
+
+        let trust_domain = &self.options.root.trust_domain;
+        if previous
+            .check_accepted_by(next.trust(), trust_domain, now)
+            .is_err()
+        {
+            tracing::warn!(
+                "workloads that read the new roots and lists reject all certificates of the previous signer"
+            );
+        }
+
+        tracing::info!(
+            serial = next.signer().serial,
+            roots = next.roots().len(),
+            "the CA certificate, its roots or its lists were replaced"
+        );
+        self.authority.store(Arc::clone(next));
+    }
+
+    /// Writes roots and CRLs to the ConfigMaps, and adds each failed one to `errors`.
     async fn distribute(
         &self,
         authority: &Authority,
         errors: &mut BTreeSet<String>,
-    ) -> Result<(bool, Claims), StoreError> {
+    ) -> Result<DistributionSummary, StoreError> {
         let namespace = &self.options.root.storage_namespace;
         let role = Role::Service(self.options.accounts.as_ref());
         let done =
             distribution::distribute(&self.store, authority, namespace, &self.options.maps, role)
                 .await?;
+
         if done.replaced > 0 {
             tracing::warn!(
                 config_maps = done.replaced,
                 "replaced unrelated root certificates: certificates issued under them no longer verify; if they are still in use, add those roots with --root-cert or to root-cert.pem"
             );
         }
-        errors.extend(
-            done.failed
-                .iter()
-                .map(|(name, error)| write_failure(name, error)),
-        );
-        errors.extend(
-            done.contested
-                .iter()
-                .map(|(name, other)| format!("cannot update ConfigMap {name}: {other}")),
-        );
-        Ok((done.written == 0 && done.failed.is_empty(), done.claims))
+
+        for (name, error) in &done.failed {
+            errors.insert(write_failure(name, error));
+        }
+        for (name, other) in &done.contested {
+            errors.insert(format!("cannot update ConfigMap {name}: {other}"));
+        }
+        Ok(done)
     }
 
     async fn reconcile_accounts(
@@ -335,9 +348,9 @@ impl<S: CaStore> Controller<S> {
             return Ok(ReconcileSummary::default());
         };
         let done = accounts::reconcile_all(&self.store, authority, options, claims, now).await?;
-        self.metrics
-            .count_accounts(&done, self.history.record(&done.accounts));
-        log("ServiceAccounts", &done, errors);
+        let causes = self.history.record(&done.accounts);
+        self.metrics.count_accounts(&done, causes);
+        log_summary("ServiceAccounts", &done, errors);
         Ok(done)
     }
 
@@ -352,12 +365,10 @@ impl<S: CaStore> Controller<S> {
         };
         let (done, refused) = hosts::reconcile(&self.store, authority, options, now).await?;
         self.metrics.count_hosts(&done);
-        log("hosts", &done, errors);
-        errors.extend(
-            refused
-                .into_iter()
-                .map(|(ingress, error)| format!("Ingress {ingress}: {error}")),
-        );
+        log_summary("hosts", &done, errors);
+        for (ingress, error) in refused {
+            errors.insert(format!("Ingress {ingress}: {error}"));
+        }
         Ok(done)
     }
 }
@@ -374,12 +385,13 @@ fn write_failure(map: &ObjectName, error: &StoreError) -> String {
 }
 
 fn log_store_error<T>(of: &'static str, result: Result<T, StoreError>) -> Option<T> {
-    result
-        .inspect_err(|error| tracing::warn!(of, %error, "cannot read all objects, retrying"))
-        .ok()
+    if let Err(error) = &result {
+        tracing::warn!(of, %error, "cannot read all objects, retrying");
+    }
+    result.ok()
 }
 
-fn log(of: &'static str, done: &ReconcileSummary, errors: &mut BTreeSet<String>) {
+fn log_summary(of: &'static str, done: &ReconcileSummary, errors: &mut BTreeSet<String>) {
     let ReconcileSummary {
         created,
         refreshed,
@@ -398,11 +410,12 @@ fn log(of: &'static str, done: &ReconcileSummary, errors: &mut BTreeSet<String>)
             "Secrets written"
         );
     }
-    errors.extend(
-        failed
-            .iter()
-            .map(|(name, error)| format!("cannot update the Secret for {name} ({of}): {error}")),
-    );
+
+    for (name, error) in failed {
+        errors.insert(format!(
+            "cannot update the Secret for {name} ({of}): {error}"
+        ));
+    }
 }
 
 #[cfg(test)]

@@ -12,9 +12,14 @@ use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey as ParsedKey;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
+use super::oid;
+
 /// In bytes of PEM. An RSA-4096 request with long names has about 2 KiB.
 pub const MAX_CSR_BYTES: usize = 16 * 1024;
 
+const MIN_RSA_BITS: usize = 2048;
+
+/// Why a signing request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CsrError {
     #[error("certificate signing request has {0} bytes, more than the limit of {MAX_CSR_BYTES}")]
@@ -35,6 +40,8 @@ pub enum CsrError {
     BadSignature,
 }
 
+/// A public key that may be certified.
+///
 /// The owner has proved possession of the private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicKey {
@@ -59,17 +66,21 @@ impl PublicKey {
         if !rest.is_empty() {
             return Err(CsrError::Malformed);
         }
+
         let info = &request.certification_request_info;
         // The parser accepts bit strings that are not whole bytes; keys and signatures always are.
         let whole = |bits: &BitString<'_>| bits.unused_bits == 0;
         if !whole(&request.signature_value) || !whole(&info.subject_pki.subject_public_key) {
             return Err(CsrError::Malformed);
         }
+
+        // The signature proves that the requester has the private key.
         let kind = KeyKind::of(&info.subject_pki)?;
         let algorithm = kind.verification(&request.signature_algorithm.algorithm.to_id_string())?;
         aws::UnparsedPublicKey::new(algorithm, &*info.subject_pki.subject_public_key.data)
             .verify(info.raw, &request.signature_value.data)
             .map_err(|_| CsrError::BadSignature)?;
+
         Ok(Self {
             info: info.subject_pki.raw.to_vec(),
         })
@@ -104,49 +115,49 @@ pub(crate) enum KeyKind {
 
 impl KeyKind {
     pub(crate) fn of(info: &SubjectPublicKeyInfo<'_>) -> Result<Self, CsrError> {
-        const CURVE_P256: &str = "1.2.840.10045.3.1.7";
-        const CURVE_P384: &str = "1.3.132.0.34";
-        const CURVE_P521: &str = "1.3.132.0.35";
         match info.algorithm.algorithm.to_id_string().as_str() {
-            "1.2.840.113549.1.1.1" => match info.parsed() {
-                Ok(ParsedKey::RSA(key)) if rsa_bits(key.modulus) >= 2048 => Ok(Self::Rsa),
+            oid::RSA_ENCRYPTION => match info.parsed() {
+                Ok(ParsedKey::RSA(key)) if rsa_bits(key.modulus) >= MIN_RSA_BITS => Ok(Self::Rsa),
                 Ok(ParsedKey::RSA(_)) => Err(CsrError::WeakKey),
                 _ => Err(CsrError::Malformed),
             },
-            "1.2.840.10045.2.1" => {
+            oid::EC_PUBLIC_KEY => {
                 let curve = info
                     .algorithm
                     .parameters
                     .as_ref()
                     .and_then(|any| any.as_oid().ok());
                 match curve.map(|oid| oid.to_id_string()).as_deref() {
-                    Some(CURVE_P256) => Ok(Self::P256),
-                    Some(CURVE_P384) => Ok(Self::P384),
-                    Some(CURVE_P521) => Ok(Self::P521),
+                    Some(oid::CURVE_P256) => Ok(Self::P256),
+                    Some(oid::CURVE_P384) => Ok(Self::P384),
+                    Some(oid::CURVE_P521) => Ok(Self::P521),
                     _ => Err(CsrError::UnsupportedKey),
                 }
             }
-            "1.3.101.112" => Ok(Self::Ed25519),
+            oid::ED25519 => Ok(Self::Ed25519),
             _ => Err(CsrError::UnsupportedKey),
         }
     }
 
     /// Rejects SHA-1, MD5 and algorithms that do not match the key.
-    fn verification(self, oid: &str) -> Result<&'static dyn aws::VerificationAlgorithm, CsrError> {
-        Ok(match (self, oid) {
-            (Self::Rsa, "1.2.840.113549.1.1.11") => &aws::RSA_PKCS1_2048_8192_SHA256,
-            (Self::Rsa, "1.2.840.113549.1.1.12") => &aws::RSA_PKCS1_2048_8192_SHA384,
-            (Self::Rsa, "1.2.840.113549.1.1.13") => &aws::RSA_PKCS1_2048_8192_SHA512,
-            (Self::P256, "1.2.840.10045.4.3.2") => &aws::ECDSA_P256_SHA256_ASN1,
-            (Self::P256, "1.2.840.10045.4.3.3") => &aws::ECDSA_P256_SHA384_ASN1,
-            (Self::P256, "1.2.840.10045.4.3.4") => &aws::ECDSA_P256_SHA512_ASN1,
-            (Self::P384, "1.2.840.10045.4.3.2") => &aws::ECDSA_P384_SHA256_ASN1,
-            (Self::P384, "1.2.840.10045.4.3.3") => &aws::ECDSA_P384_SHA384_ASN1,
-            (Self::P384, "1.2.840.10045.4.3.4") => &aws::ECDSA_P384_SHA512_ASN1,
-            (Self::P521, "1.2.840.10045.4.3.2") => &aws::ECDSA_P521_SHA256_ASN1,
-            (Self::P521, "1.2.840.10045.4.3.3") => &aws::ECDSA_P521_SHA384_ASN1,
-            (Self::P521, "1.2.840.10045.4.3.4") => &aws::ECDSA_P521_SHA512_ASN1,
-            (Self::Ed25519, "1.3.101.112") => &aws::ED25519,
+    fn verification(
+        self,
+        algorithm: &str,
+    ) -> Result<&'static dyn aws::VerificationAlgorithm, CsrError> {
+        Ok(match (self, algorithm) {
+            (Self::Rsa, oid::RSA_SHA256) => &aws::RSA_PKCS1_2048_8192_SHA256,
+            (Self::Rsa, oid::RSA_SHA384) => &aws::RSA_PKCS1_2048_8192_SHA384,
+            (Self::Rsa, oid::RSA_SHA512) => &aws::RSA_PKCS1_2048_8192_SHA512,
+            (Self::P256, oid::ECDSA_SHA256) => &aws::ECDSA_P256_SHA256_ASN1,
+            (Self::P256, oid::ECDSA_SHA384) => &aws::ECDSA_P256_SHA384_ASN1,
+            (Self::P256, oid::ECDSA_SHA512) => &aws::ECDSA_P256_SHA512_ASN1,
+            (Self::P384, oid::ECDSA_SHA256) => &aws::ECDSA_P384_SHA256_ASN1,
+            (Self::P384, oid::ECDSA_SHA384) => &aws::ECDSA_P384_SHA384_ASN1,
+            (Self::P384, oid::ECDSA_SHA512) => &aws::ECDSA_P384_SHA512_ASN1,
+            (Self::P521, oid::ECDSA_SHA256) => &aws::ECDSA_P521_SHA256_ASN1,
+            (Self::P521, oid::ECDSA_SHA384) => &aws::ECDSA_P521_SHA384_ASN1,
+            (Self::P521, oid::ECDSA_SHA512) => &aws::ECDSA_P521_SHA512_ASN1,
+            (Self::Ed25519, oid::ED25519) => &aws::ED25519,
             _ => return Err(CsrError::UnsupportedSignature),
         })
     }

@@ -3,6 +3,7 @@
 use super::authority::IssueError;
 use super::certificate::{Certificate, Fingerprint};
 
+/// Why a signer would break the trust between running workloads.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Discontinuity {
     #[error(
@@ -37,6 +38,7 @@ impl Discontinuity {
     }
 }
 
+/// Names a root that workloads trust, in an error message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishedRoot {
     subject: String,

@@ -16,21 +16,22 @@ use super::history;
 use super::ownership::{self, Claim, Claims, OtherWriter, Ownership, Writer, are_unrelated};
 use super::store::{CaStore, Namespace, RawConfigMap, StoreError};
 
-/// In every namespace; PEM under `root-cert.pem`.
+/// Every namespace gets this ConfigMap, with the roots as PEM.
 pub const ROOT_MAP: &str = "istio-ca-root-cert";
 const ROOT_KEY: &str = "root-cert.pem";
 
-/// In the storage namespace, for older agents; base64 of the PEM under `caTLSRootCert`.
+/// Older agents read this ConfigMap in the storage namespace, with the roots as base64 of PEM.
 pub const LEGACY_MAP: &str = "istio-security";
 const LEGACY_KEY: &str = "caTLSRootCert";
 
-/// In every namespace; CRLs of a plugged-in CA.
+/// Every namespace gets this ConfigMap if a plugged-in CA has CRLs.
 pub const CRL_MAP: &str = "istio-ca-crl";
 pub(crate) const CRL_KEY: &str = "ca-crl.pem";
 
 /// Namespaces without workloads.
 const IGNORED: [&str; 3] = ["kube-public", "kube-node-lease", "local-path-storage"];
 
+/// Which ConfigMaps receive the roots: [`ROOT_MAP`] in all namespaces, and [`LEGACY_MAP`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RootConfigMaps {
     pub all_namespaces: bool,
@@ -59,10 +60,11 @@ pub fn root_map_names(
                 .map(|namespace| ObjectName::new(namespace.name(), ROOT_MAP)),
         );
     }
-    let gone = namespaces
+
+    let is_storage_terminating = namespaces
         .iter()
         .any(|namespace| namespace.name() == storage_namespace && namespace.terminating);
-    if maps.legacy && !gone {
+    if maps.legacy && !is_storage_terminating {
         root_map_names.push(ObjectName::new(storage_namespace, LEGACY_MAP));
     }
     root_map_names
@@ -89,16 +91,45 @@ pub enum Role<'a> {
     Command { previous: &'a RootBundle },
 }
 
+/// What one run of [`distribute`] did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DistributionSummary {
     pub written: usize,
-    /// Of the written ones, those that had no key in common with the new roots.
+    /// How many of the written ConfigMaps had no key in common with the new roots.
     pub replaced: usize,
-    /// The next run retries them.
+    /// Failed writes, which the next run retries.
     pub failed: Vec<(ObjectName, StoreError)>,
-    /// Left unchanged.
+    /// ConfigMaps that were left unchanged, because another CA writes them.
     pub contested: Vec<(ObjectName, OtherWriter)>,
     pub claims: Claims,
+}
+
+impl DistributionSummary {
+    /// Carries out and records the step for one ConfigMap. Returns who has the ConfigMap afterwards.
+    async fn apply<S: CaStore>(&mut self, store: &S, name: &ObjectName, step: Step) -> Claim {
+        match step {
+            Step::Keep => {}
+            Step::Leave { claim, report } => {
+                if let Some(other) = report {
+                    self.contested.push((name.clone(), other));
+                }
+                return claim;
+            }
+            Step::Write { map, replaces } => match store.write_config_map(&map).await {
+                Ok(()) => {
+                    self.written += 1;
+                    self.replaced += usize::from(replaces);
+                }
+                // Another writer was faster, and only the next run can see which one.
+                Err(StoreError::AlreadyExists(_) | StoreError::Conflict(_)) => {
+                    return Claim::Pending;
+                }
+                Err(StoreError::NamespaceTerminating(_) | StoreError::NamespaceNotFound(_)) => {}
+                Err(error) => self.failed.push((name.clone(), error)),
+            },
+        }
+        Claim::Open
+    }
 }
 
 /// Updates all ConfigMaps. Namespaces that are deleted meanwhile are not an error.
@@ -121,49 +152,39 @@ pub async fn distribute<S: CaStore>(
         is_served,
         existing: &existing,
     };
-    let by_name: BTreeMap<&str, &Namespace> = namespaces.iter().map(|it| (it.name(), it)).collect();
+
+    let by_name: BTreeMap<&str, &Namespace> = namespaces
+        .iter()
+        .map(|namespace| (namespace.name(), namespace))
+        .collect();
     let mut names = root_map_names(&namespaces, storage_namespace, maps);
     if !authority.revocations().is_empty() {
-        names
-            .extend(workload_namespaces(&namespaces).map(|it| ObjectName::new(it.name(), CRL_MAP)));
+        names.extend(
+            workload_namespaces(&namespaces)
+                .map(|namespace| ObjectName::new(namespace.name(), CRL_MAP)),
+        );
     }
+
     let mut claims: BTreeMap<_, _> = namespaces
         .iter()
-        .map(|it| (it.name().to_owned(), Claim::Open))
+        .map(|namespace| (namespace.name().to_owned(), Claim::Open))
         .collect();
     let mut done = DistributionSummary::default();
     for name in names {
-        let claim = match planner.plan(&name, by_name.get(&*name.namespace).copied()) {
-            Step::Keep => Claim::Open,
-            Step::Leave { claim, report } => {
-                done.contested
-                    .extend(report.map(|other| (name.clone(), other)));
-                claim
-            }
-            Step::Write { map, replaces } => match store.write_config_map(&map).await {
-                Ok(()) => {
-                    done.written += 1;
-                    done.replaced += usize::from(replaces);
-                    Claim::Open
-                }
-                Err(StoreError::AlreadyExists(_) | StoreError::Conflict(_)) => Claim::Pending,
-                Err(StoreError::NamespaceTerminating(_) | StoreError::NamespaceNotFound(_)) => {
-                    Claim::Open
-                }
-                Err(error) => {
-                    done.failed.push((name.clone(), error));
-                    Claim::Open
-                }
-            },
-        };
+        let namespace = by_name.get(&*name.namespace).copied();
+        let step = planner.plan(&name, namespace);
+        let claim = done.apply(store, &name, step).await;
+        // Only the ConfigMap with the roots claims a namespace.
         if *name.name == *ROOT_MAP {
             claims.insert(name.namespace.to_string(), claim);
         }
     }
+
     done.claims = Claims(Some(claims));
     Ok(done)
 }
 
+/// What to do with one ConfigMap.
 enum Step {
     Keep,
     /// The ConfigMap belongs to another CA.
@@ -180,7 +201,7 @@ enum Step {
 
 struct Planner<'a> {
     authority: &'a Authority,
-    /// Of its roots.
+    /// The roots of `authority`, encoded once for all ConfigMaps.
     pem: String,
     writer: Writer<'a>,
     role: Role<'a>,
@@ -192,91 +213,123 @@ struct Planner<'a> {
 impl Planner<'_> {
     fn plan(&self, name: &ObjectName, namespace: Option<&Namespace>) -> Step {
         let existing = self.existing.get(name);
+        if existing.is_none() && self.is_served && matches!(self.role, Role::Command { .. }) {
+            return Step::Keep;
+        }
+
+        // Revocation lists belong to the CA that owns the roots beside them.
         let is_crl = *name.name == *CRL_MAP;
-        let (issues, yields) = match self.role {
-            Role::Service(Some(options)) => {
-                let issues = accounts::managed(namespace, options);
-                (issues, !issues && !options.enable_by_default)
-            }
-            Role::Command { .. } if self.is_served && existing.is_none() => return Step::Keep,
-            Role::Service(None) | Role::Command { .. } => (false, false),
-        };
-        // Revocation lists belong with the roots beside them.
-        let with_roots = if is_crl {
+        let root_map = if is_crl {
             self.existing
                 .get(&ObjectName::new(name.namespace.clone(), ROOT_MAP))
         } else {
             existing
         };
-        let roots = with_roots.and_then(parse_bundle).unwrap_or_default();
-        let is_unrelated = are_unrelated(&roots, self.authority.roots());
-        let mut map = existing.cloned().unwrap_or_else(|| RawConfigMap {
-            name: name.clone(),
-            labels: BTreeMap::from([("istio.io/config".to_owned(), "true".to_owned())]),
-            data: BTreeMap::new(),
-            version: None,
-        });
-        let is_recorded = *name.name == *LEGACY_MAP && history::record(&mut map, self.authority);
-        let is_outdated = self.update(&mut map, &roots);
-        if let Some(RawConfigMap { labels, .. }) = with_roots {
+        let roots = root_map.and_then(parse_bundle).unwrap_or_default();
+
+        let mut map = existing.cloned().unwrap_or_else(|| empty_map(name));
+        let has_new_history =
+            *name.name == *LEGACY_MAP && history::record(&mut map, self.authority);
+        let has_new_data = self.update_data(&mut map, &roots);
+
+        let yields = self.yields(namespace);
+        if let Some(RawConfigMap { labels, .. }) = root_map {
             let leave = |report| Step::Leave {
                 claim: self.writer.claim(labels, &roots),
                 report,
             };
-            let is_foreign = is_unrelated
-                && matches!(self.role, Role::Command { previous } if are_unrelated(&roots, previous));
             match self.writer.ownership(labels, &roots, namespace) {
-                Ownership::Own if is_foreign && (self.is_served || !self.writer.wrote(labels)) => {
-                    return leave(None);
-                }
+                Ownership::Own if self.is_foreign_to_command(labels, &roots) => return leave(None),
                 Ownership::Own => {}
+                // The other CA issues nothing here, so it lets one that does take the ConfigMap.
                 Ownership::Contested(OtherWriter::Installation(_))
-                    if issues && ownership::is_yielded(labels) => {}
-                Ownership::Contested(other) => {
-                    return leave((is_outdated && !yields).then_some(other));
+                    if self.issues_in(namespace) && ownership::is_yielded(labels) => {}
+                Ownership::Contested(other) if has_new_data && !yields => {
+                    return leave(Some(other));
                 }
-                Ownership::Assigned => return leave(None),
+                Ownership::Contested(_) | Ownership::Assigned => return leave(None),
             }
         }
-        let is_claim = *name.name == *ROOT_MAP && matches!(self.role, Role::Service(_));
-        let needs_label = is_claim
-            && (ownership::set_claim(&mut map.labels, yields) || !self.writer.wrote(&map.labels));
-        if !is_outdated && !needs_label && !is_recorded {
+
+        // A service claims the namespace with labels, even if the roots there are current.
+        let mut has_new_labels = false;
+        if *name.name == *ROOT_MAP && matches!(self.role, Role::Service(_)) {
+            let has_new_claim = ownership::set_claim(&mut map.labels, yields);
+            has_new_labels = has_new_claim || !self.writer.wrote(&map.labels);
+        }
+        if !has_new_data && !has_new_labels && !has_new_history {
             return Step::Keep;
         }
-        self.writer.mark(
-            &mut map.labels,
-            &if is_crl { RootBundle::default() } else { roots },
-        );
+
+        let replaced_roots = if is_crl { RootBundle::default() } else { roots };
+        self.writer.mark(&mut map.labels, &replaced_roots);
         Step::Write {
             map,
-            replaces: is_unrelated && !is_crl,
+            replaces: are_unrelated(&replaced_roots, self.authority.roots()),
         }
     }
 
-    /// Returns whether the data changed. `present` are the roots in the ConfigMap.
-    fn update(&self, map: &mut RawConfigMap, present: &RootBundle) -> bool {
-        let own = self.authority.roots();
-        let (key, value) = if *map.name.name == *CRL_MAP {
-            (CRL_KEY, self.authority.revocations_pem())
-        } else if present.can_replace(own) {
-            // istiod writes the same ConfigMaps, in its own format and without the predecessors of a renewed root.
+    /// Whether this CA writes the Secrets of the accounts in `namespace`.
+    fn issues_in(&self, namespace: Option<&Namespace>) -> bool {
+        matches!(self.role, Role::Service(Some(options)) if accounts::managed(namespace, options))
+    }
+
+    /// Whether another CA may take `namespace`, because it has not opted in to this one.
+    fn yields(&self, namespace: Option<&Namespace>) -> bool {
+        let is_opt_in =
+            matches!(self.role, Role::Service(Some(options)) if !options.enable_by_default);
+        is_opt_in && !self.issues_in(namespace)
+    }
+
+    /// Whether a command must leave a ConfigMap that has neither its new nor its previous roots.
+    /// It may replace them only if this installation wrote them, and no service has run.
+    fn is_foreign_to_command(&self, labels: &BTreeMap<String, String>, roots: &RootBundle) -> bool {
+        let Role::Command { previous } = self.role else {
             return false;
-        } else {
-            let mut pem = self.pem.clone();
-            if let (Role::Command { previous }, true) = (self.role, self.is_served) {
-                let additional = present
-                    .iter()
-                    .filter(|it| !previous.has_key_of(it) && !own.has_key_of(it));
-                pem.extend(additional.map(|root| root.to_pem()));
-            }
-            if *map.name.name == *LEGACY_MAP {
-                (LEGACY_KEY, STANDARD.encode(pem))
-            } else {
-                (ROOT_KEY, pem)
-            }
         };
-        map.data.insert(key.to_owned(), value.clone()) != Some(value)
+        are_unrelated(roots, self.authority.roots())
+            && are_unrelated(roots, previous)
+            && (self.is_served || !self.writer.wrote(labels))
+    }
+
+    /// Returns whether the data changed. `present` are the roots in the ConfigMap.
+    fn update_data(&self, map: &mut RawConfigMap, present: &RootBundle) -> bool {
+        let (key, value) = match &*map.name.name {
+            CRL_MAP => (CRL_KEY, self.authority.revocations_pem()),
+            // istiod writes the same ConfigMaps, in its own format and without the predecessors of
+            // a renewed root.
+            _ if present.can_replace(self.authority.roots()) => return false,
+            LEGACY_MAP => (LEGACY_KEY, STANDARD.encode(self.roots_pem(present))),
+            _ => (ROOT_KEY, self.roots_pem(present)),
+        };
+
+        let previous = map.data.insert(key.to_owned(), value.clone());
+        previous != Some(value)
+    }
+
+    fn roots_pem(&self, present: &RootBundle) -> String {
+        let mut pem = self.pem.clone();
+
+        // A command does not know the additional roots of a service, so it keeps the ones it finds.
+        if self.is_served
+            && let Role::Command { previous } = self.role
+        {
+            let own = self.authority.roots();
+            let additional = present
+                .iter()
+                .filter(|root| !previous.has_key_of(root) && !own.has_key_of(root));
+            pem.extend(additional.map(|root| root.to_pem()));
+        }
+        pem
+    }
+}
+
+fn empty_map(name: &ObjectName) -> RawConfigMap {
+    RawConfigMap {
+        name: name.clone(),
+        labels: BTreeMap::from([("istio.io/config".to_owned(), "true".to_owned())]),
+        data: BTreeMap::new(),
+        version: None,
     }
 }
 
@@ -291,13 +344,9 @@ pub async fn read_maps<S: CaStore>(
         (CRL_MAP, maps.all_namespaces),
     ];
     for (name, _) in names.into_iter().filter(|(_, wanted)| *wanted) {
-        existing.extend(
-            store
-                .config_maps(name)
-                .await?
-                .into_iter()
-                .map(|map| (map.name.clone(), map)),
-        );
+        for map in store.config_maps(name).await? {
+            existing.insert(map.name.clone(), map);
+        }
     }
     Ok(existing)
 }

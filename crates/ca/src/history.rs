@@ -9,12 +9,12 @@ const HISTORY_KEY: &str = "portcullis-history";
 /// Twenty years of a signing certificate that is renewed monthly.
 const MAX_HISTORY: usize = 256;
 
-/// The current one is the last.
+/// Returns the editions, with the current one last.
 pub fn read(map: &RawConfigMap) -> Vec<Edition> {
     map.data
         .get(HISTORY_KEY)
         .iter()
-        .flat_map(|it| it.split_whitespace())
+        .flat_map(|text| text.split_whitespace())
         .filter_map(Edition::parse)
         .collect()
 }
@@ -22,20 +22,22 @@ pub fn read(map: &RawConfigMap) -> Vec<Edition> {
 /// Notes that the roots of `authority` are the published ones. Returns whether that is a change.
 pub fn record(map: &mut RawConfigMap, authority: &Authority) -> bool {
     let mut history = read(map);
-    let Some(edition) = authority
-        .published_edition()
-        .filter(|it| history.last() != Some(it))
-    else {
+    let Some(edition) = authority.published_edition() else {
         return false;
     };
-    history.retain(|it| *it != edition);
+    if history.last() == Some(&edition) {
+        return false;
+    }
+
+    history.retain(|earlier| *earlier != edition);
     history.push(edition);
-    let kept = history
+
+    let excess = history.len().saturating_sub(MAX_HISTORY);
+    let kept: Vec<_> = history
         .iter()
-        .skip(history.len().saturating_sub(MAX_HISTORY));
-    map.data.insert(
-        HISTORY_KEY.to_owned(),
-        kept.map(Edition::to_string).collect::<Vec<_>>().join(" "),
-    );
+        .skip(excess)
+        .map(Edition::to_string)
+        .collect();
+    map.data.insert(HISTORY_KEY.to_owned(), kept.join(" "));
     true
 }

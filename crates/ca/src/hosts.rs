@@ -32,6 +32,7 @@ pub(super) const ROOTS: &str = "ca.crt";
 
 const MAX_CONCURRENT_WRITES: usize = 16;
 
+/// How certificates for Ingress hosts are issued.
 #[derive(Clone, Debug)]
 pub struct HostOptions {
     /// Identifies the installation in its Secrets.
@@ -43,6 +44,7 @@ pub struct HostOptions {
     pub reserved: Vec<String>,
 }
 
+/// Why a requested host gets no certificate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
     #[error("no certificate for {0:?}: not a valid host name")]
@@ -61,10 +63,11 @@ pub enum HostError {
     Claimed { host: String, namespace: String },
 }
 
+/// The hosts that Ingresses request, by the Secret that is to cover them.
 #[derive(Debug, Default)]
 pub struct RequestedHosts {
     pub hosts: BTreeMap<ObjectName, BTreeSet<String>>,
-    /// By Ingress; its other hosts are issued.
+    /// Refused hosts, each with its Ingress. The other hosts of that Ingress are issued.
     pub refused: Vec<(ObjectName, HostError)>,
 }
 
@@ -76,28 +79,45 @@ pub fn collect_requests(
 ) -> RequestedHosts {
     let claims = Claims::of(ingresses);
     let mut requested = RequestedHosts::default();
-    for (ingress, request) in ingresses
-        .iter()
-        .flat_map(|it| it.requests.iter().map(move |one| (it, one)))
-    {
-        let hosts = requested.hosts.entry(request.secret.clone()).or_default();
-        for host in &request.hosts {
-            let host = host.to_ascii_lowercase();
-            let namespace = &*ingress.ingress.namespace;
-            let checked = validate_name(&host, namespaces, options);
-            match checked.and_then(|()| claims.check(&host, namespace)) {
-                Ok(()) => drop(hosts.insert(host)),
-                Err(error) => requested.refused.push((request.ingress.clone(), error)),
+
+    for ingress in ingresses {
+        let namespace = &*ingress.ingress.namespace;
+        for request in &ingress.requests {
+            let hosts = requested.hosts.entry(request.secret.clone()).or_default();
+            for host in &request.hosts {
+                let host = host.to_ascii_lowercase();
+                let checked = validate_name(&host, namespaces, options)
+                    .and_then(|()| claims.check(&host, namespace));
+                if let Err(error) = checked {
+                    requested.refused.push((request.ingress.clone(), error));
+                } else {
+                    hosts.insert(host);
+                }
             }
         }
     }
+
     requested.hosts.retain(|_, hosts| !hosts.is_empty());
     requested
 }
 
-/// Precedence of claims: hosts of rules before hosts that are only in `tls`, then the older Ingress.
-type Precedence<'a> = (bool, i64, &'a str, &'a str);
+/// The rank of an Ingress's claim to a host. Fields compare in order, and the lowest rank wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Precedence<'a> {
+    section: Section,
+    created: i64,
+    namespace: &'a str,
+    name: &'a str,
+}
 
+/// Where an Ingress names a host. A host of a rule precedes one that is only in `tls`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Section {
+    Rules,
+    Tls,
+}
+
+/// The winning claim to each host.
 #[derive(Default)]
 struct Claims<'a> {
     first: BTreeMap<String, Precedence<'a>>,
@@ -108,16 +128,19 @@ struct Claims<'a> {
 impl<'a> Claims<'a> {
     fn of(ingresses: &'a [IngressHosts]) -> Self {
         let mut claims = Self::default();
-        for it in ingresses {
-            let precedence = |in_tls| {
-                let created = it.created.unwrap_or(i64::MAX);
-                (in_tls, created, &*it.ingress.namespace, &*it.ingress.name)
+        for ingress in ingresses {
+            let precedence = |section| Precedence {
+                section,
+                created: ingress.created.unwrap_or(i64::MAX),
+                namespace: &ingress.ingress.namespace,
+                name: &ingress.ingress.name,
             };
-            it.claims
-                .iter()
-                .for_each(|host| claims.add(host.clone(), precedence(false)));
-            let requested = it.requests.iter().flat_map(|request| &request.hosts);
-            requested.for_each(|host| claims.add(host.to_ascii_lowercase(), precedence(true)));
+            for host in &ingress.claims {
+                claims.add(host.clone(), precedence(Section::Rules));
+            }
+            for host in ingress.requests.iter().flat_map(|request| &request.hosts) {
+                claims.add(host.to_ascii_lowercase(), precedence(Section::Tls));
+            }
         }
         claims
     }
@@ -136,27 +159,27 @@ impl<'a> Claims<'a> {
     /// Whether `namespace` claimed `host` first. A wildcard must also be older than claims of other namespaces for
     /// hosts that it covers.
     fn check(&self, host: &str, namespace: &str) -> Result<(), HostError> {
-        let claimed = |(.., owner, _): &Precedence<'_>| HostError::Claimed {
+        let claimed = |owner: &Precedence<'_>| HostError::Claimed {
             host: host.to_owned(),
-            namespace: (*owner).to_owned(),
+            namespace: owner.namespace.to_owned(),
         };
-        let Some(own) = self.first.get(host) else {
+
+        let Some(first) = self.first.get(host) else {
             return Ok(());
         };
-        if own.2 != namespace {
-            return Err(claimed(own));
+        if first.namespace != namespace {
+            return Err(claimed(first));
         }
-        let covered = host
-            .strip_prefix("*.")
-            .and_then(|parent| self.below.get(parent));
-        let covered = covered
-            .into_iter()
-            .flatten()
-            .filter_map(|host| self.first.get(host));
-        match covered
-            .filter(|precedence| precedence.2 != namespace && *precedence < own)
-            .min()
-        {
+
+        let Some(parent) = host.strip_prefix("*.") else {
+            return Ok(());
+        };
+        let covered_hosts = self.below.get(parent).into_iter().flatten();
+        let older_claim = covered_hosts
+            .filter_map(|covered| self.first.get(covered))
+            .filter(|claim| claim.namespace != namespace && *claim < first)
+            .min();
+        match older_claim {
             Some(older) => Err(claimed(older)),
             None => Ok(()),
         }
@@ -181,6 +204,7 @@ pub fn plan(
         }
         (Some(hosts), Some(existing)) => (hosts, existing),
     };
+
     let stored = StoredChain::read(
         existing.bytes(CERTIFICATE),
         existing.bytes(KEY),
@@ -189,6 +213,7 @@ pub fn plan(
     let Some(stored @ StoredChain { leaf, .. }) = &stored else {
         return RenewalAction::Issue(IssueReason::Unusable);
     };
+
     // Certificates that are also valid for clients are replaced.
     if !leaf.uris.is_empty()
         || !leaf.dns_names.iter().eq(hosts)
@@ -196,6 +221,7 @@ pub fn plan(
     {
         return RenewalAction::Issue(IssueReason::NamesChanged);
     }
+
     stored.plan(name, authority, &options.grace, now)
 }
 
@@ -208,11 +234,15 @@ pub async fn reconcile<S: CaStore>(
 ) -> Result<(ReconcileSummary, Vec<(ObjectName, HostError)>), StoreError> {
     let ingresses = store.ingresses().await?;
     let namespaces = store.namespaces().await?;
-    let of_ingresses = ingresses.iter().map(|it| &*it.ingress.namespace);
-    let namespaces: BTreeMap<&str, &Namespace> =
-        namespaces.iter().map(|it| (it.name(), it)).collect();
+    let of_ingresses = ingresses.iter().map(|ingress| &*ingress.ingress.namespace);
+    let namespaces: BTreeMap<&str, &Namespace> = namespaces
+        .iter()
+        .map(|namespace| (namespace.name(), namespace))
+        .collect();
     let all_namespaces = namespaces.keys().copied().chain(of_ingresses).collect();
     let RequestedHosts { hosts, refused } = collect_requests(&ingresses, &all_namespaces, options);
+
+    // Secrets that no Ingress requests any more are included, so that they are deleted.
     let ours: BTreeMap<ObjectName, RawSecret> = store
         .issued_secrets()
         .await?
@@ -220,13 +250,15 @@ pub async fn reconcile<S: CaStore>(
         .map(|secret| (secret.name.clone(), secret))
         .collect();
     let names: BTreeSet<ObjectName> = hosts.keys().chain(ours.keys()).cloned().collect();
+
     let writer = SecretWriter::new(
         store,
         Writer::new(&options.storage_namespace, authority),
         ROOTS,
         is_managed,
     );
-    let one = async |name: ObjectName| {
+
+    let reconcile_secret = async |name: ObjectName| {
         let hosts = hosts.get(&name);
         let existing = ours.get(&name);
         let ownership = || writer.ownership(existing, namespaces.get(&*name.namespace).copied());
@@ -244,10 +276,13 @@ pub async fn reconcile<S: CaStore>(
         let outcome = writer.apply(&name, existing, &action, issue).await;
         (name, action, outcome)
     };
+
+    // Namespaces take turns, so that a large one does not delay the others.
     let names: Vec<_> = in_turns(names, |name| name.namespace.clone()).collect();
     let mut outcomes = stream::iter(names)
-        .map(one)
+        .map(reconcile_secret)
         .buffer_unordered(MAX_CONCURRENT_WRITES);
+
     let mut done = ReconcileSummary::default();
     while let Some((name, action, outcome)) = outcomes.next().await {
         done.add(name, action, outcome);
@@ -279,6 +314,7 @@ fn issue<'a>(
         options.lifetime,
         now,
     )?;
+
     let mut secret = existing
         .cloned()
         .unwrap_or_else(|| RawSecret::new(name.clone(), SECRET_TYPE));
@@ -304,14 +340,17 @@ fn validate_name(
     if !is_dns_name(name) {
         return Err(HostError::Malformed(host.to_owned()));
     }
+
     let Some((_, last)) = name.rsplit_once('.') else {
         return Err(HostError::SingleLabel(host.to_owned()));
     };
     if namespaces.contains(last) {
         return Err(HostError::InNamespace(host.to_owned()));
     }
-    let inside = name.split('.').any(|label| label == "svc") || is_in_domain(name, "cluster.local");
-    if inside
+
+    let is_in_cluster =
+        name.split('.').any(|label| label == "svc") || is_in_domain(name, "cluster.local");
+    if is_in_cluster
         || options
             .reserved
             .iter()

@@ -14,6 +14,7 @@ pub const DEFAULT_TRUST_DOMAIN: &str = "cluster.local";
 /// `ub-common-name` (RFC 5280, appendix A.1).
 const MAX_COMMON_NAME: usize = 64;
 
+/// An invalid name in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     #[error(
@@ -26,6 +27,7 @@ pub enum NameError {
     TrustDomain(String),
 }
 
+/// The names that the certificate of one workload contains.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkloadNames {
     id: SpiffeId,
@@ -67,9 +69,11 @@ impl WorkloadNames {
     }
 
     pub(super) fn common_name(&self) -> Option<String> {
-        self.dual_use
-            .then(|| self.id.to_string())
-            .filter(|name| name.len() <= MAX_COMMON_NAME)
+        if !self.dual_use {
+            return None;
+        }
+        let name = self.id.to_string();
+        (name.len() <= MAX_COMMON_NAME).then_some(name)
     }
 
     pub fn id(&self) -> &SpiffeId {
@@ -95,7 +99,7 @@ pub fn trust_domain(configured: &str) -> Result<String, NameError> {
         .map_err(|_| NameError::TrustDomain(configured.to_owned()))
 }
 
-/// By `ACCOUNT.NAMESPACE`.
+/// Additional DNS names for the certificates of accounts, by `ACCOUNT.NAMESPACE`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CustomDnsNames {
     by_account: BTreeMap<String, Vec<String>>,
@@ -106,33 +110,19 @@ impl CustomDnsNames {
     /// several entries.
     pub fn parse(list: &str) -> (Self, Vec<NameError>) {
         let mut names = Self::default();
-        let mut faults = Vec::new();
-        for entry in list
-            .split(',')
-            .map(str::trim)
-            .filter(|entry| !entry.is_empty())
-        {
-            match entry.split_once(':') {
-                Some((account, _)) if !account.contains('.') => {
-                    faults.push(NameError::Entry(entry.to_owned()))
+        let mut errors = Vec::new();
+
+        let entries = list.split(',').map(str::trim);
+        for entry in entries.filter(|entry| !entry.is_empty()) {
+            match parse_entry(entry) {
+                Ok((account, name)) => {
+                    let account_names = names.by_account.entry(account.to_owned()).or_default();
+                    account_names.push(name.to_owned());
                 }
-                Some((_, name)) if name.contains(':') => {
-                    faults.push(NameError::Entry(entry.to_owned()))
-                }
-                Some((_, name)) if !is_dns_name(name) => {
-                    faults.push(NameError::Dns(name.to_owned()))
-                }
-                Some((account, name)) => {
-                    names
-                        .by_account
-                        .entry(account.to_owned())
-                        .or_default()
-                        .push(name.to_owned());
-                }
-                None => faults.push(NameError::Entry(entry.to_owned())),
+                Err(error) => errors.push(error),
             }
         }
-        (names, faults)
+        (names, errors)
     }
 
     /// Adds the Service names of Istio's admission webhooks in `namespace`, which the API server verifies.
@@ -160,6 +150,18 @@ impl CustomDnsNames {
     }
 }
 
+/// Splits `ACCOUNT.NAMESPACE:DNSNAME` at the colon.
+fn parse_entry(entry: &str) -> Result<(&str, &str), NameError> {
+    let malformed = || NameError::Entry(entry.to_owned());
+    let (account, name) = entry.split_once(':').ok_or_else(malformed)?;
+    if !account.contains('.') || name.contains(':') {
+        return Err(malformed());
+    }
+    if !is_dns_name(name) {
+        return Err(NameError::Dns(name.to_owned()));
+    }
+    Ok((account, name))
+}
 /// Lower-case labels separated by dots (RFC 1123, section 2.1).
 pub(super) fn is_dns_name(name: &str) -> bool {
     name.len() <= 253 && name.split('.').all(is_label)

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pod::PodIdentity;
 use portcullis_net::control_port::stopped;
@@ -24,7 +25,7 @@ use super::authn::api_server::ApiServer;
 use super::authn::impersonation::{Impersonation, Pods};
 use super::authn::issuers::{FetchedKeys, IssuerOptions, Issuers, KeysError};
 use super::authn::token_review::TokenReviewer;
-use super::authority::{Concern, TtlPolicy};
+use super::authority::{Authority, Concern, TtlPolicy};
 use super::bundle::RootBundle;
 use super::bundle_endpoint::BundleEndpoint;
 use super::controller::{Controller, ControllerOptions};
@@ -48,6 +49,7 @@ const WAITING_INTERVAL: Duration = Duration::from_secs(1);
 /// Lower limit of [`InstanceOptions::resync`].
 const MIN_RESYNC_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The whole configuration of an [`Instance`].
 #[derive(Clone, Debug)]
 pub struct InstanceOptions {
     pub controller: ControllerOptions,
@@ -82,6 +84,7 @@ pub struct InstanceOptions {
     pub max_connections: usize,
 }
 
+/// The bound ports of the CSR service and the bundle endpoint; `None` disables one.
 #[derive(Debug, Default)]
 pub struct Listeners {
     pub csr: Option<TcpListener>,
@@ -104,6 +107,7 @@ impl Listeners {
     }
 }
 
+/// A failure that stops the CA, or keeps it from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum InstanceError {
     #[error(transparent)]
@@ -133,9 +137,16 @@ pub enum CaProblem {
     Trust(Concern),
 }
 
+impl CaProblem {
+    fn is_about_trust(&self) -> bool {
+        matches!(self, Self::Root(_) | Self::Trust(_))
+    }
+}
+
+/// A CA that has loaded its signer and is ready to run.
 pub struct Instance {
     store: AnyStore,
-    setup: InstanceOptions,
+    options: InstanceOptions,
     controller: Controller<AnyStore>,
     service: Arc<CertificateService>,
     server_certificate: ServerCertificate,
@@ -148,48 +159,49 @@ impl Instance {
     /// Loads or creates the CA, and calls `report` while it has to wait for that. Must be called within a Tokio runtime, which then runs the watches.
     pub async fn start(
         store: AnyStore,
-        setup: InstanceOptions,
+        options: InstanceOptions,
         metrics: Metrics,
         report: impl Fn(&[CaProblem]),
     ) -> Result<Self, InstanceError> {
         let store = store.follow(&WatchOptions {
-            storage_namespace: setup.controller.root.storage_namespace.clone(),
-            namespaces: setup.namespaces.clone(),
-            accounts: setup.controller.accounts.is_some(),
-            hosts: setup.controller.hosts.is_some(),
-            pods: !setup.trusted.is_empty(),
+            storage_namespace: options.controller.root.storage_namespace.clone(),
+            namespaces: options.namespaces.clone(),
+            accounts: options.controller.accounts.is_some(),
+            hosts: options.controller.hosts.is_some(),
+            pods: !options.trusted.is_empty(),
         });
-        let issuers = setup.issuers.clone();
-        let roots = setup.issuer_roots.clone();
-        let fetched = setup.fetched_keys.clone();
-        let issuers = Issuers::load(issuers, setup.audiences.clone(), roots, fetched).await?;
-        let own = setup.own.as_ref().map(|(account, identity)| {
-            let trust_domain = &setup.controller.root.trust_domain;
-            let id = SpiffeId::new(trust_domain, &account.namespace, &account.name)?;
-            Ok::<_, SpiffeError>(OwnCertificate::new(id, setup.ttl.default, identity.clone()))
-        });
-        let own = own.transpose()?;
-        let controller = wait_for_signer(&store, &setup, own.as_ref(), &metrics, report).await?;
+        let issuers = Issuers::load(
+            options.issuers.clone(),
+            options.audiences.clone(),
+            options.issuer_roots.clone(),
+            options.fetched_keys.clone(),
+        )
+        .await?;
+
+        let own = gateway_certificate(&options)?;
+        let controller = wait_for_signer(&store, &options, own.as_ref(), &metrics, report).await?;
         let authority = controller.authority();
         let server_certificate =
-            ServerCertificate::new(csr_tls, &setup.hosts, authority.load_full(), now())?;
-        let authenticators = authenticators(&store, &setup, &issuers);
+            ServerCertificate::new(csr_tls, &options.hosts, authority.load_full(), now())?;
+
+        let authenticators = authenticators(&store, &options, &issuers);
         let service = CertificateService::new(
             authority,
             authenticators,
-            setup.ttl,
+            options.ttl,
             SigningLimits::default(),
             metrics.clone(),
             now,
         );
-        let trusted = setup.trusted.clone();
+        // No impersonation succeeds until `follow_pods` has listed the pods.
         service.set_impersonation(Impersonation {
-            trusted,
+            trusted: options.trusted.clone(),
             clusters: BTreeMap::new(),
         });
+
         Ok(Self {
             store,
-            setup,
+            options,
             controller,
             service: Arc::new(service),
             server_certificate,
@@ -206,9 +218,10 @@ impl Instance {
         mut stop: watch::Receiver<bool>,
         report: impl Fn(&[CaProblem]),
     ) -> Result<(), InstanceError> {
+        let mut threads = self.serve_ports(listeners, &stop)?;
         let Self {
             store,
-            setup,
+            options,
             mut controller,
             service,
             mut server_certificate,
@@ -217,72 +230,34 @@ impl Instance {
             metrics,
         } = self;
         let authority = controller.authority();
-        let mut threads = Threads::default();
-        if let Some(socket) = listeners.csr {
-            let tls = server_certificate.tls();
-            let server = Arc::clone(&service).into_server();
-            let max_connections = setup.max_connections;
-            let stop = stop.clone();
-            threads.serve("ca-service", socket, move |socket| {
-                listener::serve(socket, tls, server, max_connections, stop)
-            })?;
-        }
-        if let Some(socket) = listeners.bundle {
-            let trust_domain = &setup.controller.root.trust_domain;
-            let endpoint =
-                BundleEndpoint::new(Arc::clone(&authority), trust_domain, &setup.hosts, now())?;
-            let stop = stop.clone();
-            threads.serve("ca-bundle", socket, move |socket| {
-                endpoint.serve(socket, stop)
-            })?;
-        }
         let mut tasks = JoinSet::new();
+
         let mut leadership = Leadership::start(
             &store,
-            &setup.controller.root.storage_namespace,
-            &setup.pod,
+            &options.controller.root.storage_namespace,
+            &options.pod,
             stop.clone(),
         );
         controller.set_leadership(leadership.is_leader.clone());
+
         let (problem_sender, mut signer_problem) = watch::channel(None);
-        if let (AnyStore::Kubernetes(_), Some(options)) = (&store, setup.pod_certificates.clone()) {
+        if let (AnyStore::Kubernetes(_), Some(signer_options)) =
+            (&store, options.pod_certificates.clone())
+        {
             let signer = Signer {
-                options,
-                scope: setup.namespaces.clone(),
+                options: signer_options,
+                scope: options.namespaces.clone(),
                 authority: Arc::clone(&authority),
                 is_leader: leadership.is_leader.clone(),
                 metrics: metrics.pod_certificates.clone(),
                 problem: problem_sender,
             };
-            let mut stop = stop.clone();
-            threads.spawn("ca-signer", runtime()?, async move || {
-                tokio::select! {
-                    _ = signer.run() => {}
-                    () = stopped(&mut stop) => {}
-                }
-            })?;
+            threads.run_signer(signer, stop.clone())?;
         }
+        spawn_authn_updates(&mut tasks, &store, &options, issuers, &service);
+
         let mut reported = Vec::new();
-        if let AnyStore::Kubernetes(store) = &store
-            && !setup.trusted.is_empty()
-        {
-            tasks.spawn(follow_pods(
-                store.clone(),
-                setup.clone(),
-                Arc::clone(&service),
-            ));
-        }
-        if !setup.issuers.is_empty() {
-            let first = authenticators(&store, &setup, &issuers);
-            let service = Arc::clone(&service);
-            tasks.spawn(issuers.follow(move |jwt| {
-                service.set_authenticators(Authenticators {
-                    jwt,
-                    ..first.clone()
-                })
-            }));
-        }
-        let mut resync = interval(setup.resync.max(MIN_RESYNC_INTERVAL));
+        let mut resync = interval(options.resync.max(MIN_RESYNC_INTERVAL));
         resync.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -292,63 +267,145 @@ impl Instance {
                 () = controller.changed() => sleep(DEBOUNCE).await,
                 _ = stop.wait_for(|stop| *stop) => break,
             }
+
             // Cancelling is safe: each object is written atomically.
             tokio::select! {
                 () = controller.reconcile(now()) => {}
                 () = leadership.lost() => {}
                 _ = stop.wait_for(|stop| *stop) => break,
             }
-            let mut problems = problems(&controller, &leadership);
-            problems.extend(
-                signer_problem
-                    .borrow()
-                    .clone()
-                    .map(CaProblem::PodCertificates),
-            );
-            let is_about_trust =
-                |it: &CaProblem| matches!(it, CaProblem::Root(_) | CaProblem::Trust(_));
-            metrics
-                .has_problem
-                .set(problems.iter().any(is_about_trust).into());
+
+            let problems = current_problems(&controller, &leadership, &signer_problem);
+            let has_trust_problem = problems.iter().any(CaProblem::is_about_trust);
+            metrics.has_problem.set(has_trust_problem.into());
             if problems != reported {
                 report(&problems);
                 reported = problems;
             }
-            match server_certificate.refresh(&authority.load_full(), now()) {
-                Ok(false) => {}
-                Ok(true) => tracing::info!("renewed the certificate of the CSR service"),
-                Err(error) => {
-                    tracing::error!(%error, "cannot renew the certificate of the CSR service; the current one stays in use")
-                }
-            }
-            match own
-                .as_mut()
-                .map(|own| own.refresh(&authority.load_full(), now()))
-            {
-                None | Some(Ok(false)) => {}
-                Some(Ok(true)) => tracing::info!("renewed the workload certificate of the gateway"),
-                Some(Err(error)) => {
-                    tracing::error!(%error, "cannot renew the workload certificate of the gateway; the current one stays in use")
-                }
-            }
+
+            renew_own_certificates(&mut server_certificate, own.as_mut(), &authority);
         }
+
         let _ = leadership.task.await;
         Ok(threads.join().await?)
     }
+
+    /// Starts a thread for the CSR service and one for the bundle endpoint, if they have a port.
+    fn serve_ports(
+        &self,
+        listeners: Listeners,
+        stop: &watch::Receiver<bool>,
+    ) -> Result<Threads, InstanceError> {
+        let mut threads = Threads::default();
+
+        if let Some(socket) = listeners.csr {
+            let tls = self.server_certificate.tls();
+            let server = Arc::clone(&self.service).into_server();
+            let max_connections = self.options.max_connections;
+            let stop = stop.clone();
+            threads.serve("ca-service", socket, move |socket| {
+                listener::serve(socket, tls, server, max_connections, stop)
+            })?;
+        }
+
+        if let Some(socket) = listeners.bundle {
+            let authority = self.controller.authority();
+            let trust_domain = &self.options.controller.root.trust_domain;
+            let endpoint =
+                BundleEndpoint::new(authority, trust_domain, &self.options.hosts, now())?;
+            let stop = stop.clone();
+            threads.serve("ca-bundle", socket, move |socket| {
+                endpoint.serve(socket, stop)
+            })?;
+        }
+
+        Ok(threads)
+    }
 }
 
-fn authenticators(store: &AnyStore, setup: &InstanceOptions, issuers: &Issuers) -> Authenticators {
+fn gateway_certificate(options: &InstanceOptions) -> Result<Option<OwnCertificate>, SpiffeError> {
+    let Some((account, identity)) = &options.own else {
+        return Ok(None);
+    };
+    let trust_domain = &options.controller.root.trust_domain;
+    let id = SpiffeId::new(trust_domain, &account.namespace, &account.name)?;
+    Ok(Some(OwnCertificate::new(
+        id,
+        options.ttl.default,
+        identity.clone(),
+    )))
+}
+
+/// Starts the tasks that supply the CSR service with the current pods and keys of token issuers.
+fn spawn_authn_updates(
+    tasks: &mut JoinSet<()>,
+    store: &AnyStore,
+    options: &InstanceOptions,
+    issuers: Issuers,
+    service: &Arc<CertificateService>,
+) {
+    if let AnyStore::Kubernetes(store) = store
+        && !options.trusted.is_empty()
+    {
+        tasks.spawn(follow_pods(
+            store.clone(),
+            options.clone(),
+            Arc::clone(service),
+        ));
+    }
+
+    if !options.issuers.is_empty() {
+        let initial = authenticators(store, options, &issuers);
+        let service = Arc::clone(service);
+        tasks.spawn(issuers.follow(move |jwt| {
+            service.set_authenticators(Authenticators {
+                jwt,
+                ..initial.clone()
+            })
+        }));
+    }
+}
+
+/// Renews the certificates that this process presents, if they are due or the authority changed.
+fn renew_own_certificates(
+    server: &mut ServerCertificate,
+    gateway: Option<&mut OwnCertificate>,
+    authority: &ArcSwap<Authority>,
+) {
+    match server.refresh(&authority.load_full(), now()) {
+        Ok(false) => {}
+        Ok(true) => tracing::info!("renewed the certificate of the CSR service"),
+        Err(error) => {
+            tracing::error!(%error, "cannot renew the certificate of the CSR service; the current one stays in use")
+        }
+    }
+
+    let Some(gateway) = gateway else { return };
+    match gateway.refresh(&authority.load_full(), now()) {
+        Ok(false) => {}
+        Ok(true) => tracing::info!("renewed the workload certificate of the gateway"),
+        Err(error) => {
+            tracing::error!(%error, "cannot renew the workload certificate of the gateway; the current one stays in use")
+        }
+    }
+}
+
+fn authenticators(
+    store: &AnyStore,
+    options: &InstanceOptions,
+    issuers: &Issuers,
+) -> Authenticators {
     let token_review = match store {
-        AnyStore::Kubernetes(store) if setup.token_review => {
-            let server = ApiServer::new(store.api().clone(), &setup.cluster);
+        AnyStore::Kubernetes(store) if options.token_review => {
+            let server = ApiServer::new(store.api().clone(), &options.cluster);
             Some(TokenReviewer::new(
                 Arc::new(server),
-                setup.audiences.clone(),
+                options.audiences.clone(),
             ))
         }
         _ => None,
     };
-    let trust_domain = setup.controller.root.trust_domain.clone();
+    let trust_domain = options.controller.root.trust_domain.clone();
     Authenticators {
         trust_domain,
         jwt: issuers.current(),
@@ -394,6 +451,19 @@ impl Threads {
         self.spawn(name, runtime, async move || serve(socket).await)
     }
 
+    fn run_signer(
+        &mut self,
+        signer: Signer,
+        mut stop: watch::Receiver<bool>,
+    ) -> std::io::Result<()> {
+        self.spawn("ca-signer", runtime()?, async move || {
+            tokio::select! {
+                _ = signer.run() => {}
+                () = stopped(&mut stop) => {}
+            }
+        })
+    }
+
     async fn join(self) -> std::io::Result<()> {
         let join = move || self.0.into_iter().try_for_each(thread::JoinHandle::join);
         match tokio::task::spawn_blocking(join).await {
@@ -416,10 +486,11 @@ pub fn lower_thread_priority() {
     }
 }
 
-/// Once it waits, no error ends that: a restore can bring the files back one by one.
+/// Starts the controller, and waits while there is no signer for the published roots. A crash loop
+/// would hide the metric, and take the gateway with it.
 async fn wait_for_signer(
     store: &AnyStore,
-    setup: &InstanceOptions,
+    options: &InstanceOptions,
     own: Option<&OwnCertificate>,
     metrics: &Metrics,
     report: impl Fn(&[CaProblem]),
@@ -428,57 +499,67 @@ async fn wait_for_signer(
     loop {
         let started = Controller::start(
             store.clone(),
-            setup.controller.clone(),
-            &setup.source,
+            options.controller.clone(),
+            &options.source,
             metrics.clone(),
             now,
         )
         .await;
-        match started {
-            Err(error) if error.lacks_signer() || reported.is_some() => {
-                if let Some(own) = own
-                    && own
-                        .borrow(store, &setup.controller.root.storage_namespace, now())
-                        .await
-                        .is_some()
-                {
-                    tracing::info!(
-                        "the gateway presents the certificate in the Secret of its account while the CA waits"
-                    );
-                }
-                metrics.is_waiting.set(1);
-                let problem = CaProblem::Waiting(error.to_string());
-                if reported.replace(problem.clone()).as_ref() != Some(&problem) {
-                    report(&[problem]);
-                }
-                sleep(WAITING_INTERVAL).await;
-            }
-            other => {
+        let error = match started {
+            // Once the CA waits, no error ends that: a restore can bring the files back one by one.
+            Err(error) if error.lacks_signer() || reported.is_some() => error,
+            result => {
                 metrics.is_waiting.set(0);
-                return other;
+                return result;
             }
+        };
+
+        let namespace = &options.controller.root.storage_namespace;
+        if let Some(own) = own
+            && own
+                .load_from_secret(store, namespace, now())
+                .await
+                .is_some()
+        {
+            tracing::info!(
+                "the gateway presents the certificate in the Secret of its account while the CA waits"
+            );
         }
+
+        metrics.is_waiting.set(1);
+        let problem = CaProblem::Waiting(error.to_string());
+        if reported.as_ref() != Some(&problem) {
+            reported = Some(problem.clone());
+            report(&[problem]);
+        }
+        sleep(WAITING_INTERVAL).await;
     }
 }
 
-fn problems(controller: &Controller<AnyStore>, leadership: &Leadership) -> Vec<CaProblem> {
-    let election = |error| CaProblem::Election {
-        requirement: leadership.requirement.clone(),
-        error,
-    };
-    let root = controller
-        .root_error()
-        .map(|error| CaProblem::Root(error.to_owned()));
-    let concerns = controller.concerns(now()).into_iter().map(CaProblem::Trust);
-    root.into_iter()
-        .chain(leadership.error.borrow().clone().map(election))
-        .chain(concerns)
-        .collect()
+fn current_problems(
+    controller: &Controller<AnyStore>,
+    leadership: &Leadership,
+    signer_problem: &watch::Receiver<Option<String>>,
+) -> Vec<CaProblem> {
+    let mut problems = Vec::new();
+    if let Some(error) = controller.root_error() {
+        problems.push(CaProblem::Root(error.to_owned()));
+    }
+    if let Some(error) = leadership.error.borrow().clone() {
+        let requirement = leadership.requirement.clone();
+        problems.push(CaProblem::Election { requirement, error });
+    }
+    problems.extend(controller.concerns(now()).into_iter().map(CaProblem::Trust));
+    if let Some(problem) = signer_problem.borrow().clone() {
+        problems.push(CaProblem::PodCertificates(problem));
+    }
+    problems
 }
 
+/// Keeps the pods up to date by which the service authorizes node agents.
 async fn follow_pods(
     store: KubernetesStore,
-    setup: InstanceOptions,
+    options: InstanceOptions,
     service: Arc<CertificateService>,
 ) {
     let mut seen: Option<ChangeToken> = None;
@@ -488,11 +569,13 @@ async fn follow_pods(
             sleep(DEBOUNCE).await;
         }
         seen = store.change_token().await.ok();
+
         if let Some(pods) = store.pods() {
             let pods = Arc::new(Pods::new(pods));
+            // Callers name the CA's own cluster by its ID or by an empty one.
             let clusters =
-                [String::new(), setup.cluster.clone()].map(|name| (name, Arc::clone(&pods)));
-            let trusted = setup.trusted.clone();
+                [String::new(), options.cluster.clone()].map(|name| (name, Arc::clone(&pods)));
+            let trusted = options.trusted.clone();
             service.set_impersonation(Impersonation {
                 trusted,
                 clusters: clusters.into(),

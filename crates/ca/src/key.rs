@@ -11,6 +11,8 @@ use rustls_pki_types::PrivateKeyDer;
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use zeroize::Zeroizing;
 
+use super::oid;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum KeyAlgorithm {
     /// ECDSA on P-256.
@@ -31,6 +33,8 @@ impl fmt::Display for KeyAlgorithm {
     }
 }
 
+/// Why a private key could not be read, generated or used.
+///
 /// Never contains parts of a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
@@ -50,6 +54,7 @@ pub enum KeyError {
     Signing,
 }
 
+/// A signing key. Its `Debug` output hides the value.
 pub struct PrivateKey {
     pair: rcgen::KeyPair,
     signature_algorithm: AlgorithmIdentifierOwned,
@@ -82,10 +87,8 @@ impl PrivateKey {
 
     /// `None` unless this is an RSA key in PKCS#8 format, whose third field is the PKCS#1 key (RFC 5208, section 5).
     pub fn to_pkcs1_pem(&self) -> Option<Zeroizing<String>> {
-        match Vec::<AnyRef<'_>>::from_der(self.pair.serialized_der())
-            .ok()?
-            .as_slice()
-        {
+        let fields = Vec::<AnyRef<'_>>::from_der(self.pair.serialized_der()).ok()?;
+        match fields.as_slice() {
             [_, _, key] if self.algorithm() == KeyAlgorithm::Rsa2048 => {
                 Some(Zeroizing::new(pem::encode("RSA PRIVATE KEY", key.value())))
             }
@@ -112,7 +115,7 @@ impl PrivateKey {
         self.signature_algorithm.clone()
     }
 
-    /// For new keys of the same family.
+    /// The algorithm with which to generate new keys of the same family.
     pub fn algorithm(&self) -> KeyAlgorithm {
         if self.pair.algorithm() == &rcgen::PKCS_RSA_SHA256 {
             KeyAlgorithm::Rsa2048
@@ -129,14 +132,12 @@ impl PrivateKey {
     fn from_pair(pair: rcgen::KeyPair) -> Result<Self, KeyError> {
         let algorithm = pair.algorithm();
         let (oid, parameters) = match algorithm {
-            _ if algorithm == &rcgen::PKCS_ECDSA_P256_SHA256 => ("1.2.840.10045.4.3.2", None),
-            _ if algorithm == &rcgen::PKCS_ECDSA_P384_SHA384 => ("1.2.840.10045.4.3.3", None),
-            _ if algorithm == &rcgen::PKCS_ECDSA_P521_SHA512 => ("1.2.840.10045.4.3.4", None),
-            _ if algorithm == &rcgen::PKCS_ED25519 => ("1.3.101.112", None),
+            _ if algorithm == &rcgen::PKCS_ECDSA_P256_SHA256 => (oid::ECDSA_SHA256, None),
+            _ if algorithm == &rcgen::PKCS_ECDSA_P384_SHA384 => (oid::ECDSA_SHA384, None),
+            _ if algorithm == &rcgen::PKCS_ECDSA_P521_SHA512 => (oid::ECDSA_SHA512, None),
+            _ if algorithm == &rcgen::PKCS_ED25519 => (oid::ED25519, None),
             // RSA with PKCS#1 v1.5 requires NULL parameters (RFC 4055, section 5).
-            _ if algorithm == &rcgen::PKCS_RSA_SHA256 => {
-                ("1.2.840.113549.1.1.11", Some(der::Any::null()))
-            }
+            _ if algorithm == &rcgen::PKCS_RSA_SHA256 => (oid::RSA_SHA256, Some(der::Any::null())),
             _ => return Err(KeyError::Unsupported),
         };
         let oid = ObjectIdentifier::new_unwrap(oid);

@@ -14,6 +14,7 @@ use super::store::directory::DirectoryStore;
 const LEASE: &str = "portcullis-ca-leader";
 const LOCK_RETRY: Duration = Duration::from_millis(250);
 
+/// This process's part in the leader election.
 pub struct Leadership {
     pub is_leader: watch::Receiver<bool>,
     /// Why this process cannot take part in the election.
@@ -79,13 +80,16 @@ async fn hold_lock(
             if *error.borrow() != failure {
                 error.send_replace(failure);
             }
+
             if let Ok(Some(_lock)) = attempt {
                 is_leader.send_replace(true);
+                // The lock is held until `stop` drops this future.
                 std::future::pending::<()>().await;
             }
             tokio::time::sleep(LOCK_RETRY).await;
         }
     };
+
     tokio::select! {
         () = hold => {}
         _ = stop.wait_for(|stop| *stop) => {}

@@ -8,6 +8,10 @@
 //!
 //! An [`authority::Authority`] is immutable; rotation and reload replace it. Callers pass the current time. Private
 //! keys never appear in logs, errors or `Debug`.
+//!
+//! Start with [`controller::Controller::reconcile`], one turn of the control loop. From there,
+//! [`signing_ca`] selects the signer, [`published`] decides whether workloads would accept it, and
+//! [`roots`] renews a self-signed root or replaces its key. [`instance`] runs all parts together.
 
 pub mod accounts;
 pub mod authn;
@@ -32,6 +36,7 @@ pub mod key;
 mod leadership;
 pub mod listener;
 pub mod metrics;
+mod oid;
 pub mod own_certificate;
 pub mod ownership;
 pub mod plugged_in;

@@ -38,6 +38,8 @@ const MAX_CONNECTIONS_PER_SOURCE: usize = 256;
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Detects dead peers.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
+const MAX_CONCURRENT_CALLS: u32 = 128;
+const MAX_HEADER_BYTES: u32 = 32 * 1024;
 
 /// Returns when the port has drained.
 pub async fn serve(
@@ -50,6 +52,7 @@ pub async fn serve(
     let max_connections = max_connections.min(MAX_CONNECTIONS);
     let permits = Arc::new(Semaphore::new(max_connections));
     let sources = SourceLimit::new(MAX_CONNECTIONS_PER_SOURCE);
+
     let mut warned: Option<Instant> = None;
     let mut admit = |source: IpAddr| {
         let permit = Arc::clone(&permits).try_acquire_owned().ok();
@@ -61,7 +64,9 @@ pub async fn serve(
         }
         Some((PeerAddress(source), permit?))
     };
-    // The additional one is rejected, so that its client tries another replica instead of waiting.
+
+    // The port accepts one connection beyond the limit. It is rejected, so that its client tries
+    // another replica instead of waiting.
     let port = ControlPort {
         listener,
         name: "ca",
@@ -79,7 +84,7 @@ pub async fn serve(
             let Some((peer, _permit)) = admitted else {
                 return;
             };
-            if let Err(error) = connection(stream, peer, tls, service, stop).await {
+            if let Err(error) = serve_connection(stream, peer, tls, service, stop).await {
                 tracing::debug!(%error, "connection to the CSR service failed");
             }
         }
@@ -87,7 +92,7 @@ pub async fn serve(
     port.serve(serve).await;
 }
 
-async fn connection(
+async fn serve_connection(
     stream: TcpStream,
     address: PeerAddress,
     mut tls: watch::Receiver<ServiceTls>,
@@ -98,9 +103,12 @@ async fn connection(
     let current = tls.borrow_and_update().clone();
     let stream = timeout(HANDSHAKE_TIMEOUT, current.accept(stream)).await??;
     let peer = peer_chain(&stream).map(PeerChain);
+
     let calls = watch::Sender::new(CallCounts::default());
-    let mut seen = calls.subscribe();
-    let mut last_calls = calls.subscribe();
+    let mut calls_for_idle = calls.subscribe();
+    let mut calls_for_drain = calls.subscribe();
+
+    // Each call learns who the peer is, and counts as in flight until it has a response.
     let inner = TowerToHyperService::new(service);
     let service = hyper::service::service_fn(move |mut request: http::Request<Incoming>| {
         request.extensions_mut().insert(address);
@@ -115,23 +123,27 @@ async fn connection(
             answer.map_err(io::Error::from)?.map_err(io::Error::other)
         }
     });
+
     let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
-        .max_concurrent_streams(128)
-        .max_header_list_size(32 * 1024)
+        .max_concurrent_streams(MAX_CONCURRENT_CALLS)
+        .max_header_list_size(MAX_HEADER_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
+
     let draining = async {
         stopped(&mut stop).await;
-        wait_for_last_call(&mut last_calls).await;
+        wait_for_last_call(&mut calls_for_drain).await;
     };
     tokio::select! {
         done = connection.as_mut() => return done.map_err(io::Error::other),
-        () = wait_until_idle(&mut seen) => {}
+        () = wait_until_idle(&mut calls_for_idle) => {}
         Ok(()) = tls.changed() => {}
         () = draining => {}
     }
+
+    // The client gets a GOAWAY, and its open calls can finish.
     connection.as_mut().graceful_shutdown();
     timeout(CALL_TIMEOUT, connection)
         .await?
@@ -180,13 +192,8 @@ async fn wait_until_idle(calls: &mut watch::Receiver<CallCounts>) {
         .await
         .map(|calls| calls.started)
     {
-        if timeout(
-            idle_timeout,
-            calls.wait_for(|calls| calls.started != started),
-        )
-        .await
-        .is_err()
-        {
+        let next_call = calls.wait_for(|calls| calls.started != started);
+        if timeout(idle_timeout, next_call).await.is_err() {
             return;
         }
         idle_timeout = IDLE_TIMEOUT;

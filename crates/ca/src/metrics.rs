@@ -27,6 +27,7 @@ struct Reason {
     reason: &'static str,
 }
 
+/// The metrics of the signer of pod certificates.
 #[derive(Clone, Debug, Default)]
 pub struct PodCertificateMetrics {
     pub has_problem: Number,
@@ -79,6 +80,8 @@ impl PodCertificateMetrics {
     }
 }
 
+/// All metrics of the CA.
+///
 /// Clones share their values.
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
@@ -113,7 +116,13 @@ pub struct Metrics {
 
 impl Metrics {
     pub fn register(&self, registry: &mut Registry) {
-        let server = registry.sub_registry_with_prefix("citadel_server");
+        self.register_server(registry.sub_registry_with_prefix("citadel_server"));
+        self.register_accounts(registry.sub_registry_with_prefix("citadel_secret_controller"));
+        self.register_own(registry.sub_registry_with_prefix("portcullis_ca"));
+    }
+
+    /// Registers Citadel's metrics of the CSR service and the signing certificate.
+    fn register_server(&self, server: &mut Registry) {
         let mut add =
             |name: &str, help: &str, metric: &Number| server.register(name, help, metric.clone());
         add("csr_count", "Signing requests received", &self.csr_count);
@@ -137,6 +146,7 @@ impl Metrics {
             "Certificates issued",
             &self.issued,
         );
+
         add(
             "root_cert_expiry_timestamp",
             "Expiry of the root certificate as Unix time",
@@ -162,12 +172,16 @@ impl Metrics {
             "Expiry of the root certificate as Unix time (name in Istio 1.3)",
             &self.root_expiry_timestamp,
         );
+
         server.register(
             "csr_sign_err_count",
             "Signing requests that failed",
             self.sign_errors.clone(),
         );
-        let accounts = registry.sub_registry_with_prefix("citadel_secret_controller");
+    }
+
+    /// Registers Citadel's metrics of the Secrets of ServiceAccounts.
+    fn register_accounts(&self, accounts: &mut Registry) {
         let mut add =
             |name: &str, help: &str, metric: &Number| accounts.register(name, help, metric.clone());
         add(
@@ -190,6 +204,7 @@ impl Metrics {
             "Failed updates of ServiceAccount Secrets",
             &self.secrets_failed,
         );
+
         add(
             "svc_acc_created_cert_count",
             "Secrets created for new ServiceAccounts",
@@ -205,6 +220,7 @@ impl Metrics {
             "Secrets re-created after their deletion",
             &self.secrets_recreated,
         );
+
         add(
             "csr_err_count",
             "Secrets without a key or valid names",
@@ -215,7 +231,10 @@ impl Metrics {
             "Secrets whose signing failed",
             self.secret_sign_errors.clone(),
         );
-        let own = registry.sub_registry_with_prefix("portcullis_ca");
+    }
+
+    /// Registers the metrics that Citadel does not have.
+    fn register_own(&self, own: &mut Registry) {
         let mut add =
             |name: &str, help: &str, metric: &Number| own.register(name, help, metric.clone());
         add(
@@ -233,6 +252,7 @@ impl Metrics {
             "1 if a signing certificate is refused or revoked, or a list or root needs attention; the log has the reason",
             &self.has_problem,
         );
+
         add(
             "root_lifetime_seconds",
             "Lifetime of the root certificate",
@@ -243,6 +263,7 @@ impl Metrics {
             "Lifetime of the certificate of the chain that expires first",
             &self.chain_lifetime,
         );
+
         add(
             "host_certificate_count",
             "Host certificates issued",
@@ -253,6 +274,7 @@ impl Metrics {
             "Failed updates of host certificates",
             &self.host_certificates_failed,
         );
+
         self.pod_certificates
             .register(own.sub_registry_with_prefix("pod_certificate"));
     }
@@ -269,18 +291,19 @@ impl Metrics {
         self.root_expiry_seconds.set((root - now).whole_seconds());
         self.chain_expiry_timestamp.set(chain.unix_timestamp());
         self.chain_expiry_seconds.set((chain - now).whole_seconds());
+
         let lifetime = |certificate: &Certificate| {
             (certificate.not_after - certificate.not_before).whole_seconds()
         };
         self.root_lifetime
             .set(authority.roots().iter().next().map_or(0, lifetime));
-        let limiting = authority
+        let first_to_expire = authority
             .chain()
             .iter()
             .chain(authority.roots().iter())
             .find(|link| link.not_after == chain);
         self.chain_lifetime
-            .set(lifetime(limiting.unwrap_or(authority.signer())));
+            .set(lifetime(first_to_expire.unwrap_or(authority.signer())));
     }
 
     pub fn count_sign_error(&self, error: &IssueError) {
@@ -309,24 +332,24 @@ impl Metrics {
             .inc_by(count(done.refreshed + done.roots_updated));
         self.secrets_deleted.inc_by(count(done.deleted));
         self.secrets_failed.inc_by(count(done.failed.len()));
+
         self.accounts_created.inc_by(count(causes.account_created));
         self.accounts_deleted.inc_by(count(causes.account_deleted));
         self.secrets_recreated.inc_by(count(causes.secret_deleted));
+
         for (_, error) in &done.failed {
             match error {
-                SecretError::Issue(error) => self
-                    .secret_sign_errors
-                    .get_or_create(&SignError {
+                SecretError::Issue(error) => {
+                    let labels = SignError {
                         error: error.label(),
-                    })
-                    .inc(),
+                    };
+                    self.secret_sign_errors.get_or_create(&labels).inc();
+                }
                 SecretError::Key(_) | SecretError::Identity(_) | SecretError::Names(_) => {
-                    self.secret_request_errors.inc()
+                    self.secret_request_errors.inc();
                 }
-                SecretError::Store(_) | SecretError::Unmanaged(_) | SecretError::Contested(_) => {
-                    continue;
-                }
-            };
+                SecretError::Store(_) | SecretError::Unmanaged(_) | SecretError::Contested(_) => {}
+            }
         }
     }
 }

@@ -22,6 +22,7 @@ use super::profile::{SubjectName, Usage};
 use super::published::{Published, trust_bundle};
 use super::store::CaStore;
 
+/// Why this process could not get or install a certificate of its own.
 #[derive(Debug, thiserror::Error)]
 pub enum OwnCertificateError {
     #[error(transparent)]
@@ -34,21 +35,22 @@ pub enum OwnCertificateError {
     Tls(#[from] ServiceTlsError),
 }
 
+/// Keeps the gateway's identity in the mesh supplied with a valid certificate.
 pub struct OwnCertificate {
     id: SpiffeId,
     lifetime: Duration,
     identity: OwnIdentity,
-    term: Option<Term>,
+    issuance: Option<Issuance>,
 }
 
 /// The authority of a certificate that this process presents, and the time of its renewal.
-pub(crate) struct Term {
+pub(crate) struct Issuance {
     authority: Arc<Authority>,
     pub renew_at: OffsetDateTime,
 }
 
-impl Term {
-    pub fn lasts(&self, authority: &Arc<Authority>, now: OffsetDateTime) -> bool {
+impl Issuance {
+    pub fn is_current(&self, authority: &Arc<Authority>, now: OffsetDateTime) -> bool {
         Arc::ptr_eq(&self.authority, authority) && now < self.renew_at
     }
 }
@@ -60,21 +62,18 @@ pub(crate) fn generate(
     usage: Usage,
     lifetime: Duration,
     now: OffsetDateTime,
-) -> Result<(ChainAndKey, Term), OwnCertificateError> {
+) -> Result<(ChainAndKey, Issuance), OwnCertificateError> {
     let key = PrivateKey::generate(authority.key_algorithm())?;
     let issued =
         authority.issue_own(&PublicKey::from_own_key(&key), names, usage, lifetime, now)?;
-    let term = Term {
+    let issuance = Issuance {
         authority: Arc::clone(authority),
         renew_at: now + (issued.not_after - now) / 2,
     };
-    Ok((
-        (
-            authority.chain_der(issued.leaf),
-            key.to_der().ok_or(KeyError::Malformed)?,
-        ),
-        term,
-    ))
+
+    let chain = authority.chain_der(issued.leaf);
+    let key = key.to_der().ok_or(KeyError::Malformed)?;
+    Ok(((chain, key), issuance))
 }
 
 impl OwnCertificate {
@@ -83,19 +82,22 @@ impl OwnCertificate {
             id,
             lifetime,
             identity,
-            term: None,
+            issuance: None,
         }
     }
 
-    /// For a CA without a signer: presents the certificate in the Secret of its account, if there is no other one. `None`
-    /// if nothing changes.
-    pub async fn borrow<S: CaStore>(
+    /// Presents the certificate in the Secret of the gateway's account, while the CA has no signer
+    /// and the gateway no other certificate. Returns `None` if nothing changes.
+    pub async fn load_from_secret<S: CaStore>(
         &self,
         store: &S,
         storage_namespace: &str,
         now: OffsetDateTime,
     ) -> Option<()> {
-        self.identity.certificate().is_none().then_some(())?;
+        if self.identity.certificate().is_some() {
+            return None;
+        }
+
         let name = accounts::secret_name(&ObjectName::new(
             self.id.namespace(),
             self.id.service_account(),
@@ -105,8 +107,12 @@ impl OwnCertificate {
         let key = PrivateKey::from_pem(secret.bytes(accounts::KEY))
             .ok()?
             .to_der()?;
+
         let leaf = Certificate::from_der(chain.first()?.clone()).ok()?;
-        (leaf.uris == [self.id.to_string()]).then_some(())?;
+        if leaf.uris != [self.id.to_string()] {
+            return None;
+        }
+
         let bundle = Published::read(store, storage_namespace)
             .await
             .ok()?
@@ -123,20 +129,22 @@ impl OwnCertificate {
         now: OffsetDateTime,
     ) -> Result<bool, OwnCertificateError> {
         if self
-            .term
+            .issuance
             .as_ref()
-            .is_some_and(|term| term.lasts(authority, now))
+            .is_some_and(|issuance| issuance.is_current(authority, now))
         {
             return Ok(false);
         }
+
         let names = [SubjectName::Uri(self.id.to_string())];
-        let ((chain, key), term) = generate(
+        let ((chain, key), issuance) = generate(
             authority,
             &names,
             Usage::ServerAndClient,
             self.lifetime,
             now,
         )?;
+
         let bundle = trust_bundle(
             authority.roots(),
             authority.revocations(),
@@ -144,7 +152,7 @@ impl OwnCertificate {
         );
         self.identity
             .set(chain, key, bundle, now.unix_timestamp())?;
-        self.term = Some(term);
+        self.issuance = Some(issuance);
         Ok(true)
     }
 }

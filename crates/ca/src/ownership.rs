@@ -30,6 +30,7 @@ const YIELDS: &str = "yields";
 
 type Labels = BTreeMap<String, String>;
 
+/// Another CA that writes the same object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OtherWriter {
     #[error(
@@ -62,7 +63,8 @@ pub enum Claim {
     Foreign(String),
 }
 
-/// By namespace. The default, for ConfigMaps that cannot be read, restricts nothing.
+/// The claim to each namespace. The default, which is used if the ConfigMaps cannot be read,
+/// restricts nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claims(pub(crate) Option<BTreeMap<String, Claim>>);
 
@@ -79,7 +81,7 @@ impl Claims {
     }
 }
 
-/// This installation.
+/// This installation as a writer: it labels its objects, and recognizes them by their labels.
 pub struct Writer<'a> {
     storage_namespace: &'a str,
     authority: &'a Authority,
@@ -93,29 +95,32 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// `roots` are those in the object.
+    /// Decides whether this installation may write an object that has these labels and roots.
     pub fn ownership(
         &self,
         labels: &Labels,
         roots: &RootBundle,
         namespace: Option<&Namespace>,
     ) -> Ownership {
-        let assigned = namespace
-            .and_then(|it| it.metadata.labels.get(ENVIRONMENT_LABEL))
-            .map(String::as_str);
-        match labels.get(NAMESPACE_LABEL).map(String::as_str) {
-            Some(writer) if writer == self.storage_namespace => {
-                let was_restored = labels.get(KEY_LABEL) == Some(&(self.key() + RESTORED));
-                if was_restored && are_unrelated(roots, self.authority.roots()) {
-                    Ownership::Contested(OtherWriter::Unknown)
-                } else {
-                    Ownership::Own
-                }
+        // Citadel and earlier releases set no labels, so such an object is taken over.
+        let Some(writer) = writer_of(labels) else {
+            return Ownership::Own;
+        };
+
+        if writer == self.storage_namespace {
+            // Unrelated roots may be a manual edit once. If they return, another CA writes them.
+            let was_restored = labels.get(KEY_LABEL) == Some(&(self.key() + RESTORED));
+            if was_restored && are_unrelated(roots, self.authority.roots()) {
+                return Ownership::Contested(OtherWriter::Unknown);
             }
-            None => Ownership::Own,
-            Some(_) if assigned == Some(self.storage_namespace) => Ownership::Own,
-            Some(writer) if assigned == Some(writer) => Ownership::Assigned,
-            Some(writer) => Ownership::Contested(OtherWriter::Installation(writer.to_owned())),
+            return Ownership::Own;
+        }
+
+        // Between two installations, the label of the namespace decides.
+        match namespace.and_then(|namespace| namespace.metadata.labels.get(ENVIRONMENT_LABEL)) {
+            Some(assigned) if assigned == self.storage_namespace => Ownership::Own,
+            Some(assigned) if assigned == writer => Ownership::Assigned,
+            _ => Ownership::Contested(OtherWriter::Installation(writer.to_owned())),
         }
     }
 

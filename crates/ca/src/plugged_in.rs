@@ -28,7 +28,7 @@ pub const SECRET_NAME: &str = "cacerts";
 /// Istio adds this empty key to a `cacerts` Secret that it generated itself, which is not a plugged-in CA.
 pub(super) const GENERATED_MARKER: &str = "istio-generated";
 
-/// Read in each format.
+/// The names of the files with CRLs, which are the same in both formats.
 const CRL_FILES: [&str; 2] = ["ca-crl.pem", "ca.crl"];
 
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
@@ -70,6 +70,7 @@ impl Format {
     }
 }
 
+/// Why the operator's CA could not be loaded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PluggedInCaError {
     #[error("{location}: incomplete signing CA bundle, missing {}", .missing.join(", "))]
@@ -106,6 +107,17 @@ pub struct CaPaths {
     pub chain: Option<PathBuf>,
 }
 
+impl CaPaths {
+    /// Whether the CA reads a file with the same name as `path`.
+    fn uses(&self, path: &Path) -> bool {
+        let mut configured = [&self.certificate, &self.key, &self.roots]
+            .into_iter()
+            .chain(&self.chain);
+        configured.any(|used| used.file_name() == path.file_name())
+            || CRL_FILES.iter().any(|name| path.ends_with(name))
+    }
+}
+
 /// A consistent set of files.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CaFiles {
@@ -120,47 +132,39 @@ impl CaFiles {
     }
 
     fn read_paths(paths: &CaPaths) -> Result<Self, PluggedInCaError> {
-        let CaPaths {
-            certificate,
-            key,
-            roots,
-            chain,
-        } = paths;
-        let read = |(name, path): (&str, &PathBuf)| {
-            let bytes = read_file(path)?
-                .ok_or_else(|| PluggedInCaError::NotFound(path.display().to_string()))?;
-            Ok((name.to_owned(), bytes.into()))
-        };
-        Self::read_stable(|| {
-            let files = CACERTS.files().zip([
-                certificate,
-                key,
-                roots,
-                chain.as_ref().unwrap_or(certificate),
-            ]);
-            let mut contents: BTreeMap<_, _> =
-                files.map(read).collect::<Result<_, PluggedInCaError>>()?;
-            for name in CRL_FILES {
-                contents.extend(
-                    read_file(&certificate.with_file_name(name))?
-                        .map(|it| (name.to_owned(), it.into())),
-                );
-            }
-            let is_used = |path: &PathBuf| {
-                [certificate, key, roots]
-                    .into_iter()
-                    .chain(chain)
-                    .any(|it| it.file_name() == path.file_name())
-                    || CRL_FILES.iter().any(|it| path.ends_with(it))
+        Self::read_stable(|| Self::read_paths_once(paths))
+    }
+
+    /// Reads the files under the names that they would have in the `cacerts` format.
+    fn read_paths_once(paths: &CaPaths) -> Result<Self, PluggedInCaError> {
+        let certificate = &paths.certificate;
+        let chain = paths.chain.as_ref().unwrap_or(certificate);
+        let required = [certificate, &paths.key, &paths.roots, chain];
+
+        let mut contents = BTreeMap::new();
+        for (name, path) in CACERTS.files().zip(required) {
+            let Some(bytes) = read_file(path)? else {
+                return Err(PluggedInCaError::NotFound(path.display().to_string()));
             };
-            // By their paths, so that they do not count as files of a format.
-            let others = files_in(&Path::new(".").join(certificate).with_file_name(""))
-                .filter(|path| !is_used(path));
-            contents.extend(others.map(|path| (path.display().to_string(), Vec::new().into())));
-            Ok(Self {
-                location: certificate.display().to_string(),
-                contents,
-            })
+            contents.insert(name.to_owned(), bytes.into());
+        }
+
+        for name in CRL_FILES {
+            if let Some(bytes) = read_file(&certificate.with_file_name(name))? {
+                contents.insert(name.to_owned(), bytes.into());
+            }
+        }
+
+        // Other files are listed for the warning about ignored ones. They keep their whole paths,
+        // so that they do not count as files of a format.
+        let directory = Path::new(".").join(certificate).with_file_name("");
+        for path in files_in(&directory).filter(|path| !paths.uses(path)) {
+            contents.insert(path.display().to_string(), Vec::new().into());
+        }
+
+        Ok(Self {
+            location: certificate.display().to_string(),
+            contents,
         })
     }
 
@@ -192,18 +196,19 @@ impl CaFiles {
         if self.contents.contains_key(GENERATED_MARKER) {
             return Ok(None);
         }
+
         let format = self.format();
         let missing: Vec<&'static str> = format.files().filter(|name| !self.has(name)).collect();
-        match missing.len() {
-            0 => {}
-            _ if missing.len() == format.files().count() => return Ok(None),
-            _ => {
-                return Err(PluggedInCaError::Incomplete {
-                    location: self.location.clone(),
-                    missing,
-                });
-            }
+        if missing.len() == format.files().count() {
+            return Ok(None);
         }
+        if !missing.is_empty() {
+            return Err(PluggedInCaError::Incomplete {
+                location: self.location.clone(),
+                missing,
+            });
+        }
+
         let material = |reason| PluggedInCaError::Material {
             location: self.location.clone(),
             reason,
@@ -224,6 +229,7 @@ impl CaFiles {
             Certificate::from_pem(self.bytes(name))
                 .map_err(|error| CaMaterialError::Certificate(name, error))
         };
+
         let signer = Certificate::first_from_pem(self.bytes(format.certificate))
             .map_err(|error| CaMaterialError::Certificate(format.certificate, error))?;
         let key = PrivateKey::from_pem(self.bytes(format.key))
@@ -233,11 +239,14 @@ impl CaFiles {
         for name in format.chain {
             chain.extend(certificates(name)?);
         }
-        let (revocations, flaws) = self.revocation_lists(&chain, &signer, &roots);
-        Ok(Authority::new(signer, key, chain, roots, revocations, now)?.with_flaws(flaws))
+
+        let (revocations, file_warnings) = self.revocation_lists(&chain, &signer, &roots);
+        Ok(Authority::new(signer, key, chain, roots, revocations, now)?
+            .with_file_warnings(file_warnings))
     }
 
-    /// Those that peers can use. The others stop no issuance, and the published ones stay in their place.
+    /// Returns the CRLs that peers can use, and warnings about the others. An unusable CRL stops no
+    /// issuance, and the published one stays in its place.
     fn revocation_lists(
         &self,
         chain: &[Certificate],
@@ -245,52 +254,55 @@ impl CaFiles {
         roots: &RootBundle,
     ) -> (Vec<CertificateRevocationListDer<'static>>, Vec<Concern>) {
         let mut usable = Vec::new();
-        let mut flaws = Vec::new();
-        for name in CRL_FILES
-            .into_iter()
-            .filter(|name| !self.bytes(name).trim_ascii().is_empty())
-        {
-            let lists = pem::saved(self.bytes(name)).unwrap_or_default();
+        let mut file_warnings = Vec::new();
+
+        for name in CRL_FILES {
+            let content = self.bytes(name);
+            if content.trim_ascii().is_empty() {
+                continue;
+            }
+
+            let lists = pem::saved(content).unwrap_or_default();
             if lists.is_empty() {
-                flaws.push(Concern::ListUnusable(format!(
+                file_warnings.push(Concern::ListUnusable(format!(
                     "{name}, which has no revocation list in PEM or DER"
                 )));
             }
+
             for (at, list) in lists.into_iter().enumerate() {
-                match trust_in(
-                    chain.iter().chain([signer]).chain(roots.iter()),
-                    slice::from_ref(&list),
-                ) {
+                let issuers = chain.iter().chain([signer]).chain(roots.iter());
+                match trust_in(issuers, slice::from_ref(&list)) {
                     Ok(_) => usable.push(list),
-                    Err(error) => flaws.push(Concern::ListUnusable(format!(
+                    Err(error) => file_warnings.push(Concern::ListUnusable(format!(
                         "list {} in {name} ({error})",
                         at + 1
                     ))),
                 }
             }
         }
-        (usable, flaws)
+        (usable, file_warnings)
     }
 
     fn read_once(directory: &Path) -> Result<Self, PluggedInCaError> {
-        let names = CACERTS
+        // All files are listed, for the warning about ignored ones, but only known ones are read.
+        let mut contents = BTreeMap::new();
+        for path in files_in(directory) {
+            if let Some(name) = path.file_name() {
+                contents.insert(name.to_string_lossy().into_owned(), Vec::new().into());
+            }
+        }
+
+        let known = CACERTS
             .files()
             .chain(TLS.files())
             .chain(CRL_FILES)
             .chain([GENERATED_MARKER]);
-        let mut contents: BTreeMap<_, _> = files_in(directory)
-            .filter_map(|path| {
-                Some((
-                    path.file_name()?.to_string_lossy().into_owned(),
-                    Vec::new().into(),
-                ))
-            })
-            .collect();
-        for name in names {
+        for name in known {
             if let Some(bytes) = read_file(&directory.join(name))? {
                 contents.insert(name.to_owned(), bytes.into());
             }
         }
+
         Ok(Self {
             location: directory.display().to_string(),
             contents,
@@ -403,6 +415,7 @@ impl PluggedInCa {
         if files == self.files {
             return Ok(None);
         }
+
         let gone = || PluggedInCaError::NotFound(files.location.clone());
         let next = files.authority(now)?.ok_or_else(gone)?;
         admit(&next).map_err(|reason| self.refused(reason))?;

@@ -17,6 +17,7 @@ use time::format_description::well_known::Rfc3339;
 use super::accounts::AccountOptions;
 use super::identity::is_dns_name;
 
+/// The configuration of the signer.
 #[derive(Clone, Debug)]
 pub struct PodCertificateOptions {
     pub signer: SignerName,
@@ -30,6 +31,7 @@ pub struct PodCertificateOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignerName(String);
 
+/// Why a text is not a [`SignerName`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignerNameError {
     #[error(

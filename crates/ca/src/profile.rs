@@ -26,11 +26,13 @@ use x509_cert::time::{Time, Validity};
 use x509_cert::{Certificate, TbsCertificate, Version};
 
 use super::key::{KeyError, PrivateKey};
+use super::oid;
 
-const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
+const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap(oid::RSA_ENCRYPTION);
 const SERVER_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
 const CLIENT_AUTH: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
 
+/// Why a certificate or request could not be encoded or signed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProfileError {
     #[error("{0} cannot be encoded in a certificate")]
@@ -41,6 +43,7 @@ pub enum ProfileError {
     Key(#[from] KeyError),
 }
 
+/// An entry of `subjectAltName`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SubjectName {
     Uri(String),
@@ -48,6 +51,7 @@ pub enum SubjectName {
     Ip(IpAddr),
 }
 
+/// The `extendedKeyUsage` of a leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
     /// For workloads.
@@ -55,6 +59,7 @@ pub enum Usage {
     Server,
 }
 
+/// The fields in which leaf certificates differ.
 pub struct LeafProfile<'a> {
     pub names: &'a [SubjectName],
     pub common_name: Option<&'a str>,
@@ -65,6 +70,7 @@ pub struct LeafProfile<'a> {
     pub not_after: OffsetDateTime,
 }
 
+/// The issuer of a certificate, with its key.
 pub struct Signer<'a> {
     /// DER of the issuer name.
     pub name: &'a [u8],
@@ -72,12 +78,13 @@ pub struct Signer<'a> {
     pub key: &'a PrivateKey,
 }
 
+/// An encoded certificate, with its serial number in hexadecimal digits.
 pub struct SignedCertificate {
     pub der: CertificateDer<'static>,
     pub serial: String,
 }
 
-/// Critical extensions are SAN, keyUsage and basicConstraints (CA:FALSE).
+/// Signs a leaf, whose critical extensions are SAN, keyUsage and basicConstraints (CA:FALSE).
 pub fn sign_leaf(
     leaf: &LeafProfile<'_>,
     signer: &Signer<'_>,
@@ -91,6 +98,7 @@ pub fn sign_leaf(
         Usage::ServerAndClient => vec![SERVER_AUTH, CLIENT_AUTH],
         Usage::Server => vec![SERVER_AUTH],
     };
+
     let mut extensions = vec![
         extension(&key_usage(leaf.public_key_info), &subject)?,
         // The library would mark it critical.
@@ -109,6 +117,7 @@ pub fn sign_leaf(
     if let Some(id) = signer.key_id {
         extensions.push(extension(&authority_key_id(id)?, &subject)?);
     }
+
     let names = leaf
         .names
         .iter()
@@ -119,6 +128,7 @@ pub fn sign_leaf(
         critical: true,
         ..extension(&SubjectAltName(names), &subject)?
     });
+
     sign(
         subject,
         leaf.public_key_info,
@@ -131,7 +141,7 @@ pub fn sign_leaf(
 /// Only RSA keys can encipher (RFC 8813, section 3; RFC 8410, section 5).
 fn key_usage(public_key_info: &[u8]) -> KeyUsage {
     let is_rsa = SubjectPublicKeyInfoOwned::from_der(public_key_info)
-        .is_ok_and(|it| it.algorithm.oid == RSA);
+        .is_ok_and(|info| info.algorithm.oid == RSA);
     let signs = KeyUsages::DigitalSignature;
     KeyUsage(if is_rsa {
         signs | KeyUsages::KeyEncipherment
@@ -140,6 +150,7 @@ fn key_usage(public_key_info: &[u8]) -> KeyUsage {
     })
 }
 
+/// The fields in which self-signed roots differ.
 pub struct RootProfile<'a> {
     /// DER of subject and issuer.
     pub name: &'a [u8],
@@ -162,6 +173,7 @@ pub fn sign_root(
     };
     let key_id =
         OctetString::new(key_id).map_err(|_| ProfileError::Encoding("subject key identifier"))?;
+
     let extensions = vec![
         extension(&KeyUsage(KeyUsages::KeyCertSign.into()), &subject)?,
         extension(
@@ -173,6 +185,7 @@ pub fn sign_root(
         )?,
         extension(&SubjectKeyIdentifier(key_id), &subject)?,
     ];
+
     let signer = Signer {
         name: root.name,
         key_id: None,
@@ -197,6 +210,7 @@ pub fn sign_request(key: &PrivateKey) -> Result<Vec<u8>, ProfileError> {
             .map_err(encoding)?,
         attributes: Default::default(),
     };
+
     let signed = key.sign(&info.to_der().map_err(encoding)?)?;
     let signature = BitString::from_bytes(&signed).map_err(encoding)?;
     CertReq {
@@ -250,17 +264,19 @@ fn sign(
         subject_unique_id: None,
         extensions: Some(extensions),
     };
-    let certificate = |_| ProfileError::Encoding("certificate");
+
+    let encoding = |_| ProfileError::Encoding("certificate");
     let signed = signer
         .key
-        .sign(&tbs_certificate.to_der().map_err(certificate)?)?;
+        .sign(&tbs_certificate.to_der().map_err(encoding)?)?;
     let der = Certificate {
         tbs_certificate,
         signature_algorithm: signature,
-        signature: BitString::from_bytes(&signed).map_err(certificate)?,
+        signature: BitString::from_bytes(&signed).map_err(encoding)?,
     }
     .to_der()
-    .map_err(certificate)?;
+    .map_err(encoding)?;
+
     Ok(SignedCertificate {
         der: CertificateDer::from(der),
         serial: serial(&serial_bytes),
@@ -276,6 +292,7 @@ fn random_serial() -> Result<[u8; 16], ProfileError> {
     Ok(bytes)
 }
 
+/// The leftmost 160 bits of the SHA-256 of the key (RFC 7093, section 2, method 1).
 fn derive_key_id(public_key_info: &[u8]) -> Result<Vec<u8>, ProfileError> {
     let info = SubjectPublicKeyInfoOwned::from_der(public_key_info)
         .map_err(|_| ProfileError::Encoding("public key"))?;

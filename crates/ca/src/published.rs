@@ -19,12 +19,14 @@ use super::distribution::{self, CRL_KEY, CRL_MAP, LEGACY_MAP, ROOT_MAP};
 use super::history;
 use super::ownership::writer_of;
 use super::roots::{self, RootError, RootMaterial, RootOptions, SelfSignedRoot};
-use super::store::{CaStore, StoreError};
+use super::store::{CaStore, RawConfigMap, StoreError};
 
+/// The roots and CRLs that workloads have received, read back from the CA's ConfigMaps.
 #[derive(Clone, Debug, Default)]
 pub struct Published {
     roots: RootBundle,
     lists: Vec<CertificateRevocationListDer<'static>>,
+    /// The editions that were published, with the current one last.
     history: Vec<Edition>,
     /// The self-signed root, while it exists and no other set has been published in full.
     predecessor: Option<Certificate>,
@@ -32,53 +34,33 @@ pub struct Published {
 
 impl Published {
     pub async fn read<S: CaStore>(store: &S, storage_namespace: &str) -> Result<Self, StoreError> {
-        let read = async |name| match store
-            .config_map(&ObjectName::new(storage_namespace, name))
-            .await
-        {
-            // Then the CA cannot replace it either.
-            Err(StoreError::Forbidden(_)) => Ok(None),
-            // Each installation writes to all namespaces, also to those of the others.
-            found => found.map(|map| {
-                map.filter(|it| writer_of(&it.labels).is_none_or(|it| it == storage_namespace))
-            }),
-        };
-        let current = read(ROOT_MAP).await?;
-        let legacy = read(LEGACY_MAP).await?;
-        let lists = read(CRL_MAP).await?;
-        let mut maps: Vec<_> = current.iter().chain(&legacy).collect();
-        // One without the label may be left over from another CA.
+        let root_map = read_own_map(store, storage_namespace, ROOT_MAP).await?;
+        let legacy_map = read_own_map(store, storage_namespace, LEGACY_MAP).await?;
+        let crl_map = read_own_map(store, storage_namespace, CRL_MAP).await?;
+        let self_signed = read_self_signed(store, storage_namespace).await?;
+
+        // A ConfigMap without the writer's label may be left over from another CA, so it comes last.
+        let mut maps: Vec<_> = root_map.iter().chain(&legacy_map).collect();
         maps.sort_by_key(|map| writer_of(&map.labels).is_none());
-        let lists = lists
-            .as_ref()
-            .and_then(|map| pem::saved(map.data.get(CRL_KEY)?.as_bytes()).ok());
-        let history = legacy.as_ref().map(history::read).unwrap_or_default();
-        let own = match store
-            .secret(&ObjectName::new(storage_namespace, roots::SECRET_NAME))
-            .await
-        {
-            Err(error @ StoreError::Unavailable(_)) => return Err(error),
-            found => found
-                .ok()
-                .flatten()
-                .and_then(|secret| RootMaterial::from_secret(secret).ok()),
-        };
+        let roots = maps.into_iter().find_map(distribution::parse_bundle);
+
+        let lists = crl_map.and_then(|map| pem::saved(map.data.get(CRL_KEY)?.as_bytes()).ok());
+        let history = legacy_map.as_ref().map(history::read).unwrap_or_default();
+        let predecessor = self_signed
+            .filter(|material| history.last() == Some(&material.edition()))
+            .map(|material| material.certificate);
+
         Ok(Self {
-            predecessor: own
-                .filter(|it| history.last() == Some(&it.edition()))
-                .map(|it| it.certificate),
-            roots: maps
-                .into_iter()
-                .find_map(distribution::parse_bundle)
-                .unwrap_or_default(),
+            roots: roots.unwrap_or_default(),
             lists: lists.unwrap_or_default(),
             history,
+            predecessor,
         })
     }
 
     /// Falls back to `current`, whose roots the clients of the CSR service have in any case.
     #[must_use]
-    pub(crate) fn or_of(self, current: &Authority) -> Self {
+    pub(crate) fn or_roots_of(self, current: &Authority) -> Self {
         if self.roots.is_empty() {
             Self {
                 roots: current.roots().clone(),
@@ -102,11 +84,11 @@ impl Published {
         options
             .replaced_root
             .as_ref()
-            .is_some_and(|named| self.roots.iter().any(|it| it.fingerprint() == *named))
+            .is_some_and(|named| self.roots.iter().any(|root| root.fingerprint() == *named))
     }
 
     /// The roots that running workloads can depend on.
-    fn binding(&self, options: &RootOptions, now: OffsetDateTime) -> RootBundle {
+    fn roots_in_use(&self, options: &RootOptions, now: OffsetDateTime) -> RootBundle {
         if self.is_replaced(options) {
             RootBundle::default()
         } else {
@@ -120,7 +102,7 @@ impl Published {
         options: &RootOptions,
         now: OffsetDateTime,
     ) -> Result<(), Discontinuity> {
-        match self.binding(options, now).iter().next() {
+        match self.roots_in_use(options, now).iter().next() {
             Some(root) => Err(Discontinuity::NoSigner { root: root.into() }),
             None => Ok(()),
         }
@@ -142,61 +124,61 @@ impl Published {
             trust_domain: trust_domain.clone(),
             error,
         };
-        let check = |roots: &RootBundle, lists: &[_]| match trust_in(roots.iter(), lists) {
-            Ok(trust) => next.is_accepted_by(&trust, trust_domain, now),
-            Err(_) => Err(IssueError::Rejected(Refusal::about(
-                ChainError::UnknownIssuer,
-                next.signer().der(),
-            ))),
-        };
-        check(next.roots(), &[]).map_err(unfit)?;
-        let is_in_use = |it: &Authority| {
-            it.signer().public_key_info == next.signer().public_key_info
-                && it.chain() == next.chain()
-        };
-        match current {
-            Some(current) if is_in_use(current) => return Ok(()),
-            Some(_) => next.can_issue(now).map_err(unfit)?,
-            None => {}
+
+        // Even under its own roots, name constraints can exclude the trust domain.
+        verify_as_workload(next, next.roots(), &[], trust_domain, now).map_err(unfit)?;
+
+        if let Some(current) = current {
+            let has_same_key = current.signer().public_key_info == next.signer().public_key_info;
+            if has_same_key && current.chain() == next.chain() {
+                return Ok(());
+            }
+            next.can_issue(now).map_err(unfit)?;
         }
-        let roots = self.binding(options, now);
-        let Some(root) = roots.iter().next() else {
+
+        // Before the change, workloads have only the published roots. Without any, nothing can break.
+        let roots_in_use = self.roots_in_use(options, now);
+        let Some(first_root) = roots_in_use.iter().next() else {
             return Ok(());
         };
-        let unrelated = |_| Discontinuity::Unrelated {
-            signer: signer.clone(),
-            root: root.into(),
-        };
-        check(&roots, &[]).map_err(unrelated)?;
-        // Not those that its own lists replace, which can release a hold.
-        let mut lists = self.lists_for(next, options, now);
-        lists.extend(
-            next.revocations()
-                .iter()
-                .filter(|it| self.lists.contains(it))
-                .cloned(),
-        );
-        check(next.roots(), &lists).map_err(|error| Discontinuity::Revoked {
-            signer: signer.clone(),
-            error,
+        if verify_as_workload(next, &roots_in_use, &[], trust_domain, now).is_err() {
+            return Err(Discontinuity::Unrelated {
+                signer: signer.clone(),
+                root: first_root.into(),
+            });
+        }
+
+        // After it, they have the new roots, and the published lists that stay. A list that `next`
+        // replaces does not count, because the newer one can release a hold.
+        let mut lists = self.lists_to_keep(next, options, now);
+        let unchanged = next
+            .revocations()
+            .iter()
+            .filter(|list| self.lists.contains(list));
+        lists.extend(unchanged.cloned());
+        verify_as_workload(next, next.roots(), &lists, trust_domain, now).map_err(|error| {
+            Discontinuity::Revoked {
+                signer: signer.clone(),
+                error,
+            }
         })
     }
 
     /// The published roots that a set from a backup lacks. A set that was never in use is the operator's next step, and
     /// removes the roots that it does not have.
-    fn roots_beyond(
+    fn roots_missing_from_backup(
         &self,
         edition: Edition,
         own: &RootBundle,
         options: &RootOptions,
         now: OffsetDateTime,
     ) -> RootBundle {
-        let is_earlier = self
+        let is_backup = self
             .history
             .split_last()
             .is_some_and(|(_, earlier)| earlier.contains(&edition));
-        if is_earlier {
-            self.binding(options, now).without(own)
+        if is_backup {
+            self.roots_in_use(options, now).without(own)
         } else {
             RootBundle::default()
         }
@@ -215,18 +197,20 @@ impl Published {
             Err(RootError::Missing(_)) => return Ok(()),
             other => other?,
         };
-        let is_edit = current.is_some_and(|it| {
-            it.material.certificate == material.certificate && it.rollover == material.rollover
+
+        // If signer and phase are those of the running CA, the operator removed roots on purpose.
+        let is_edit = current.is_some_and(|root| {
+            root.material.certificate == material.certificate && root.rollover == material.rollover
         });
         let missing = self
-            .roots_beyond(material.edition(), &material.roots, options, now)
+            .roots_missing_from_backup(material.edition(), &material.roots, options, now)
             .without(&options.extra_roots);
-        if is_edit || missing.is_empty() || !self.roots().has_key_of(&material.certificate) {
+        let is_signer_published = self.roots().has_key_of(&material.certificate);
+        if is_edit || missing.is_empty() || !is_signer_published {
             return Ok(());
         }
-        material.set_roots(RootBundle::new(
-            material.roots.iter().chain(missing.iter()).cloned(),
-        ));
+
+        material.set_roots(material.roots.union(&missing));
         store.write_secret(&material.secret).await?;
         tracing::warn!(secret = %material.secret.name, roots = missing.len(), "the Secret of the CA comes from a backup, and gets the roots that were published since");
         Ok(())
@@ -241,64 +225,122 @@ impl Published {
         now: OffsetDateTime,
     ) -> Arc<Authority> {
         // cert-manager puts only its own root into the set that follows a self-signed one.
-        let follows_own = self
-            .predecessor
-            .as_ref()
-            .is_some_and(|it| it.public_key_info != stored.signer().public_key_info);
-        let roots = if follows_own {
-            self.binding(options, now).without(stored.roots())
+        let follows_self_signed = self.predecessor.as_ref().is_some_and(|predecessor| {
+            predecessor.public_key_info != stored.signer().public_key_info
+        });
+        let roots = if follows_self_signed {
+            self.roots_in_use(options, now).without(stored.roots())
         } else {
-            self.roots_beyond(stored.edition(), stored.roots(), options, now)
+            self.roots_missing_from_backup(stored.edition(), stored.roots(), options, now)
         };
         let roots = roots.without(removed);
-        let lists = self.lists_for(stored, options, now);
+
+        let lists = self.lists_to_keep(stored, options, now);
         if roots.is_empty() && lists.is_empty() {
             return Arc::clone(stored);
         }
-        stored
-            .inheriting(Inherited { roots, lists }, now)
-            .map_or_else(|_| Arc::clone(stored), Arc::new)
+
+        match stored.inheriting(Inherited { roots, lists }, now) {
+            Ok(authority) => Arc::new(authority),
+            Err(_) => Arc::clone(stored),
+        }
     }
 
-    /// The published lists that must stay, because `stored` has no version of them that is as new. That of a former issuer
-    /// stays while the certificates that it revokes can be valid.
-    fn lists_for(
+    /// The published lists that must stay, because `stored` has no version of them that is as new.
+    /// The list of a former issuer stays while the certificates that it revokes can be valid.
+    fn lists_to_keep(
         &self,
         stored: &Authority,
         options: &RootOptions,
         now: OffsetDateTime,
     ) -> Vec<CertificateRevocationListDer<'static>> {
-        let longest = options
-            .max_workload_ttl
-            .unwrap_or_default()
-            .max(TtlPolicy::default().max)
-            .as_secs();
-        let is_superseded = |list: &RevocationList| {
-            let mut own = stored
-                .revocations()
-                .iter()
-                .filter_map(|it| RevocationList::parse(it));
-            own.any(|own| {
-                own.is_same_series(list) && !list.replaces(&own) && (list.is_delta || !own.is_delta)
-            })
-        };
-        let stays = |der: &CertificateRevocationListDer<'static>| {
+        let configured_ttl = options.max_workload_ttl.unwrap_or_default();
+        let longest_ttl = configured_ttl.max(TtlPolicy::default().max).as_secs();
+        let now = seconds(now);
+
+        let mut kept = Vec::new();
+        for der in &self.lists {
+            if stored.revocations().contains(der) {
+                continue;
+            }
             let Some(list) = RevocationList::parse(der) else {
-                return false;
+                continue;
             };
+
             let can_revoke = !list.is_empty()
-                && list.has_started(seconds(now))
-                && seconds(now) < list.this_update.saturating_add(longest);
-            // Peers select a list by the name of its issuer, so one of an earlier key would fail the current one.
-            let fits = || trust_in(stored.issuers(), std::slice::from_ref(der)).is_ok();
-            (stored.has_issuer_of(&list) || can_revoke) && !is_superseded(&list) && fits()
-        };
-        self.lists
-            .iter()
-            .filter(|it| !stored.revocations().contains(it) && stays(it))
-            .cloned()
-            .collect()
+                && list.has_started(now)
+                && now < list.this_update.saturating_add(longest_ttl);
+            let is_relevant = stored.has_issuer_of(&list) || can_revoke;
+            if !is_relevant || is_superseded(&list, stored) {
+                continue;
+            }
+
+            // Peers select a list by the name of its issuer. If an earlier key of that name signed
+            // it, they would reject the certificates of the current key.
+            if trust_in(stored.issuers(), std::slice::from_ref(der)).is_ok() {
+                kept.push(der.clone());
+            }
+        }
+        kept
     }
+}
+
+/// Reads a ConfigMap of the storage namespace, unless another installation wrote it.
+async fn read_own_map<S: CaStore>(
+    store: &S,
+    storage_namespace: &str,
+    name: &str,
+) -> Result<Option<RawConfigMap>, StoreError> {
+    let name = ObjectName::new(storage_namespace, name);
+    let map = match store.config_map(&name).await {
+        // A CA that may not read the ConfigMap cannot replace it either.
+        Err(StoreError::Forbidden(_)) => return Ok(None),
+        found => found?,
+    };
+
+    // Each installation writes to all namespaces, including the storage namespaces of others.
+    Ok(map.filter(|map| writer_of(&map.labels).is_none_or(|writer| writer == storage_namespace)))
+}
+
+/// Reads `istio-ca-secret`. A forbidden or invalid Secret counts as absent.
+async fn read_self_signed<S: CaStore>(
+    store: &S,
+    storage_namespace: &str,
+) -> Result<Option<RootMaterial>, StoreError> {
+    let name = ObjectName::new(storage_namespace, roots::SECRET_NAME);
+    match store.secret(&name).await {
+        Ok(Some(secret)) => Ok(RootMaterial::from_secret(secret).ok()),
+        Err(error @ StoreError::Unavailable(_)) => Err(error),
+        Ok(None) | Err(_) => Ok(None),
+    }
+}
+
+/// Verifies a test certificate of `authority` as a workload with these roots and CRLs would.
+fn verify_as_workload(
+    authority: &Authority,
+    roots: &RootBundle,
+    lists: &[CertificateRevocationListDer<'static>],
+    trust_domain: &str,
+    now: OffsetDateTime,
+) -> Result<(), IssueError> {
+    let Ok(trust) = trust_in(roots.iter(), lists) else {
+        let refusal = Refusal::about(ChainError::UnknownIssuer, authority.signer().der());
+        return Err(IssueError::Rejected(refusal));
+    };
+    authority.check_accepted_by(&trust, trust_domain, now)
+}
+
+/// Whether `stored` has a version of the `published` list that is at least as new.
+fn is_superseded(published: &RevocationList, stored: &Authority) -> bool {
+    stored
+        .revocations()
+        .iter()
+        .filter_map(|der| RevocationList::parse(der))
+        .any(|own| {
+            // A delta CRL lists only changes, so it cannot take the place of a complete one.
+            let is_as_complete = published.is_delta || !own.is_delta;
+            own.is_same_series(published) && !published.replaces(&own) && is_as_complete
+        })
 }
 
 pub(crate) fn trust_bundle(

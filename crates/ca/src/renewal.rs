@@ -16,6 +16,7 @@ use super::ownership::{OtherWriter, Ownership};
 /// Without it, a grace period that covers the whole lifetime would renew a certificate in a loop.
 const MIN_AGE: time::Duration = time::Duration::MINUTE;
 
+/// What a reconciliation does with one Secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RenewalAction {
     /// No action before `until` unless an object changes; `None` if no renewal is due.
@@ -51,6 +52,7 @@ impl RenewalAction {
     }
 }
 
+/// Why a Secret needs a new certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IssueReason {
     Missing,
@@ -78,6 +80,7 @@ pub struct GracePeriod {
     pub jitter: f64,
 }
 
+/// A [`GracePeriod::ratio`] that is out of range.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 #[error("invalid grace period ratio {0}: expected a number from 0 to 1")]
 pub struct RatioError(pub f64);
@@ -112,7 +115,7 @@ pub struct StoredChain {
 }
 
 impl StoredChain {
-    /// All in PEM.
+    /// Parses three PEM texts. Returns `None` unless the key matches the first certificate.
     pub fn read(chain: &[u8], key: &[u8], roots: &[u8]) -> Option<Self> {
         let chain = Certificate::from_pem(chain).ok()?;
         let key = PrivateKey::from_pem(key).ok()?;
@@ -138,6 +141,7 @@ impl StoredChain {
         // If the signing certificate expires first, a new certificate would not be valid for longer.
         let due =
             (authority.expires_at() > self.leaf.not_after).then(|| due_at(&self.leaf, name, grace));
+
         // The same key can be certified under another root, which the old chain does not lead to.
         let has_chain = authority
             .chain()
@@ -147,18 +151,22 @@ impl StoredChain {
             Some(IssueReason::SignerChanged)
         } else if due.is_some_and(|due| now >= due) {
             Some(IssueReason::Due)
+        } else if !authority.accepts(&self.chain, now) {
+            Some(IssueReason::Rejected)
         } else {
-            (!authority.accepts(&self.chain, now)).then_some(IssueReason::Rejected)
+            None
         };
+
         match reason {
             Some(reason) if authority.can_issue(now).is_ok() => RenewalAction::Issue(reason),
+            // An expired or revoked signer has nothing better to offer.
             Some(_) => self.keep(authority, None),
             None => self.keep(authority, due),
         }
     }
 
     /// Decides for a certificate that gets no successor: it stays while it works, until its renewal would be due.
-    pub fn plan_last(
+    pub fn plan_without_renewal(
         &self,
         name: &ObjectName,
         authority: &Authority,
@@ -185,31 +193,31 @@ impl StoredChain {
 /// Whether the current signing key signed `leaf`; a renewed signing certificate keeps its key.
 fn is_signed_with(leaf: &Certificate, authority: &Authority, now: OffsetDateTime) -> bool {
     let signer = authority.signer();
-    let has_ids = leaf.authority_key_id.is_some() && signer.subject_key_id.is_some();
+    if !leaf.is_issued_by(signer) {
+        return false;
+    }
+    if leaf.authority_key_id.is_some() && signer.subject_key_id.is_some() {
+        return true;
+    }
+
     // Different keys may have the same name, so without key identifiers the signature decides.
-    let verifies = || {
-        verify(
-            leaf.der(),
-            &[],
-            &RootBundle::new([signer.clone()]),
-            Purpose::Server,
-            now,
-        )
-        .is_ok()
-    };
-    leaf.is_issued_by(signer) && (has_ids || verifies())
+    let anchor = RootBundle::new([signer.clone()]);
+    verify(leaf.der(), &[], &anchor, Purpose::Server, now).is_ok()
 }
 
 /// Start of the grace period: `max(ratio × lifetime, minimum)` before expiry, and up to `jitter × lifetime` earlier.
 /// The jitter is constant for each certificate.
 pub fn due_at(leaf: &Certificate, name: &ObjectName, grace: &GracePeriod) -> OffsetDateTime {
     let lifetime = (leaf.not_after - leaf.not_before).as_seconds_f64();
-    let before = (lifetime * grace.ratio).max(grace.minimum.as_secs_f64());
-    let early = lifetime * grace.jitter * fraction(name, &leaf.serial);
+    let grace_seconds = (lifetime * grace.ratio).max(grace.minimum.as_secs_f64());
+    let jitter_seconds = lifetime * grace.jitter * fraction(name, &leaf.serial);
+
     let issued = leaf.not_before.saturating_add(BACKDATE).min(leaf.not_after);
     let earliest = issued + MIN_AGE.min((leaf.not_after - issued) / 2);
     leaf.not_after
-        .saturating_sub(time::Duration::saturating_seconds_f64(before + early))
+        .saturating_sub(time::Duration::saturating_seconds_f64(
+            grace_seconds + jitter_seconds,
+        ))
         .max(earliest)
 }
 

@@ -24,6 +24,7 @@ use super::store::{CaStore, RawSecret, StoreError};
 pub const SECRET_NAME: &str = "istio-ca-secret";
 pub const SECRET_TYPE: &str = "istio.io/ca-root";
 
+/// Where the self-signed root is stored, and how it is created and renewed.
 #[derive(Clone, Debug)]
 pub struct RootOptions {
     /// Namespace and name of the Secret.
@@ -75,6 +76,7 @@ impl RootOptions {
     }
 }
 
+/// Why the self-signed root could not be loaded or changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RootError {
     #[error(transparent)]
@@ -101,6 +103,7 @@ pub enum RootError {
     Key(#[from] KeyError),
 }
 
+/// A loaded root: the authority, and the Secret that it was built from.
 #[derive(Debug)]
 pub struct SelfSignedRoot {
     pub authority: Arc<Authority>,
@@ -117,6 +120,7 @@ impl SelfSignedRoot {
     }
 }
 
+/// The result of comparing the root in memory with its Secret.
 #[derive(Debug)]
 pub enum RootCheck {
     /// The root in memory is current and renewal is not due.
@@ -132,20 +136,18 @@ pub async fn locate<S: CaStore>(
     store: &S,
     options: &RootOptions,
 ) -> Result<RootOptions, StoreError> {
-    let generated = RootOptions {
+    if store.secret(&options.secret_name()).await?.is_some() {
+        return Ok(options.clone());
+    }
+
+    let in_cacerts = RootOptions {
         secret: plugged_in::SECRET_NAME.to_owned(),
         ..options.clone()
     };
-    let is_generated = store.secret(&options.secret_name()).await?.is_none()
-        && store
-            .secret(&generated.secret_name())
-            .await?
-            .is_some_and(|it| it.data.contains_key(GENERATED_MARKER));
-    Ok(if is_generated {
-        generated
-    } else {
-        options.clone()
-    })
+    match store.secret(&in_cacerts.secret_name()).await? {
+        Some(secret) if secret.data.contains_key(GENERATED_MARKER) => Ok(in_cacerts),
+        _ => Ok(options.clone()),
+    }
 }
 
 /// Re-creates the deleted Secret of `root`.
@@ -175,6 +177,7 @@ pub async fn load_or_create<S: CaStore>(
         Err(RootError::Missing(_)) => {}
         other => return other,
     }
+
     match store.write_secret(&create(options, now)?).await {
         Ok(()) | Err(StoreError::AlreadyExists(_)) => load(store, options, now).await,
         Err(error) => Err(error.into()),
@@ -208,19 +211,21 @@ pub async fn check<S: CaStore>(
         store.write_secret(&material.secret).await?;
         material = read(store, options).await?;
     }
+
     if may_renew && is_due(&material.certificate, options.grace_percent, now) {
-        return Ok(RootCheck::Renewed(Box::new(
-            renew(store, options, material, now).await?,
-        )));
+        let renewed = renew(store, options, material, now).await?;
+        return Ok(RootCheck::Renewed(Box::new(renewed)));
     }
-    let same = material.secret.version == current.material.secret.version;
-    if same && current.next_bundle_expiry().is_none_or(|end| now <= end) {
-        Ok(RootCheck::Unchanged)
-    } else {
-        Ok(RootCheck::Reloaded(Box::new(
-            material.into_self_signed(options, now)?,
-        )))
+
+    // An expired root leaves the bundle even if the Secret has not changed.
+    let is_same_version = material.secret.version == current.material.secret.version;
+    let has_expired_root = current.next_bundle_expiry().is_some_and(|end| end < now);
+    if is_same_version && !has_expired_root {
+        return Ok(RootCheck::Unchanged);
     }
+
+    let reloaded = material.into_self_signed(options, now)?;
+    Ok(RootCheck::Reloaded(Box::new(reloaded)))
 }
 
 /// Renews the root with the same key and subject, due or not. The old root stays in the bundle until it expires.
@@ -240,16 +245,8 @@ pub async fn change_trusted<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<SelfSignedRoot, RootError> {
     let mut material = read(store, options).await?;
-    material.set_roots(RootBundle::new(
-        material
-            .roots
-            .without(removed)
-            .iter()
-            .chain(added.iter())
-            .cloned(),
-    ));
-    store.write_secret(&material.secret).await?;
-    read(store, options).await?.into_self_signed(options, now)
+    material.set_roots(material.roots.without(removed).union(added));
+    write_and_reload(store, options, &material, now).await
 }
 
 pub fn is_due(root: &Certificate, grace_percent: u32, now: OffsetDateTime) -> bool {
@@ -273,15 +270,20 @@ pub(crate) async fn read<S: CaStore>(
         .secret(&name)
         .await?
         .ok_or_else(|| RootError::Missing(name.clone()))?;
+
+    // Without istiod's marker, `cacerts` belongs to the operator and must not be renewed.
     if options.secret == plugged_in::SECRET_NAME && !secret.data.contains_key(GENERATED_MARKER) {
         return Err(RootError::PluggedIn(name));
     }
+
     RootMaterial::from_secret(secret).map_err(|reason| RootError::Refused {
         secret: name,
         reason,
     })
 }
 
+/// Signs a new root with the key, subject and key identifier of the old one, so that certificates
+/// verify against both.
 async fn renew<S: CaStore>(
     store: &S,
     options: &RootOptions,
@@ -296,17 +298,28 @@ async fn renew<S: CaStore>(
         options,
         now,
     )?;
-    material.set_signer(root.clone(), None, now);
+    material.set_signer(root, None, now);
+    write_and_reload(store, options, &material, now).await
+}
+
+/// Stores the Secret and reads it back, for the version that the next write needs.
+async fn write_and_reload<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    material: &RootMaterial,
+    now: OffsetDateTime,
+) -> Result<SelfSignedRoot, RootError> {
     store.write_secret(&material.secret).await?;
-    // Read again for the version that the next write needs.
     read(store, options).await?.into_self_signed(options, now)
 }
 
-/// Has the same five keys as the Secret of `istio_ca`; two of them stay empty.
+/// Generates a key and a root. The Secret has the same five keys as the one that `istio_ca`
+/// creates; two of them stay empty.
 fn create(options: &RootOptions, now: OffsetDateTime) -> Result<RawSecret, RootError> {
     let key = PrivateKey::generate(options.key)?;
     let name = profile::organization_name(&options.trust_domain)?;
     let root = self_sign(&key, &name, None, options, now)?;
+
     let mut secret = RawSecret::new(options.secret_name(), SECRET_TYPE);
     for (data_key, value) in [
         (material::CA_CERT, root.to_pem()),
@@ -332,6 +345,7 @@ fn self_sign(
     let not_after = now
         .checked_add(lifetime)
         .ok_or(ProfileError::Encoding("time"))?;
+
     let root = RootProfile {
         name,
         key_id,

@@ -11,7 +11,7 @@ use time::OffsetDateTime;
 use tokio::sync::watch;
 
 use super::authority::{Authority, seconds};
-use super::own_certificate::{OwnCertificateError, Term, generate};
+use super::own_certificate::{Issuance, OwnCertificateError, generate};
 use super::profile::{SubjectName, Usage};
 
 const LIFE: Duration = Duration::from_secs(24 * 3600);
@@ -20,11 +20,12 @@ const LIFE: Duration = Duration::from_secs(24 * 3600);
 pub type BuildTls =
     fn(ChainAndKey, &Authority, OffsetDateTime) -> Result<ServiceTls, ServiceTlsError>;
 
+/// Renews the certificate of one port, and hands its listener the TLS configuration.
 pub struct ServerCertificate {
     build_tls: BuildTls,
     names: Vec<SubjectName>,
     tls: watch::Sender<ServiceTls>,
-    term: Term,
+    issuance: Issuance,
 }
 
 impl ServerCertificate {
@@ -51,13 +52,13 @@ impl ServerCertificate {
             .into_iter()
             .chain(names_of(hosts))
             .collect();
-        let (certificate, term) = generate(&authority, &names, Usage::Server, LIFE, now)?;
+        let (certificate, issuance) = generate(&authority, &names, Usage::Server, LIFE, now)?;
         let tls = watch::Sender::new(build_tls(certificate, &authority, now)?);
         Ok(Self {
             build_tls,
             names,
             tls,
-            term,
+            issuance,
         })
     }
 
@@ -66,7 +67,7 @@ impl ServerCertificate {
         let names = names_of(hosts);
         if names != self.names {
             self.names = names;
-            self.term.renew_at = OffsetDateTime::UNIX_EPOCH;
+            self.issuance.renew_at = OffsetDateTime::UNIX_EPOCH;
         }
     }
 
@@ -82,13 +83,13 @@ impl ServerCertificate {
         authority: &Arc<Authority>,
         now: OffsetDateTime,
     ) -> Result<bool, OwnCertificateError> {
-        if self.term.lasts(authority, now) {
+        if self.issuance.is_current(authority, now) {
             return Ok(false);
         }
-        let (certificate, term) = generate(authority, &self.names, Usage::Server, LIFE, now)?;
+        let (certificate, issuance) = generate(authority, &self.names, Usage::Server, LIFE, now)?;
         self.tls
             .send_replace((self.build_tls)(certificate, authority, now)?);
-        self.term = term;
+        self.issuance = issuance;
         Ok(true)
     }
 }

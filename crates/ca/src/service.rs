@@ -17,7 +17,7 @@ use tonic::{Code, Request, Response, Status};
 pub use self::limits::SigningLimits;
 use self::limits::{CallLimiter, RateExceeded};
 use super::authn::impersonation::{self, Impersonation};
-use super::authn::{Authenticators, Caller, Credentials};
+use super::authn::{Authenticators, AuthnError, Caller, Credentials};
 use super::authority::{Authority, IssueError, TtlPolicy};
 use super::csr::{MAX_CSR_BYTES, PublicKey};
 use super::identity::WorkloadNames;
@@ -38,6 +38,7 @@ pub struct PeerAddress(pub IpAddr);
 /// A CSR of maximum size with metadata.
 const MAX_MESSAGE_BYTES: usize = 4 * MAX_CSR_BYTES;
 
+/// Authenticates callers and signs their requests.
 pub struct CertificateService {
     authority: Arc<ArcSwap<Authority>>,
     authenticators: ArcSwap<Authenticators>,
@@ -88,36 +89,50 @@ impl CertificateService {
     ) -> Result<Vec<String>, CallError> {
         self.metrics.csr_count.inc();
         let now = (self.clock)();
+
         let caller = self.authenticate(&request, now).await?;
         self.limiter
             .check_rate(&caller.id, now)
             .map_err(|RateExceeded| CallError::RateLimited(caller.id.clone()))?;
         let id = self.subject(&caller, &request)?;
-        // After authentication: anonymous clients must not use up the limit.
+
+        // The slot is taken after authentication, so that anonymous clients cannot use up the limit.
         let _slot = self
             .limiter
             .acquire(id.namespace())
             .await
             .ok_or(CallError::Busy)?;
-        let message = request.get_ref();
-        let issue = || {
-            let ttl = self.ttl.resolve(message.validity_duration)?;
-            let key = PublicKey::from_csr(message.csr.as_bytes())?;
-            let names = WorkloadNames::of(id.clone());
-            let authority = self.authority.load();
-            let issued = authority.issue(&key, &names, ttl, now)?;
-            Ok((authority.csr_response(&issued.leaf), issued.serial))
-        };
-        let (answer, serial) = issue().map_err(|error| {
-            self.metrics.count_sign_error(&error);
-            CallError::Issue {
-                caller: caller.id.clone(),
-                error,
+
+        let (chain, serial) = match self.issue(request.get_ref(), &id, now) {
+            Ok(issued) => issued,
+            Err(error) => {
+                self.metrics.count_sign_error(&error);
+                return Err(CallError::Issue {
+                    caller: caller.id,
+                    error,
+                });
             }
-        })?;
+        };
+
         self.metrics.issued.inc();
         tracing::info!(caller = %caller.id, id = %id, method = ?caller.method, serial, "certificate issued");
-        Ok(answer)
+        Ok(chain)
+    }
+
+    /// Returns the chain for the response, and the serial number for the log.
+    fn issue(
+        &self,
+        message: &IstioCertificateRequest,
+        id: &SpiffeId,
+        now: OffsetDateTime,
+    ) -> Result<(Vec<String>, String), IssueError> {
+        let ttl = self.ttl.resolve(message.validity_duration)?;
+        let key = PublicKey::from_csr(message.csr.as_bytes())?;
+        let names = WorkloadNames::of(id.clone());
+
+        let authority = self.authority.load();
+        let issued = authority.issue(&key, &names, ttl, now)?;
+        Ok((authority.csr_response(&issued.leaf), issued.serial))
     }
 
     async fn authenticate(
@@ -129,31 +144,38 @@ impl CertificateService {
         let authority = self.authority.load_full();
         let peer = request.extensions().get::<PeerChain>();
         let certificate = peer.map(|peer| authority.verify_client(&peer.0, now));
+
         let credentials = Credentials {
             certificate: certificate.as_ref().map(Result::as_ref),
             token: header(request, "authorization").and_then(bearer),
             cluster: header(request, "clusterid").unwrap_or_default(),
             source: request.extensions().get::<PeerAddress>().map(|peer| peer.0),
         };
-        let caller = self
-            .authenticators
-            .load_full()
-            .authenticate(credentials, now)
-            .await;
-        caller.map_err(|error| {
-            if error.is_unavailable() {
-                return CallError::Unavailable(error.to_string());
-            }
-            self.metrics.authentication_failures.inc();
-            if error.is_identity_error() {
-                self.metrics.id_extraction_errors.inc();
-            }
-            if error.is_overloaded() {
-                CallError::Busy
-            } else {
-                CallError::Unauthenticated(error.to_string())
-            }
-        })
+
+        let authenticators = self.authenticators.load_full();
+        let error = match authenticators.authenticate(credentials, now).await {
+            Ok(caller) => return Ok(caller),
+            Err(error) => error,
+        };
+
+        // A token that could not be reviewed may be valid, so it does not count as a failure.
+        if error.is_unavailable() {
+            return Err(CallError::Unavailable(error.to_string()));
+        }
+
+        self.count_authn_failure(&error);
+        if error.is_overloaded() {
+            Err(CallError::Busy)
+        } else {
+            Err(CallError::Unauthenticated(error.to_string()))
+        }
+    }
+
+    fn count_authn_failure(&self, error: &AuthnError) {
+        self.metrics.authentication_failures.inc();
+        if error.is_identity_error() {
+            self.metrics.id_extraction_errors.inc();
+        }
     }
 
     /// The identity to issue for: the caller's, or the impersonated one.
@@ -165,17 +187,19 @@ impl CertificateService {
         let Some(requested) = impersonated(request.get_ref()) else {
             return Ok(caller.id.clone());
         };
+
         let cluster = header(request, "clusterid").unwrap_or_default();
-        self.impersonation
-            .load()
-            .authorize(caller, requested, cluster)
-            .map_err(|error| {
+        let impersonation = self.impersonation.load();
+        match impersonation.authorize(caller, requested, cluster) {
+            Ok(id) => Ok(id),
+            Err(error) => {
                 self.metrics.authentication_failures.inc();
-                CallError::Impersonation {
+                Err(CallError::Impersonation {
                     caller: caller.id.clone(),
                     reason: error.to_string(),
-                }
-            })
+                })
+            }
+        }
     }
 }
 
@@ -256,14 +280,9 @@ fn bearer(header: &str) -> Option<&str> {
 
 fn impersonated(message: &IstioCertificateRequest) -> Option<&str> {
     use prost_types::value::Kind;
-    match message
-        .metadata
-        .as_ref()?
-        .fields
-        .get(impersonation::METADATA_KEY)?
-        .kind
-        .as_ref()?
-    {
+
+    let metadata = &message.metadata.as_ref()?.fields;
+    match metadata.get(impersonation::METADATA_KEY)?.kind.as_ref()? {
         Kind::StringValue(identity) if !identity.is_empty() => Some(identity),
         _ => None,
     }

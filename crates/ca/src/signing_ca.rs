@@ -19,6 +19,7 @@ const STARTUP_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
+/// Why no signer could be loaded, or a changed one was not used.
 #[derive(Debug, thiserror::Error)]
 pub enum SigningCaError {
     #[error(transparent)]
@@ -32,7 +33,21 @@ pub enum SigningCaError {
 impl SigningCaError {
     /// Whether a mesh exists, and the signer for it does not.
     pub fn lacks_signer(&self) -> bool {
-        matches!(self, Self::Refused(reason) | Self::Plugged(PluggedInCaError::Refused { reason, .. }) if reason.lacks_signer())
+        match self {
+            Self::Refused(reason) | Self::Plugged(PluggedInCaError::Refused { reason, .. }) => {
+                reason.lacks_signer()
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the store is unavailable, or another process has yet to create the root.
+    fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Root(RootError::Store(StoreError::Unavailable(_)) | RootError::Missing(_))
+                | Self::Plugged(PluggedInCaError::Store(StoreError::Unavailable(_)))
+        )
     }
 }
 
@@ -42,6 +57,7 @@ impl From<StoreError> for SigningCaError {
     }
 }
 
+/// Where the CA looks for its signing certificate and key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CaSource {
     /// The first of: a plugged-in CA in `cacerts`, `istio-ca-secret`, a `cacerts` of istiod, a new root.
@@ -54,21 +70,22 @@ pub enum CaSource {
     Paths(CaPaths),
 }
 
+/// The current authority, with what is needed to reload it and to judge its successor.
 pub struct SigningCa {
     source: CaSource,
     options: RootOptions,
     origin: Origin,
-    /// As in its Secret or files.
+    /// The authority exactly as its Secret or files have it.
     stored: Arc<Authority>,
     /// The roots that an edit took out of `stored` while its signer stayed.
     removed: RootBundle,
-    /// `stored` with what it inherits.
+    /// The authority in use: `stored`, with the published roots and lists that must stay.
     authority: Arc<Authority>,
     published: Published,
 }
 
 enum Origin {
-    /// With the options that name its Secret.
+    /// The options name the Secret in which the root was found.
     SelfSigned(Box<SelfSignedRoot>, RootOptions),
     Plugged(Box<PluggedInCa>),
 }
@@ -85,14 +102,7 @@ impl SigningCa {
         let mut waited = Duration::ZERO;
         loop {
             match Self::load_once(store, source, options, clock()).await {
-                Err(
-                    error @ (SigningCaError::Root(
-                        RootError::Store(StoreError::Unavailable(_)) | RootError::Missing(_),
-                    )
-                    | SigningCaError::Plugged(PluggedInCaError::Store(
-                        StoreError::Unavailable(_),
-                    ))),
-                ) if waited < STARTUP_TIMEOUT => {
+                Err(error) if error.is_transient() && waited < STARTUP_TIMEOUT => {
                     tracing::warn!(%error, "cannot load the CA certificate, retrying");
                     tokio::time::sleep(pause).await;
                     waited += pause;
@@ -110,8 +120,12 @@ impl SigningCa {
         now: OffsetDateTime,
     ) -> Result<Self, SigningCaError> {
         let published = Published::read(store, &options.storage_namespace).await?;
-        let (origin, stored) = match select_plugged(store, source, options, &published, now).await {
-            Ok(Some((plugged, authority))) => {
+        let plugged = select_plugged(store, source, options, &published, now)
+            .await
+            .map_err(|error| explain_missing_files(error, &published, options, now))?;
+
+        let (origin, stored) = match plugged {
+            Some((plugged, authority)) => {
                 published
                     .admit(&authority, None, options, now)
                     .map_err(|reason| plugged.refused(reason))?;
@@ -121,44 +135,33 @@ impl SigningCa {
                 );
                 (Origin::Plugged(Box::new(plugged)), Arc::new(authority))
             }
-            Ok(None) => {
+            None => {
                 let mut options = roots::locate(store, options).await?;
                 // A key replacement waits for the default maximum in any case, so the Secret can stay unchanged.
                 options
                     .max_workload_ttl
                     .take_if(|ttl| *ttl <= TtlPolicy::default().max);
+
                 let root = self_signed(store, source, &options, &published, now).await?;
                 let authority = Arc::clone(&root.authority);
                 tracing::info!(secret = %options.secret_name(), serial = authority.signer().serial, "using the self-signed CA");
                 (Origin::SelfSigned(Box::new(root), options), authority)
             }
-            Err(error @ (PluggedInCaError::NotFound(_) | PluggedInCaError::Incomplete { .. })) => {
-                let Err(reason) = published.admit_new_root(options, now) else {
-                    return Err(error.into());
-                };
-                return Err(PluggedInCaError::Refused {
-                    location: error.to_string(),
-                    reason,
-                }
-                .into());
-            }
-            Err(error) => return Err(error.into()),
         };
+
         if published.is_replaced(options) {
             tracing::warn!(
                 "the published root is given up, as the options say: remove its fingerprint from them afterwards"
             );
         }
-        let source = source.clone();
-        let options = options.clone();
-        let removed = RootBundle::default();
+
         let mut this = Self {
-            source,
-            options,
+            source: source.clone(),
+            options: options.clone(),
             origin,
             authority: Arc::clone(&stored),
             stored,
-            removed,
+            removed: RootBundle::default(),
             published,
         };
         this.inherit(now);
@@ -181,10 +184,11 @@ impl SigningCa {
             return None;
         };
         let due = roots::due_at(root.authority.signer(), options.grace_percent);
-        Some(
-            root.next_bundle_expiry()
-                .map_or(due, |end| due.min(end + time::Duration::SECOND)),
-        )
+        match root.next_bundle_expiry() {
+            // A certificate is still valid at its `notAfter`.
+            Some(expiry) => Some(due.min(expiry + time::Duration::SECOND)),
+            None => Some(due),
+        }
     }
 
     /// Must precede [`Self::update`] if the store has changed. Read in this order, the Secret of the CA is never older than
@@ -192,10 +196,11 @@ impl SigningCa {
     pub async fn read_published<S: CaStore>(&mut self, store: &S) -> Result<(), SigningCaError> {
         self.published = Published::read(store, &self.options.storage_namespace)
             .await?
-            .or_of(&self.authority);
+            .or_roots_of(&self.authority);
         Ok(())
     }
 
+    /// Follows changes of the Secret or files; the leader also renews a self-signed root.
     /// After an error, [`Self::authority`] still has a working signer.
     pub async fn update<S: CaStore>(
         &mut self,
@@ -203,13 +208,14 @@ impl SigningCa {
         is_leader: bool,
         now: OffsetDateTime,
     ) -> Result<(), SigningCaError> {
+        // All steps run in any case: a refused `cacerts` must not stop the renewal of the root.
         let switched = self.switch_to_plugged(store, now).await;
-        let followed = self.follow(store, is_leader, now).await;
+        let reloaded = self.reload(store, is_leader, now).await;
         self.inherit(now);
-        switched.and(followed)
+        switched.and(reloaded)
     }
 
-    /// A replica that starts now would prefer `cacerts` too.
+    /// Moves from the self-signed root to a new `cacerts`, as a replica that starts now would.
     async fn switch_to_plugged<S: CaStore>(
         &mut self,
         store: &S,
@@ -222,15 +228,18 @@ impl SigningCa {
         let Some((plugged, next)) = found else {
             return Ok(());
         };
+
         self.published
             .admit(&next, Some(&self.stored), &self.options, now)
             .map_err(|reason| plugged.refused(reason))?;
+
         self.origin = Origin::Plugged(Box::new(plugged));
-        self.take(Arc::new(next));
+        self.set_stored(Arc::new(next));
         Ok(())
     }
 
-    async fn follow<S: CaStore>(
+    /// Reads the current origin again, and uses a changed authority if workloads accept it.
+    async fn reload<S: CaStore>(
         &mut self,
         store: &S,
         is_leader: bool,
@@ -240,42 +249,49 @@ impl SigningCa {
             self.published
                 .admit(next, Some(&self.stored), &self.options, now)
         };
-        let next = match &mut self.origin {
-            Origin::Plugged(plugged) => plugged.reload(store, admit, now).await?.map(Arc::new),
-            Origin::SelfSigned(root, options) => {
-                let checked = async {
-                    if self.source != CaSource::ExistingRoot {
-                        self.published
-                            .complete_backup(store, options, Some(root), now)
-                            .await?;
-                    }
-                    roots::check(store, options, root, is_leader, now).await
-                };
-                match checked.await {
-                    Ok(RootCheck::Reloaded(next) | RootCheck::Renewed(next)) => {
-                        admit(&next.authority)?;
-                        *root = next;
-                        Some(Arc::clone(&root.authority))
-                    }
-                    // After a conflict, the next reconciliation reads what another replica wrote.
-                    Ok(RootCheck::Unchanged) | Err(RootError::Store(StoreError::Conflict(_))) => {
-                        None
-                    }
-                    // Every replica does this: there may be no leader, and creation never overwrites.
-                    Err(RootError::Missing(secret)) => {
-                        roots::restore(store, root).await?;
-                        tracing::warn!(%secret, "the Secret of the CA was deleted and is written back from memory");
-                        None
-                    }
-                    Err(error) => return Err(error.into()),
+
+        let (root, options) = match &mut self.origin {
+            Origin::SelfSigned(root, options) => (root, options),
+            Origin::Plugged(plugged) => {
+                if let Some(next) = plugged.reload(store, admit, now).await? {
+                    self.set_stored(Arc::new(next));
                 }
+                return Ok(());
             }
         };
-        next.into_iter().for_each(|next| self.take(next));
+
+        // A backup is completed first, because it is no longer recognized after a renewal.
+        let checked = async {
+            if self.source != CaSource::ExistingRoot {
+                self.published
+                    .complete_backup(store, options, Some(root), now)
+                    .await?;
+            }
+            roots::check(store, options, root, is_leader, now).await
+        };
+
+        match checked.await {
+            Ok(RootCheck::Reloaded(next) | RootCheck::Renewed(next)) => {
+                admit(&next.authority)?;
+                let authority = Arc::clone(&next.authority);
+                *root = next;
+                self.set_stored(authority);
+            }
+            // After a conflict, the next reconciliation reads what another replica wrote.
+            Ok(RootCheck::Unchanged) | Err(RootError::Store(StoreError::Conflict(_))) => {}
+            // Every replica does this: there may be no leader, and creation never overwrites.
+            Err(RootError::Missing(secret)) => {
+                roots::restore(store, root).await?;
+                tracing::warn!(%secret, "the Secret of the CA was deleted and is written back from memory");
+            }
+            Err(error) => return Err(error.into()),
+        }
         Ok(())
     }
 
-    fn take(&mut self, next: Arc<Authority>) {
+    fn set_stored(&mut self, next: Arc<Authority>) {
+        // Roots that disappear while the signer stays were removed on purpose, and must not be
+        // inherited back from the ConfigMaps.
         if next.edition() != self.stored.edition() {
             let is_edit = next.signer() == self.stored.signer();
             self.removed = if is_edit {
@@ -284,6 +300,7 @@ impl SigningCa {
                 RootBundle::default()
             };
         }
+
         self.stored = next;
         self.warn_of_ignored();
     }
@@ -309,6 +326,25 @@ impl SigningCa {
     }
 }
 
+/// Turns missing files into a refusal if workloads depend on a published root. The CA then waits
+/// for a restore, instead of failing to start.
+fn explain_missing_files(
+    error: PluggedInCaError,
+    published: &Published,
+    options: &RootOptions,
+    now: OffsetDateTime,
+) -> PluggedInCaError {
+    if let PluggedInCaError::NotFound(_) | PluggedInCaError::Incomplete { .. } = error
+        && let Err(reason) = published.admit_new_root(options, now)
+    {
+        return PluggedInCaError::Refused {
+            location: error.to_string(),
+            reason,
+        };
+    }
+    error
+}
+
 /// Loads the self-signed root, and creates it only if no workload can depend on another one.
 pub async fn self_signed<S: CaStore>(
     store: &S,
@@ -324,22 +360,23 @@ pub async fn self_signed<S: CaStore>(
             Err(error) => return Err(error.into()),
         }
     }
+
     let root = match roots::load(store, options, now).await {
         Err(error @ RootError::Missing(_)) => {
             published.admit_new_root(options, now)?;
             if is_read_only {
-                Err(error)
-            } else {
-                roots::load_or_create(store, options, now).await
+                return Err(error.into());
             }
+            roots::load_or_create(store, options, now).await?
         }
-        other => other,
-    }?;
+        loaded => loaded?,
+    };
+
     published.admit(&root.authority, None, options, now)?;
     Ok(root)
 }
 
-/// `None` if the CA is self-signed. That stays so while workloads would not accept a new `cacerts`.
+/// Loads the plugged-in CA that `source` selects, or returns `None` if the CA is self-signed.
 pub async fn select_plugged<S: CaStore>(
     store: &S,
     source: &CaSource,
@@ -347,31 +384,39 @@ pub async fn select_plugged<S: CaStore>(
     published: &Published,
     now: OffsetDateTime,
 ) -> Result<Option<(PluggedInCa, Authority)>, PluggedInCaError> {
-    let own = async || store.secret(&options.secret_name()).await;
     match source {
-        CaSource::Directory(directory) => {
-            let missing = || PluggedInCaError::NotFound(directory.display().to_string());
-            PluggedInCa::load(directory, now)?
-                .ok_or_else(missing)
-                .map(Some)
-        }
+        CaSource::Directory(directory) => match PluggedInCa::load(directory, now)? {
+            None => Err(PluggedInCaError::NotFound(directory.display().to_string())),
+            found => Ok(found),
+        },
         CaSource::Paths(paths) => PluggedInCa::load_paths(paths, now),
         CaSource::ExistingRoot => Ok(None),
-        CaSource::SelfSigned if own().await?.is_some() => Ok(None),
+        CaSource::SelfSigned if store.secret(&options.secret_name()).await?.is_some() => Ok(None),
         CaSource::SelfSigned | CaSource::Store => {
-            let found = PluggedInCa::load_secret(store, &options.storage_namespace, now).await?;
-            let is_early = found
-                .as_ref()
-                .is_some_and(|(_, it)| published.admit(it, None, options, now).is_err());
-            let is_published = |secret| {
-                RootMaterial::from_secret(secret)
-                    .is_ok_and(|it| published.roots().has_key_of(&it.certificate))
-            };
-            Ok(if is_early && own().await?.is_some_and(is_published) {
-                None
-            } else {
-                found
-            })
+            select_cacerts(store, options, published, now).await
         }
     }
+}
+
+async fn select_cacerts<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    published: &Published,
+    now: OffsetDateTime,
+) -> Result<Option<(PluggedInCa, Authority)>, PluggedInCaError> {
+    let found = PluggedInCa::load_secret(store, &options.storage_namespace, now).await?;
+    let Some((plugged, authority)) = found else {
+        return Ok(None);
+    };
+
+    // While workloads would not accept `cacerts`, a self-signed root that they trust keeps signing.
+    if published.admit(&authority, None, options, now).is_err()
+        && let Some(secret) = store.secret(&options.secret_name()).await?
+        && let Ok(self_signed) = RootMaterial::from_secret(secret)
+        && published.roots().has_key_of(&self_signed.certificate)
+    {
+        return Ok(None);
+    }
+
+    Ok(Some((plugged, authority)))
 }

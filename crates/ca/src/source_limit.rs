@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use portcullis_net::subscriber::network_of;
 
+/// Counts the connections or calls of each client address.
+///
 /// Clones share their counters.
 #[derive(Clone, Debug)]
 pub struct SourceLimit {
@@ -13,6 +15,8 @@ pub struct SourceLimit {
     taken: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
 }
 
+/// One unit of a [`SourceLimit`].
+///
 /// Released on drop.
 #[derive(Debug)]
 pub struct SourcePermit {

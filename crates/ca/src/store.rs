@@ -23,6 +23,7 @@ pub use portcullis_store::objects::raw::{
     Account, RawConfigMap, RawSecret, ResourceVersion, SecretBytes,
 };
 
+/// Why a read or write failed, independent of the kind of store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     #[error("{0} already exists")]
@@ -61,6 +62,7 @@ impl ChangeToken {
     }
 }
 
+/// The ServiceAccounts that a store knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Accounts {
     pub list: Vec<Account>,
@@ -68,6 +70,7 @@ pub struct Accounts {
     pub complete: bool,
 }
 
+/// The objects that the CA reads and writes, in a cluster or in files.
 pub trait CaStore: Send + Sync {
     /// Must be much cheaper than reading the objects: called in every reconciliation.
     fn change_token(&self) -> impl Future<Output = Result<ChangeToken, StoreError>> + Send;
@@ -81,7 +84,7 @@ pub trait CaStore: Send + Sync {
         name: &ObjectName,
     ) -> impl Future<Output = Result<Option<RawSecret>, StoreError>> + Send;
 
-    /// In all namespaces.
+    /// Lists the Secrets of the type `kind` in all namespaces.
     fn secrets(
         &self,
         kind: &str,
@@ -99,7 +102,7 @@ pub trait CaStore: Send + Sync {
         secret: &RawSecret,
     ) -> impl Future<Output = Result<(), StoreError>> + Send;
 
-    /// In all namespaces.
+    /// Lists the ConfigMaps with this name in all namespaces.
     fn config_maps(
         &self,
         name: &str,

@@ -67,7 +67,7 @@ pub struct WebhookIdentity {
     server_certificate: Option<ServerCertificate>,
     /// Since when `caBundle` has had other roots.
     others_since: Option<OffsetDateTime>,
-    /// To log each error once.
+    /// The last error, kept to log each one once.
     last_error: Option<String>,
 }
 
@@ -165,15 +165,15 @@ impl WebhookIdentity {
             .validating_webhook_configuration
             .clone();
         let leads = *self.leader.borrow_and_update();
-        let configurations: Api<ValidatingWebhookConfiguration> =
-            Api::all(self.api.client().clone());
-        let found = with_timeout(configurations.get_opt(&name)).await?;
+
+        let found = with_timeout(self.configurations().get_opt(&name)).await?;
         let found = found.ok_or_else(|| IdentityError::NoConfiguration(name.clone()))?;
         let webhooks = found.webhooks.unwrap_or_default();
         let hosts = webhook_hosts(&webhooks);
         if hosts.is_empty() {
             return Err(IdentityError::NoName(name));
         }
+
         self.follow_root(leads, now).await?;
         let Some(root) = &self.root else {
             return Ok(());
@@ -193,38 +193,57 @@ impl WebhookIdentity {
                 )?)
             }
         }
-        let own = authority.roots();
-        let others = other_roots(&webhooks, authority.roots());
-        self.others_since = Some(self.others_since.unwrap_or(now)).filter(|_| !others.is_empty());
-        let has_own = |it: &ValidatingWebhook| {
-            let known = it
-                .client_config
-                .ca_bundle
-                .as_ref()
-                .map(|it| RootBundle::from_pem_lossy(&it.0));
-            known.is_some_and(|known| known.contains_all(own))
-        };
+
+        self.update_ca_bundle(&name, &webhooks, authority.roots(), leads, now)
+            .await
+    }
+
+    /// Adds the roots `own` to `caBundle`. The leader removes other roots after [`OVERLAP`].
+    async fn update_ca_bundle(
+        &mut self,
+        name: &str,
+        webhooks: &[ValidatingWebhook],
+        own: &RootBundle,
+        leads: bool,
+        now: OffsetDateTime,
+    ) -> Result<(), IdentityError> {
+        let others = other_roots(webhooks, own);
+        if others.is_empty() {
+            self.others_since = None;
+        } else if self.others_since.is_none() {
+            self.others_since = Some(now);
+        }
+
         let drops_others = leads && self.others_since.is_none_or(|since| now - since >= OVERLAP);
         let bundle = if drops_others {
             own.to_pem()
+        } else if webhooks.iter().all(|webhook| trusts_all(webhook, own)) {
+            return Ok(());
         } else {
             own.to_pem() + &others.to_pem()
         };
-        if (drops_others || !webhooks.iter().all(has_own))
-            && let Some(patch) = bundle_patch(&name, &webhooks, &bundle)
-        {
-            self.others_since.take_if(|_| drops_others);
-            let params = PatchParams::apply(FIELD_MANAGER).force();
-            with_timeout(configurations.patch(&name, &params, &Patch::Apply(patch))).await?;
-            tracing::info!(
-                configuration = name,
-                "updated the caBundle of the admission webhook"
-            );
+        let Some(patch) = bundle_patch(name, webhooks, &bundle) else {
+            return Ok(());
+        };
+
+        if drops_others {
+            self.others_since = None;
         }
+        let configurations = self.configurations();
+        let params = PatchParams::apply(FIELD_MANAGER).force();
+        with_timeout(configurations.patch(name, &params, &Patch::Apply(patch))).await?;
+        tracing::info!(
+            configuration = name,
+            "updated the caBundle of the admission webhook"
+        );
         Ok(())
     }
 
-    /// The leader also renews it.
+    fn configurations(&self) -> Api<ValidatingWebhookConfiguration> {
+        Api::all(self.api.client().clone())
+    }
+
+    /// Creates or reloads the root. The leader also renews it.
     async fn follow_root(&mut self, leads: bool, now: OffsetDateTime) -> Result<(), IdentityError> {
         let store = KubernetesStore::new(self.api.clone());
         let Some(root) = &mut self.root else {
@@ -281,18 +300,25 @@ fn webhook_hosts(webhooks: &[ValidatingWebhook]) -> Vec<String> {
 
 /// The roots in `webhooks` that a gateway has created with another key than that of `own`.
 fn other_roots(webhooks: &[ValidatingWebhook], own: &RootBundle) -> RootBundle {
-    let bundles = webhooks
-        .iter()
-        .filter_map(|it| it.client_config.ca_bundle.as_ref());
-    let all = bundles.flat_map(|it| {
-        RootBundle::from_pem_lossy(&it.0)
-            .iter()
-            .cloned()
-            .collect::<Vec<_>>()
-    });
-    RootBundle::new(
-        all.filter(|it| !own.has_key_of(it) && own.iter().any(|root| root.subject == it.subject)),
-    )
+    let mut others = RootBundle::default();
+    for bundle in webhooks.iter().filter_map(ca_bundle) {
+        for root in bundle.iter() {
+            let is_of_a_gateway = own.iter().any(|own_root| own_root.subject == root.subject);
+            if is_of_a_gateway && !own.has_key_of(root) {
+                others.insert(root.clone());
+            }
+        }
+    }
+    others
+}
+
+fn trusts_all(webhook: &ValidatingWebhook, roots: &RootBundle) -> bool {
+    ca_bundle(webhook).is_some_and(|bundle| bundle.contains_all(roots))
+}
+
+fn ca_bundle(webhook: &ValidatingWebhook) -> Option<RootBundle> {
+    let ByteString(pem) = webhook.client_config.ca_bundle.as_ref()?;
+    Some(RootBundle::from_pem_lossy(pem))
 }
 
 /// Returns `None` if all webhooks have this bundle.
@@ -307,6 +333,7 @@ fn bundle_patch(name: &str, webhooks: &[ValidatingWebhook], bundle: &str) -> Opt
     if webhooks.iter().all(trusts) {
         return None;
     }
+
     let bundle = ByteString(bundle.as_bytes().to_vec());
     let webhooks: Vec<_> = webhooks
         .iter()

@@ -14,6 +14,7 @@ pub enum SecretState {
     Existing,
 }
 
+/// How many Secrets one reconciliation created or deleted, by cause.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Causes {
     pub account_created: usize,
@@ -35,10 +36,11 @@ impl History {
             account_deleted: before - self.0.len(),
             ..Causes::default()
         };
-        for (account, state) in accounts
-            .iter()
-            .filter(|(_, state)| **state != SecretState::Missing)
-        {
+
+        for (account, state) in accounts {
+            if *state == SecretState::Missing {
+                continue;
+            }
             let is_first = self.0.insert(account.clone());
             match state {
                 SecretState::Created if is_first => causes.account_created += 1,

@@ -34,7 +34,7 @@ pub fn managed(namespace: Option<&Namespace>, options: &AccountOptions) -> bool 
     }
 }
 
-/// `account` is `None` if the account does not exist.
+/// Decides what to do with the Secret of the account `name`. `account` is `None` if it is deleted.
 pub fn plan(
     name: &ObjectName,
     account: Option<&Account>,
@@ -55,39 +55,50 @@ pub fn plan(
         (_, None) => return RenewalAction::Keep { until: None },
         (Some(account), Some(secret)) => (account, secret),
     };
-    let stored = StoredChain::read(
-        existing.bytes(CERT_CHAIN),
-        existing.bytes(KEY),
-        existing.bytes(ROOT_CERT),
-    );
-    let is_replaced = |owner: &Account| {
-        !owner.uid.is_empty() && !account.uid.is_empty() && owner.uid != account.uid
+
+    let stored = usable_chain(existing, account);
+    let wanted = if managed {
+        match stored {
+            Ok(stored) if has_expected_names(&stored.leaf, name, existing, options) => {
+                stored.plan(name, authority, &options.grace, now)
+            }
+            Ok(_) => RenewalAction::Issue(IssueReason::NamesChanged),
+            Err(reason) => RenewalAction::Issue(reason),
+        }
+    } else if belongs_to_another_ca(namespace, existing, authority, options) {
+        RenewalAction::Keep { until: None }
+    } else {
+        // The namespace is no longer managed, so the certificate gets no successor.
+        match stored {
+            Ok(stored) => stored.plan_without_renewal(name, authority, &options.grace, now),
+            Err(_) => RenewalAction::Delete,
+        }
     };
-    let usable = match stored {
-        None => Err(IssueReason::Unusable),
-        Some(_) if existing.owner.as_ref().is_some_and(is_replaced) => {
-            Err(IssueReason::AccountReplaced)
-        }
-        Some(stored) => Ok(stored),
-    };
-    let wanted = match usable {
-        _ if !managed && belongs_to_another_ca(namespace, existing, authority, options) => {
-            RenewalAction::Keep { until: None }
-        }
-        Ok(stored) if !managed => stored.plan_last(name, authority, &options.grace, now),
-        Err(_) if !managed => RenewalAction::Delete,
-        Ok(stored) if has_names(&stored.leaf, name, existing, options) => {
-            stored.plan(name, authority, &options.grace, now)
-        }
-        Ok(_) => RenewalAction::Issue(IssueReason::NamesChanged),
-        Err(reason) => RenewalAction::Issue(reason),
-    };
-    match wanted {
-        RenewalAction::Issue(_) | RenewalAction::UpdateRoots if terminating => {
-            RenewalAction::Keep { until: None }
-        }
-        _ => wanted,
+
+    if terminating && matches!(wanted, RenewalAction::Issue(_) | RenewalAction::UpdateRoots) {
+        return RenewalAction::Keep { until: None };
     }
+    wanted
+}
+
+/// The certificates in `secret`, or the reason why `account` needs new ones.
+fn usable_chain(secret: &RawSecret, account: &Account) -> Result<StoredChain, IssueReason> {
+    let stored = StoredChain::read(
+        secret.bytes(CERT_CHAIN),
+        secret.bytes(KEY),
+        secret.bytes(ROOT_CERT),
+    )
+    .ok_or(IssueReason::Unusable)?;
+
+    // An account from a manifest may have no UID.
+    if let Some(owner) = &secret.owner
+        && !owner.uid.is_empty()
+        && !account.uid.is_empty()
+        && owner.uid != account.uid
+    {
+        return Err(IssueReason::AccountReplaced);
+    }
+    Ok(stored)
 }
 
 /// Deleting such a Secret would make the other CA re-create it, without end.
@@ -120,7 +131,8 @@ pub(super) fn inherited_names(
     }
 }
 
-fn has_names(
+/// Whether the certificate and the annotation of its Secret have the names of the account.
+fn has_expected_names(
     leaf: &Certificate,
     name: &ObjectName,
     secret: &RawSecret,

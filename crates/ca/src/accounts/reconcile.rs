@@ -27,6 +27,7 @@ pub(crate) use secret_writer::SecretWriter;
 
 const MAX_CONCURRENT_WRITES: usize = 64;
 
+/// Why one Secret could not be brought up to date.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
     #[error(transparent)]
@@ -47,6 +48,7 @@ pub enum SecretError {
     Contested(OtherWriter),
 }
 
+/// What one reconciliation did to the Secrets of accounts or hosts.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ReconcileSummary {
     pub created: usize,
@@ -56,7 +58,7 @@ pub struct ReconcileSummary {
     /// Writes beyond the share of their namespace, or that conflicted with another writer or with the deletion of a
     /// namespace; the next run retries them.
     pub deferred: usize,
-    /// By account or Secret; the next run retries them.
+    /// Failures by the name of the account or Secret; the next run retries them.
     pub failed: Vec<(ObjectName, SecretError)>,
     /// When the next Secret is due for renewal.
     pub next: Option<OffsetDateTime>,
@@ -79,16 +81,20 @@ pub async fn reconcile_all<S: CaStore>(
     let secrets = by_name(store.secrets(SECRET_TYPE).await?, |secret| {
         secret.name.clone()
     });
+
+    // Accounts are also found by their Secrets, which outlive a deleted account.
     let names: BTreeSet<ObjectName> = accounts
         .keys()
         .cloned()
         .chain(secrets.keys().filter_map(account_name))
         .collect();
+
     let writer = Writer::new(&options.storage_namespace, authority);
     let writer = SecretWriter::new(store, writer, ROOT_CERT, |secret| {
         secret.kind == SECRET_TYPE
     });
-    let one = async |name: ObjectName| {
+
+    let reconcile_account = async |name: ObjectName| {
         let namespace = namespaces.get(&*name.namespace);
         let existing = secrets.get(&secret_name(&name));
         let account = accounts.get(&name);
@@ -97,25 +103,33 @@ pub async fn reconcile_all<S: CaStore>(
             Claim::Foreign(other) => Ownership::Contested(OtherWriter::Installation(other.clone())),
             Claim::Open | Claim::Pending => writer.ownership(existing, namespace),
         };
+
         let action = match plan(&name, account, namespace, existing, authority, options, now) {
+            // An account that an incomplete list lacks may still exist.
             RenewalAction::Delete if account.is_none() && !complete => {
                 RenewalAction::Keep { until: None }
             }
             action => action.restricted(ownership),
         };
+
+        // Another CA may have just claimed the namespace, and its roots would not fit.
         if *claim == Claim::Pending && matches!(action, RenewalAction::Issue(_)) {
             return (name, action, Ok(ReconcileOutcome::Deferred));
         }
+
         let issue = || issue(&name, account, existing, authority, options, now);
         let outcome = writer
             .apply(&secret_name(&name), existing, &action, issue)
             .await;
         (name, action, outcome)
     };
+
+    // Namespaces take turns, so that a large one does not delay the others.
     let names: Vec<_> = in_turns(names, |name| name.namespace.clone()).collect();
     let mut outcomes = stream::iter(names)
-        .map(one)
+        .map(reconcile_account)
         .buffer_unordered(MAX_CONCURRENT_WRITES);
+
     let mut done = ReconcileSummary::default();
     while let Some((name, action, outcome)) = outcomes.next().await {
         if let Some(account) = accounts.get(&name) {
@@ -134,6 +148,7 @@ pub async fn reconcile_all<S: CaStore>(
     Ok(done)
 }
 
+/// Whether the planned action for a Secret was carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReconcileOutcome {
     Done,
@@ -141,6 +156,7 @@ pub enum ReconcileOutcome {
     Deferred,
 }
 
+/// Generates a key and a certificate, and returns the account's Secret with them.
 fn issue(
     name: &ObjectName,
     account: Option<&Account>,
@@ -154,8 +170,11 @@ fn issue(
         id,
         options.dns_names.of(&name.namespace, &name.name).to_vec(),
     )?;
-    let previous = existing.filter(|_| !options.prune_dns_names);
-    let inherited = previous.map(|secret| inherited_names(name, secret, authority, now));
+    let inherited = match existing {
+        Some(secret) if !options.prune_dns_names => inherited_names(name, secret, authority, now),
+        _ => Vec::new(),
+    };
+
     authority.can_issue(now)?;
     let key = PrivateKey::generate(options.key)?;
     let sign = |names: WorkloadNames| {
@@ -166,11 +185,12 @@ fn issue(
             now,
         )
     };
-    let issued = match sign(names.clone().inherit(inherited.unwrap_or_default())) {
+    let issued = match sign(names.clone().inherit(inherited)) {
         // A new signer can have constraints that the previous one had not.
         Err(error) if error.is_about_names() => sign(names)?,
         other => other?,
     };
+
     let mut secret = existing
         .cloned()
         .unwrap_or_else(|| RawSecret::new(secret_name(name), SECRET_TYPE));
@@ -181,10 +201,10 @@ fn issue(
         CERT_CHAIN.to_owned(),
         authority.chain_pem(&issued.leaf).into(),
     );
-    let key = key
-        .to_pkcs1_pem()
-        .filter(|_| options.pkcs1)
-        .unwrap_or_else(|| key.to_pem());
+    let key = match key.to_pkcs1_pem() {
+        Some(pkcs1) if options.pkcs1 => pkcs1,
+        _ => key.to_pem(),
+    };
     secret.data.insert(KEY.to_owned(), key.as_bytes().into());
     // An owner reference without a UID would make the garbage collector delete the Secret.
     secret.owner = account.filter(|account| !account.uid.is_empty()).cloned();
@@ -203,24 +223,25 @@ impl ReconcileSummary {
         action: RenewalAction,
         outcome: Result<ReconcileOutcome, SecretError>,
     ) {
-        match (action, outcome) {
-            (_, Err(error)) => self.failed.push((name, error)),
-            (_, Ok(ReconcileOutcome::Deferred)) => self.deferred += 1,
-            (RenewalAction::Issue(IssueReason::Missing), Ok(ReconcileOutcome::Done)) => {
-                self.created += 1
-            }
-            (RenewalAction::Issue(_), Ok(ReconcileOutcome::Done)) => self.refreshed += 1,
-            (RenewalAction::UpdateRoots, Ok(ReconcileOutcome::Done)) => self.roots_updated += 1,
-            (RenewalAction::Delete, Ok(ReconcileOutcome::Done)) => self.deleted += 1,
-            (RenewalAction::Keep { until: Some(until) }, Ok(ReconcileOutcome::Done)) => {
+        match outcome {
+            Ok(ReconcileOutcome::Done) => self.count_done(action),
+            Ok(ReconcileOutcome::Deferred) => self.deferred += 1,
+            Err(error) => self.failed.push((name, error)),
+        }
+    }
+
+    fn count_done(&mut self, action: RenewalAction) {
+        match action {
+            RenewalAction::Issue(IssueReason::Missing) => self.created += 1,
+            RenewalAction::Issue(_) => self.refreshed += 1,
+            RenewalAction::UpdateRoots => self.roots_updated += 1,
+            RenewalAction::Delete => self.deleted += 1,
+            RenewalAction::Keep { until: Some(until) } => {
                 self.next = Some(self.next.map_or(until, |next| next.min(until)));
             }
-            (
-                RenewalAction::Keep { until: None }
-                | RenewalAction::Unmanaged
-                | RenewalAction::Contested(_),
-                Ok(ReconcileOutcome::Done),
-            ) => {}
+            RenewalAction::Keep { until: None }
+            | RenewalAction::Unmanaged
+            | RenewalAction::Contested(_) => {}
         }
     }
 }

@@ -12,6 +12,7 @@ use super::token_review::{ReviewError, ReviewStatus, TokenReview};
 
 const PATH: &str = "/apis/authentication.k8s.io/v1/tokenreviews";
 
+/// Reviews tokens with the API server of the CA's own cluster.
 pub struct ApiServer {
     api: Api,
     /// The `clusterid` of this cluster, besides the empty one.
@@ -42,7 +43,7 @@ impl TokenReview for ApiServer {
                     known,
                 });
             }
-            let unavailable = |why: String| ReviewError::Unavailable(why);
+
             let review = json!({
                 "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview",
                 "spec": { "token": token, "audiences": audiences },
@@ -51,11 +52,13 @@ impl TokenReview for ApiServer {
             let answer = self
                 .api
                 .write(Method::POST, PATH, "application/json", review)
-                .await;
-            let answer = answer.map_err(|error| unavailable(error.to_string()))?;
+                .await
+                .map_err(|error| ReviewError::Unavailable(error.to_string()))?;
+
             // The response repeats the token, so the parser's error must not be logged.
-            let answer: Answer = serde_json::from_slice(&answer)
-                .map_err(|_| unavailable("its response is not a TokenReview".to_owned()))?;
+            let answer: Answer = serde_json::from_slice(&answer).map_err(|_| {
+                ReviewError::Unavailable("its response is not a TokenReview".to_owned())
+            })?;
             Ok(answer.status.into())
         })
     }
@@ -95,29 +98,18 @@ struct Extra {
 
 impl From<Status> for ReviewStatus {
     fn from(status: Status) -> Self {
-        let Status {
-            authenticated,
-            error,
-            audiences,
-            user:
-                User {
-                    username,
-                    groups,
-                    extra,
-                },
-        } = status;
-        let pod = extra
-            .pod_name
-            .into_iter()
-            .next()
-            .zip(extra.pod_uid.into_iter().next());
-        let pod = pod.map(|(name, uid)| CallerPod { name, uid });
+        let Extra { pod_name, pod_uid } = status.user.extra;
+        let pod = match (pod_name.into_iter().next(), pod_uid.into_iter().next()) {
+            (Some(name), Some(uid)) => Some(CallerPod { name, uid }),
+            _ => None,
+        };
+
         Self {
-            authenticated,
-            error,
-            username,
-            groups,
-            audiences,
+            authenticated: status.authenticated,
+            error: status.error,
+            username: status.user.username,
+            groups: status.user.groups,
+            audiences: status.audiences,
             pod,
         }
     }

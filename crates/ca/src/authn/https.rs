@@ -22,6 +22,7 @@ pub async fn get(url: &Uri, roots: Option<&RootBundle>) -> Result<Bytes, FetchEr
         .ok()
         .filter(|url| url.https)
         .ok_or(FetchError::Url)?;
+
     let ders: Vec<_> = roots
         .into_iter()
         .flat_map(RootBundle::iter)
@@ -33,6 +34,7 @@ pub async fn get(url: &Uri, roots: Option<&RootBundle>) -> Result<Bytes, FetchEr
         Roots::Default
     };
     let roots = &ClientTls::verified(trusted).map_err(|error| FetchError::Tls(error.into()))?;
+
     let call = Call::new(Method::GET, url).header(ACCEPT, "application/json");
     Fetch {
         reach: Reach::OPERATOR,

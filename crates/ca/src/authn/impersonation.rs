@@ -14,11 +14,19 @@ use super::Caller;
 /// The metadata key of the request that contains the requested identity.
 pub const METADATA_KEY: &str = "ImpersonatedIdentity";
 
+/// The pods of one cluster, indexed to authorize node agents.
 #[derive(Clone, Debug, Default)]
 pub struct Pods {
     by_name: BTreeMap<ObjectName, Pod>,
-    /// (node, namespace, account) of pods that have not failed.
-    running: BTreeSet<(String, String, String)>,
+    /// Where the pods run that have not failed.
+    running: BTreeSet<AccountOnNode>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct AccountOnNode {
+    node: String,
+    namespace: String,
+    account: String,
 }
 
 impl Pods {
@@ -26,12 +34,11 @@ impl Pods {
         let mut index = Self::default();
         for pod in pods {
             if !pod.failed && !pod.node.is_empty() {
-                let namespace = pod.metadata.name.namespace.to_string();
-                index.running.insert((
-                    pod.node.to_string(),
-                    namespace,
-                    pod.service_account.clone(),
-                ));
+                index.running.insert(AccountOnNode {
+                    node: pod.node.to_string(),
+                    namespace: pod.metadata.name.namespace.to_string(),
+                    account: pod.service_account.clone(),
+                });
             }
             index.by_name.insert(pod.metadata.name.clone(), pod);
         }
@@ -39,6 +46,8 @@ impl Pods {
     }
 }
 
+/// Why a caller may not request another identity.
+///
 /// For the log only; clients get one generic message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImpersonationError {
@@ -64,6 +73,7 @@ pub enum ImpersonationError {
     NotOnNode { requested: SpiffeId, node: String },
 }
 
+/// Decides which identities a node agent may request.
 #[derive(Clone, Debug, Default)]
 pub struct Impersonation {
     /// (namespace, name) of the trusted accounts.
@@ -101,6 +111,7 @@ impl Impersonation {
         cluster: &str,
     ) -> Result<SpiffeId, ImpersonationError> {
         use ImpersonationError as E;
+
         if self.trusted.is_empty() {
             return Err(E::Off);
         }
@@ -109,6 +120,7 @@ impl Impersonation {
             known: self.clusters.keys().cloned().collect(),
         };
         let pods = self.clusters.get(cluster).ok_or_else(unknown_cluster)?;
+
         let account = (
             caller.id.namespace().to_owned(),
             caller.id.service_account().to_owned(),
@@ -116,17 +128,20 @@ impl Impersonation {
         if !self.trusted.contains(&account) {
             return Err(E::NotTrusted(caller.id.clone()));
         }
+
         let requested = SpiffeId::parse(requested)?;
         if requested.trust_domain() != caller.id.trust_domain() {
             return Err(E::TrustDomain(requested.trust_domain().to_owned()));
         }
+
+        // An agent gets only the identities of the workloads on its own node.
         let node = node_of(caller, pods)?;
-        let instance = (
-            node.to_owned(),
-            requested.namespace().to_owned(),
-            requested.service_account().to_owned(),
-        );
-        if pods.running.contains(&instance) {
+        let workload = AccountOnNode {
+            node: node.to_owned(),
+            namespace: requested.namespace().to_owned(),
+            account: requested.service_account().to_owned(),
+        };
+        if pods.running.contains(&workload) {
             Ok(requested)
         } else {
             Err(E::NotOnNode {
@@ -137,6 +152,7 @@ impl Impersonation {
     }
 }
 
+/// The node of the pod that the caller's token is bound to.
 fn node_of<'a>(caller: &Caller, pods: &'a Pods) -> Result<&'a str, ImpersonationError> {
     use ImpersonationError as E;
     let claimed = caller.pod.as_ref().ok_or(E::NoPod)?;

@@ -26,6 +26,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Where the key set (JWKS) of an issuer comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
     File(PathBuf),
@@ -50,6 +51,7 @@ impl KeySource {
     }
 }
 
+/// A configured issuer of tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IssuerOptions {
     /// Must equal the `iss` claim.
@@ -91,6 +93,7 @@ impl FetchedKeys {
     }
 }
 
+/// Why a key set could not be read or parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeysError {
     #[error("{path}: {reason}")]
@@ -103,6 +106,7 @@ pub enum KeysError {
     FetchedKeys { url: String, reason: KeySetError },
 }
 
+/// Keeps the keys of all configured issuers up to date.
 pub struct Issuers {
     audiences: Vec<String>,
     /// Root certificates for https URLs; `None` means the public roots and those of the machine.
@@ -144,6 +148,7 @@ impl Issuers {
             fetched,
             unknown_key: Arc::default(),
         };
+
         for (entry, outcome) in this.refresh_all().await {
             match (&entry.options.keys, outcome) {
                 (KeySource::File(_), Err(error)) => return Err(error),
@@ -190,6 +195,7 @@ impl Issuers {
                     self.schedule_early_fetch();
                 }
             }
+
             let mut changed = false;
             for (_, outcome) in self.refresh_all().await {
                 match outcome {
@@ -251,8 +257,8 @@ impl IssuerState {
             next_fetch: now,
         };
         if let Some(known) = known {
-            // Possibly written by another version: then there are no keys until the first fetch.
-            let _ = entry.take(known.as_bytes());
+            // If another version wrote keys that do not parse, there are none until the first fetch.
+            let _ = entry.update_keys(known.as_bytes());
         }
         entry
     }
@@ -263,10 +269,11 @@ impl IssuerState {
             path: path_text(),
             reason: error.to_string(),
         })?;
-        self.take(&bytes).map_err(|reason| KeysError::FileKeys {
-            path: path_text(),
-            reason,
-        })
+        self.update_keys(&bytes)
+            .map_err(|reason| KeysError::FileKeys {
+                path: path_text(),
+                reason,
+            })
     }
 
     async fn fetch(
@@ -275,28 +282,32 @@ impl IssuerState {
         roots: Option<&RootBundle>,
         known: &FetchedKeys,
     ) -> Result<bool, KeysError> {
+        // Until this fetch has succeeded, the next one is scheduled as a retry.
         self.last_fetch = Instant::now();
         self.next_fetch = self.last_fetch + RETRY_DELAY;
+
         let fetched = https::get(url, roots).await;
         let bytes = fetched.map_err(|reason| KeysError::Fetch {
             url: url.to_string(),
             reason: reason.to_string(),
         })?;
-        let changed = self.take(&bytes);
+        let changed = self.update_keys(&bytes);
         let changed = changed.map_err(|reason| KeysError::FetchedKeys {
             url: url.to_string(),
             reason,
         })?;
+
         self.next_fetch = self.last_fetch + REFRESH_INTERVAL;
         known.set(url, &self.last_content);
         Ok(changed)
     }
 
     /// Returns whether the keys changed. Unchanged bytes are not parsed again, so that an error is reported once.
-    fn take(&mut self, bytes: &[u8]) -> Result<bool, KeySetError> {
+    fn update_keys(&mut self, bytes: &[u8]) -> Result<bool, KeySetError> {
         if self.last_content == bytes {
             return Ok(false);
         }
+
         self.last_content = bytes.to_vec();
         let keys = KeySet::from_json(bytes)?;
         let changed = self.keys.as_ref() != Some(&keys);

@@ -8,6 +8,7 @@ use time::OffsetDateTime;
 
 use super::{AuthnMethod, Caller, CallerPod, service_account};
 
+/// Why a ServiceAccount token was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JwtError {
     #[error(transparent)]
@@ -26,6 +27,7 @@ pub enum JwtError {
     Identity(#[from] SpiffeError),
 }
 
+/// A trusted issuer with its current keys.
 #[derive(Clone, Debug)]
 pub struct JwtIssuer {
     /// Must equal the `iss` claim.
@@ -44,17 +46,24 @@ impl JwtIssuer {
         now: OffsetDateTime,
     ) -> Result<Caller, JwtError> {
         let token = Token::parse(token)?;
-        let audiences =
-            Audiences::OneOf(self.audiences.iter().map(|it| it.as_str().into()).collect());
+        let audiences = Audiences::OneOf(
+            self.audiences
+                .iter()
+                .map(|audience| audience.as_str().into())
+                .collect(),
+        );
         let claims = token.verify(
             &self.keys,
             Expected::strict(&self.issuer, &audiences),
             now.unix_timestamp(),
         );
         let claims = claims.map_err(|error| self.explain(error))?;
+
         let subject = claims.text("sub").unwrap_or_default();
         let (namespace, account) = service_account(subject).ok_or(JwtError::NotServiceAccount)?;
         let id = SpiffeId::new(trust_domain, namespace, account)?;
+
+        // Only a token that is bound to a pod has this claim.
         let pod = claims
             .as_map()
             .get("kubernetes.io")
@@ -67,6 +76,7 @@ impl JwtIssuer {
             name: pod.name,
             uid: pod.uid,
         });
+
         Ok(Caller {
             id,
             pod,

@@ -30,6 +30,8 @@ const MAX_REVIEWS_PER_SOURCE: usize = 8;
 const MIN_SECRET_LENGTH: usize = 8;
 const MAX_REASON_LENGTH: usize = 512;
 
+/// Authenticates tokens by TokenReview, within limits on concurrent reviews.
+///
 /// Clones share the limits.
 #[derive(Clone)]
 pub struct TokenReviewer {
@@ -60,12 +62,14 @@ impl TokenReviewer {
         source: Option<IpAddr>,
         trust_domain: &str,
     ) -> Result<Caller, ReviewError> {
-        let own = source
-            .map(|source| self.sources.try_acquire(source).ok_or(ReviewError::Busy))
-            .transpose()?;
+        let source_permit = match source {
+            Some(source) => Some(self.sources.try_acquire(source).ok_or(ReviewError::Busy)?),
+            None => None,
+        };
         let permit = self.permits.try_acquire().map_err(|_| ReviewError::Busy)?;
         let mut status = self.review.review(token, &self.audiences, cluster).await?;
-        drop((own, permit));
+        drop((source_permit, permit));
+
         status.error = without_token(&status.error, token);
         status.caller(&self.audiences, trust_domain)
     }
@@ -92,6 +96,7 @@ pub struct ReviewStatus {
     pub pod: Option<CallerPod>,
 }
 
+/// Why a TokenReview did not result in an identity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReviewError {
     #[error("too many concurrent reviews")]
@@ -116,6 +121,7 @@ impl ReviewStatus {
         if !self.authenticated || !self.error.is_empty() {
             return Err(ReviewError::NotAuthenticated(self.error));
         }
+
         if !self
             .audiences
             .iter()
@@ -123,6 +129,7 @@ impl ReviewStatus {
         {
             return Err(ReviewError::Audience(self.audiences));
         }
+
         if !self
             .groups
             .iter()
@@ -130,6 +137,7 @@ impl ReviewStatus {
         {
             return Err(ReviewError::NotServiceAccount);
         }
+
         let (namespace, account) =
             service_account(&self.username).ok_or(ReviewError::NotServiceAccount)?;
         let id = SpiffeId::new(trust_domain, namespace, account)?;

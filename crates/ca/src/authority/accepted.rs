@@ -10,22 +10,26 @@ use portcullis_tls::path::{Purpose, Trust};
 
 use crate::certificate::Certificate;
 
-/// When full, all are verified again.
+/// A full cache is cleared, and all chains are verified again.
 const MAX_CHAINS: usize = 200_000;
 
-/// By digest, with the Unix seconds in which the chain is known to be valid.
+/// Verified chains by their digest, each with the Unix seconds in which it is known to be valid.
 #[derive(Debug, Default)]
-pub struct Accepted(Mutex<HashMap<Box<[u8]>, RangeInclusive<u64>>>);
+pub struct AcceptedChains(Mutex<HashMap<Box<[u8]>, RangeInclusive<u64>>>);
 
-impl Accepted {
+impl AcceptedChains {
     /// `trust` must be the same in each call.
     pub fn check(&self, trust: &Trust, chain: &[Certificate], now: u64) -> bool {
         let Some((leaf, above)) = chain.split_first() else {
             return false;
         };
+
         let mut digest = Context::new(&SHA256);
-        chain.iter().for_each(|link| digest.update(link.der()));
+        for link in chain {
+            digest.update(link.der());
+        }
         let digest = digest.finish();
+
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known
             .get(digest.as_ref())
@@ -33,6 +37,7 @@ impl Accepted {
         {
             return true;
         }
+
         let Ok(path) = trust.validate(leaf.der(), &super::ders(above), Purpose::Server, now) else {
             return false;
         };

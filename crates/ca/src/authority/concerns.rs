@@ -4,7 +4,10 @@ use portcullis_tls::path::{Refusal, RevocationList};
 use time::OffsetDateTime;
 
 use super::{Authority, seconds};
+use crate::certificate::Certificate;
 
+/// A problem of a loaded authority that only its operator can solve.
+///
 /// Completes a sentence whose subject is the CA.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Concern {
@@ -36,65 +39,80 @@ pub enum Concern {
 }
 
 impl Authority {
-    /// The most serious first.
+    /// Returns what the operator must act on, the most serious problem first.
     pub fn concerns(&self, now: OffsetDateTime) -> Vec<Concern> {
         let mut found = Vec::from_iter(self.revoked.clone().map(Concern::Revoked));
-        found.extend(self.flaws.iter().cloned());
-        let top = self.chain.last().unwrap_or(&self.signer);
-        if let Some(anchor) = self
-            .roots
-            .iter()
-            .find(|it| *it == top || top.is_issued_by(it))
-            && !self.roots.iter().any(|it| {
-                it.is_self_issued() && (it.subject == anchor.subject || anchor.is_issued_by(it))
-            })
-        {
+        found.extend(self.file_warnings.iter().cloned());
+        if let Some(anchor) = self.anchor_without_root() {
             found.push(Concern::NoRoot(anchor.subject_text.clone()));
         }
+        found.extend(self.revocation_list_concerns(now));
+        for root in self.inherited.roots.iter() {
+            found.push(Concern::RootInherited(root.describe()));
+        }
+        found
+    }
+
+    /// The trust anchor of the chain, if it is an intermediate whose root the bundle lacks.
+    fn anchor_without_root(&self) -> Option<&Certificate> {
+        let top = self.chain.last().unwrap_or(&self.signer);
+        let anchor = self
+            .roots
+            .iter()
+            .find(|root| *root == top || top.is_issued_by(root))?;
+
+        let has_root = self.roots.iter().any(|root| {
+            root.is_self_issued() && (root.subject == anchor.subject || anchor.is_issued_by(root))
+        });
+        if has_root { None } else { Some(anchor) }
+    }
+
+    fn revocation_list_concerns(&self, now: OffsetDateTime) -> Vec<Concern> {
         let lists: Vec<_> = self
             .trust
             .current_lists()
             .filter(|list| self.has_issuer_of(list))
             .collect();
-        let is_expired =
-            |list: &&&RevocationList| list.next_update.is_some_and(|end| end <= seconds(now));
-        let expired = lists
-            .iter()
-            .filter(is_expired)
-            .filter_map(|list| list.dated());
-        found.extend(expired.map(|dated| Concern::ListExpired(dated.issuer)));
-        if self
+
+        let mut found = Vec::new();
+        for list in &lists {
+            let is_expired = list.next_update.is_some_and(|end| end <= seconds(now));
+            if is_expired && let Some(dated) = list.dated() {
+                found.push(Concern::ListExpired(dated.issuer));
+            }
+        }
+
+        let inherits_own_list = self
             .inherited
             .lists
             .iter()
-            .filter_map(|it| RevocationList::parse(it))
-            .any(|it| self.has_issuer_of(&it))
-        {
+            .filter_map(|der| RevocationList::parse(der))
+            .any(|list| self.has_issuer_of(&list));
+        if inherits_own_list {
             found.push(Concern::ListsInherited);
         }
+
+        // Once there is a CRL, some peers require one of each issuer on the path.
         if !lists.is_empty() {
-            let is_above = |root: &&_| {
-                self.chain
-                    .last()
-                    .is_some_and(|link| link.is_issued_by(root))
-            };
-            let above = self
-                .chain
-                .iter()
-                .skip(1)
-                .chain(self.roots.iter().find(is_above));
-            let unlisted = [&self.signer]
-                .into_iter()
-                .chain(above)
-                .filter(|it| !lists.iter().any(|list| list.is_of(&it.subject)));
-            found.extend(unlisted.map(|issuer| Concern::ListMissing(issuer.subject_text.clone())));
+            for issuer in self.path_to_root() {
+                if !lists.iter().any(|list| list.is_of(&issuer.subject)) {
+                    found.push(Concern::ListMissing(issuer.subject_text.clone()));
+                }
+            }
         }
-        found.extend(
-            self.inherited
-                .roots
-                .iter()
-                .map(|root| Concern::RootInherited(root.describe())),
-        );
         found
+    }
+
+    /// The signer, the intermediates above it, and their root.
+    fn path_to_root(&self) -> impl Iterator<Item = &Certificate> {
+        // The chain starts with the signer, unless the signer is a root.
+        let intermediates = self.chain.iter().skip(1);
+        let root = self
+            .chain
+            .last()
+            .and_then(|top| self.roots.iter().find(|root| top.is_issued_by(root)));
+        std::iter::once(&self.signer)
+            .chain(intermediates)
+            .chain(root)
     }
 }

@@ -10,6 +10,7 @@ use crate::certificate::{Certificate, CertificateError};
 use crate::key::KeyError;
 use crate::profile::ProfileError;
 
+/// Why certificates and a key do not form a working authority.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CaMaterialError {
     #[error("{0}: {1}")]
@@ -48,6 +49,8 @@ pub enum CaMaterialError {
     RevocationList(String),
 }
 
+/// Why a certificate was not issued.
+///
 /// [`IssueError::label`] is the value of the `error` label in metrics.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IssueError {
@@ -87,6 +90,7 @@ impl IssueError {
     }
 }
 
+/// Why the certificate of a client was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientCertificateError {
     #[error(transparent)]
@@ -98,7 +102,7 @@ pub enum ClientCertificateError {
 /// A new leaf has no subject and another serial number each time, so its names describe it.
 pub(super) fn rejection(refusal: Refusal, leaf: &CertificateDer<'static>) -> IssueError {
     let names = Certificate::from_der(leaf.clone())
-        .map(|it| [it.uris, it.dns_names].concat().join(", "))
+        .map(|parsed| [parsed.uris, parsed.dns_names].concat().join(", "))
         .unwrap_or_default();
     match refusal.error {
         ChainError::Names | ChainError::ExcludedName => IssueError::Forbidden(names),

@@ -8,6 +8,7 @@ use crate::certificate::Certificate;
 use crate::key::PrivateKey;
 use crate::profile;
 
+/// Checks that `signer` and `key` can issue workload certificates now.
 pub fn check_signer(
     signer: &Certificate,
     key: &PrivateKey,
@@ -16,6 +17,7 @@ pub fn check_signer(
     if signer.public_key_info != key.public_key_info() {
         return Err(CaMaterialError::KeyMismatch);
     }
+
     if !signer.permissions.is_ca {
         return Err(CaMaterialError::NotCa);
     }
@@ -25,12 +27,14 @@ pub fn check_signer(
     if !signer.permissions.allows_mutual_tls {
         return Err(CaMaterialError::NoMutualTls);
     }
+
     if signer.not_after < now {
         return Err(CaMaterialError::Expired(signer.not_after));
     }
     if signer.not_before > now {
         return Err(CaMaterialError::NotYetValid(signer.not_before));
     }
+
     if !profile::is_canonical_name(&signer.subject) {
         return Err(CaMaterialError::SubjectNotCanonical);
     }
@@ -46,10 +50,11 @@ pub fn order_chain(
     let mut ordered = Vec::new();
     let mut next = Some(signer.clone());
     while let Some(link) = next {
-        // Also at an earlier version of a root.
+        // The chain also ends at an earlier version of a root, which has the same key.
         if roots.contains(&link) || link.is_self_issued() && roots.has_key_of(&link) {
             break;
         }
+
         pool.retain(|other| *other != link);
         let issuer = pool.iter().position(|other| link.is_issued_by(other));
         let above = if link.is_self_issued() {

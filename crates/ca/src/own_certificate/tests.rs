@@ -210,7 +210,7 @@ async fn without_a_signer_the_secret_of_the_account_stands_in() {
             HOUR,
             identity.clone(),
         );
-        own.borrow(&store, "istio-system", NOW).await;
+        own.load_from_secret(&store, "istio-system", NOW).await;
         assert_eq!(
             believes(&identity, &authority, &crate::fixtures::web()),
             is_own

@@ -20,7 +20,7 @@ pub const MAP: &str = "portcullis-pod-certificates";
 const SIGNER: &str = "signer";
 /// Followed by a hash of the public key.
 const VALID_UNTIL: &str = "valid-until.";
-/// For the certificates of a record that was lost.
+/// This entry covers the certificates of a record that was lost.
 const UNKNOWN_KEY: &str = "valid-until.unknown";
 /// How long a kubelet can give new pods an outdated ClusterTrustBundle.
 const KUBELET_CACHE: Duration = Duration::from_secs(5 * 60);
@@ -79,6 +79,7 @@ pub async fn missing_root<S: CaStore>(
     settle: Duration,
     now: OffsetDateTime,
 ) -> Result<Option<String>, StoreError> {
+    // Without a ledger, pod certificates are not in use.
     let (name, Some(ledger)) = read(store, storage_namespace).await? else {
         return Ok(None);
     };
@@ -91,38 +92,41 @@ pub async fn missing_root<S: CaStore>(
             "ConfigMap {name}: {SIGNER} is not a signer name"
         )));
     };
+
     let bundle = signer.bundle_name();
     let Some(stored) = store
         .cluster_trust_bundle(&bundle)
         .await?
-        .filter(|it| it.roots().contains(next))
+        .filter(|stored| stored.roots().contains(next))
     else {
         return Ok(Some(format!(
             "ClusterTrustBundle {bundle} does not hold the next root yet (if pod certificates are disabled, delete the ConfigMap {name})"
         )));
     };
-    let settled = stored
-        .published
-        .map(|at| after(at, settle))
-        .filter(|settled| now < *settled);
-    Ok(settled.map(|at| {
-        format!(
+
+    let settled = stored.published.map(|published| after(published, settle));
+    match settled {
+        Some(settled) if now < settled => Ok(Some(format!(
             "pods may hold an older ClusterTrustBundle {bundle} until {}",
-            timestamp(at)
-        )
-    }))
+            timestamp(settled)
+        ))),
+        _ => Ok(None),
+    }
 }
 
 /// A warning if pod certificates are in use and `settle` is too short for them.
-pub async fn short_settle<S: CaStore>(
+pub async fn short_settle_warning<S: CaStore>(
     store: &S,
     storage_namespace: &str,
     settle: Duration,
 ) -> Result<Option<String>, StoreError> {
-    let is_short = settle < KUBELET_CACHE && read(store, storage_namespace).await?.1.is_some();
-    Ok(is_short.then(|| {
-        "kubelets cache the ClusterTrustBundle for 5 minutes, so with this --settle pods can get a certificate without its root: use 1h or more".to_owned()
-    }))
+    const WARNING: &str = "kubelets cache the ClusterTrustBundle for 5 minutes, so with this --settle pods can get a certificate without its root: use 1h or more";
+
+    if settle >= KUBELET_CACHE {
+        return Ok(None);
+    }
+    let (_, ledger) = read(store, storage_namespace).await?;
+    Ok(ledger.is_some().then(|| WARNING.to_owned()))
 }
 
 /// The reasons against removing all roots except `current`.
@@ -135,11 +139,13 @@ pub async fn outstanding<S: CaStore>(
     let (name, Some(ledger)) = read(store, storage_namespace).await? else {
         return Ok(Vec::new());
     };
+
     let current = entry_of(current);
     let of_other_keys = ledger
         .0
         .iter()
         .filter(|(key, _)| key.starts_with(VALID_UNTIL) && **key != current);
+
     let reason = |(key, text): (&String, &String)| match parse(text) {
         Some(until) if until < now => None,
         Some(_) if key == UNKNOWN_KEY => Some(format!(

@@ -40,6 +40,7 @@ pub struct Request {
     has_annotations: bool,
 }
 
+/// The decision that the signer writes to the status of a request.
 #[derive(Debug)]
 pub enum Answer {
     Issued {
@@ -50,6 +51,8 @@ pub enum Answer {
     Denied(Denial),
 }
 
+/// Why a request is denied.
+///
 /// Final: the kubelet makes no further request for this volume.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
@@ -86,6 +89,7 @@ impl Request {
         if !document.items_at(["status", "conditions"]).is_empty() {
             return None;
         }
+
         let text = |part: &str, key: &str| document.text_at([part, key]).unwrap_or_default();
         let max_lifetime = match document.at(["spec", "maxExpirationSeconds"]) {
             Some(Element::Integer(seconds)) => {
@@ -93,6 +97,7 @@ impl Request {
             }
             _ => MIN_LIFETIME,
         };
+
         Some(Self {
             name: object.name.clone(),
             uid: text("metadata", "uid").to_owned(),
@@ -122,14 +127,18 @@ impl Request {
             Ok(subject) => subject,
             Err(denial) => return Ok(Answer::Denied(denial)),
         };
-        // The API server counts from `notBefore`.
+
+        // The API server counts the lifetime from `notBefore`, which is backdated.
         let lifetime = options.lifetime.min(self.max_lifetime).max(MIN_LIFETIME);
         let issued = authority.issue(&key, &names, lifetime - BACKDATE.unsigned_abs(), now)?;
         let chain = authority.chain_pem(&issued.leaf);
         let leaf = Certificate::from_der(issued.leaf)?;
+
+        // The certificate is shorter than requested only if the CA's own expires first.
         if leaf.not_after - leaf.not_before < MIN_LIFETIME {
             return Err(SignError::Expiring(authority.expires_at()));
         }
+
         let refresh_at = renewal::due_at(&leaf, &self.name, &options.grace)
             .max(leaf.not_before + REFRESH_MARGIN)
             .min(leaf.not_after - REFRESH_MARGIN);
@@ -140,6 +149,7 @@ impl Request {
         })
     }
 
+    /// Returns the key and the names to certify, or the reason to deny the request.
     fn check(
         &self,
         namespace: &Namespace,
@@ -151,6 +161,7 @@ impl Request {
         if self.has_annotations {
             return Err(Denial::Annotations);
         }
+
         let key = PublicKey::from_csr_der(&self.stub)?;
         let id = SpiffeId::new(&options.trust_domain, &self.name.namespace, &self.account)
             .map_err(|error| Denial::Identity(error.to_string()))?;
@@ -186,6 +197,7 @@ impl Answer {
                 "lastTransitionTime": timestamp(now),
             }])
         };
+
         match self {
             Self::Denied(denial) => {
                 json!({ "conditions": conditions("Denied", denial.to_string()) })

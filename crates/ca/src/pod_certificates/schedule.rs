@@ -15,6 +15,7 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_s
 /// Consecutive failures, in three seconds, after which the error is reported.
 const LASTING: u32 = 6;
 
+/// The queue of open requests, with the back-off of failed ones.
 #[derive(Default)]
 pub struct Schedule {
     pass: std::vec::IntoIter<Arc<Request>>,
@@ -64,7 +65,7 @@ impl Schedule {
             .min()
     }
 
-    /// Of a request that keeps failing.
+    /// The last error of a request that keeps failing.
     pub fn lasting_error(&self) -> Option<&str> {
         let lasting = self
             .started
@@ -74,23 +75,26 @@ impl Schedule {
     }
 
     fn plan(&mut self, mut open: Vec<Arc<Request>>, now: Instant) {
+        // Requests that are no longer open are forgotten.
         self.started = open
             .iter()
             .filter_map(|request| self.started.remove_entry(&request.uid))
             .collect();
+
+        // New requests and due retries take part: the fewest failures first, then the oldest.
         let attempts = |request: &Request| self.started.get(&request.uid);
         open.retain(|request| {
-            attempts(request).is_none_or(|it| it.retry_at.is_some_and(|at| at <= now))
+            attempts(request).is_none_or(|tried| tried.retry_at.is_some_and(|at| at <= now))
         });
         open.sort_by_cached_key(|request| {
             (
-                attempts(request).map_or(0, |it| it.failures),
+                attempts(request).map_or(0, |tried| tried.failures),
                 request.created,
             )
         });
-        self.pass = one_pass(open, SHARE, |request| Arc::clone(&request.name.namespace))
-            .0
-            .into_iter();
+
+        let (pass, _) = one_pass(open, SHARE, |request| Arc::clone(&request.name.namespace));
+        self.pass = pass.into_iter();
     }
 }
 

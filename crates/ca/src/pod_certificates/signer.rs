@@ -16,7 +16,7 @@ use super::PodCertificateOptions;
 use super::ledger::{self, Ledger};
 use super::request::{Answer, Request, SignError};
 use super::schedule::Schedule;
-use super::trust_bundle::Tenure;
+use super::trust_bundle::BundleOwnership;
 use crate::authority::Authority;
 use crate::certificate::Certificate;
 use crate::metrics::PodCertificateMetrics;
@@ -31,6 +31,7 @@ const CONCURRENCY: usize = 16;
 const TICK: Duration = Duration::from_secs(1);
 const RECONNECT: Duration = Duration::from_secs(5);
 
+/// Answers PodCertificateRequests and publishes the roots, while this replica is the leader.
 pub struct Signer {
     pub options: PodCertificateOptions,
     /// Namespaces of the requests; empty means all.
@@ -64,17 +65,23 @@ enum Problem {
     Sign(#[from] SignError),
 }
 
-/// The request, the reason in its answer, and the result of writing it.
-type Written = (Arc<Request>, &'static str, Result<(), ApiError>);
+/// A completed attempt to write the answer to a request.
+struct Written {
+    request: Arc<Request>,
+    /// The reason in the answer, for the metrics.
+    reason: &'static str,
+    result: Result<(), ApiError>,
+}
 
+/// A [`Signer`] that is connected to the API server.
 struct Running {
     signer: Signer,
     store: SignerStore,
     schedule: Schedule,
     writes: FuturesUnordered<BoxFuture<'static, Written>>,
-    /// As last stored. Restores a ConfigMap that was deleted.
+    /// The ledger as it was last stored, from which a deleted ConfigMap is restored.
     ledger: Ledger,
-    tenure: Tenure,
+    ownership: BundleOwnership,
 }
 
 impl Signer {
@@ -87,21 +94,20 @@ impl Signer {
             }
             sleep(RECONNECT).await;
         };
+
         let PodCertificateOptions {
             signer, accounts, ..
         } = &self.options;
         let store = SignerStore::follow(api, signer, &accounts.storage_namespace, &self.scope);
-        let (schedule, writes, ledger, tenure) = Default::default();
-        Running {
+        let running = Running {
             signer: self,
             store,
-            schedule,
-            writes,
-            ledger,
-            tenure,
-        }
-        .run()
-        .await
+            schedule: Schedule::default(),
+            writes: FuturesUnordered::new(),
+            ledger: Ledger::default(),
+            ownership: BundleOwnership::default(),
+        };
+        running.run().await
     }
 
     fn report(&self, problem: Option<String>) {
@@ -118,7 +124,9 @@ impl Running {
         let mut leadership = self.signer.is_leader.clone();
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
+            // Each turn starts at most one request, so that the watches and writes keep running.
             let mut wake_at = None;
             if self.may_start() {
                 let now = Instant::now();
@@ -130,6 +138,7 @@ impl Running {
                     None => wake_at = self.schedule.next_retry(),
                 }
             }
+
             tokio::select! {
                 _ = tick.tick() => self.maintain().await,
                 Ok(()) = leadership.changed() => self.maintain().await,
@@ -161,8 +170,14 @@ impl Running {
                     .store
                     .write_status(&request, answer.status(OffsetDateTime::now_utc()));
                 let reason = answer.reason();
-                self.writes
-                    .push(Box::pin(async move { (request, reason, write.await) }));
+                self.writes.push(Box::pin(async move {
+                    let result = write.await;
+                    Written {
+                        request,
+                        reason,
+                        result,
+                    }
+                }));
             }
             Err(problem) => self
                 .schedule
@@ -178,11 +193,13 @@ impl Running {
         let authority = self.signer.authority.load_full();
         let now = OffsetDateTime::now_utc();
         let answer = request.answer(&namespace, &authority, &self.signer.options.accounts, now)?;
+
+        // The ledger must cover a certificate before it is handed out.
         match &answer {
             Answer::Issued { leaf, .. }
                 if self.ledger.covers(authority.signer(), leaf.not_after) => {}
             Answer::Issued { leaf, .. } => {
-                self.record(Some((authority.signer(), leaf.not_after)))
+                self.update_ledger(Some((authority.signer(), leaf.not_after)))
                     .await
                     .map_err(Problem::Ledger)?;
             }
@@ -193,7 +210,12 @@ impl Running {
         Ok(answer)
     }
 
-    fn finish(&mut self, (request, reason, result): Written) {
+    fn finish(&mut self, written: Written) {
+        let Written {
+            request,
+            reason,
+            result,
+        } = written;
         match result {
             Ok(()) => self.signer.metrics.count_answer(reason),
             // If the request was deleted or answered, the watch reports that before the error lasts.
@@ -204,16 +226,18 @@ impl Running {
     }
 
     /// Stores the ledger if it differs, extended by a certificate with this issuer and expiry.
-    async fn record(
+    async fn update_ledger(
         &mut self,
         certificate: Option<(&Certificate, OffsetDateTime)>,
     ) -> Result<(), StoreError> {
-        // A wrong `None` fails as a conflict.
-        let (map, has_bundle) = self.store.objects().map_or((None, false), |objects| {
-            (objects.ledger, objects.bundle.is_some())
-        });
-        // The record is written before the bundle.
+        let (map, has_bundle) = match self.store.objects() {
+            Some(objects) => (objects.ledger, objects.bundle.is_some()),
+            // If the ConfigMap exists but is not listed yet, the write fails as a conflict.
+            None => (None, false),
+        };
+        // The ledger is written before the bundle, so a bundle without one means it was deleted.
         let is_lost = has_bundle && map.is_none() && self.ledger.0.is_empty();
+
         let stored = Ledger(map.as_ref().map(|map| map.data.clone()).unwrap_or_default());
         let mut wanted = self.ledger.merged(
             &stored,
@@ -229,6 +253,7 @@ impl Running {
         if let Some((issuer, not_after)) = certificate {
             wanted.extend(issuer, not_after);
         }
+
         if wanted != stored {
             self.store.write_ledger(map, &wanted).await?;
         }
@@ -242,27 +267,32 @@ impl Running {
         Ok(())
     }
 
+    /// Updates the metrics, publishes the roots, and reports the most fundamental problem.
     async fn maintain(&mut self) {
         let open = self.store.requests();
         let oldest = open.iter().map(|request| request.created).min();
         self.signer
             .metrics
             .set_waiting(open.len(), oldest, OffsetDateTime::now_utc());
+
         let published = self.publish().await;
         if !self.may_sign() {
             self.schedule = Schedule::default();
         }
+
         let refusal = self.store.refusal().map(|error| match *error {
             ApiError::Absent => Problem::Unsupported,
             _ => Problem::Forbidden(error),
         });
-        let problem = refusal
-            .or(published.err())
-            .map(|problem| problem.to_string());
-        self.signer
-            .report(problem.or_else(|| self.schedule.lasting_error().map(str::to_owned)));
+        let problem = match refusal.or(published.err()) {
+            Some(problem) => Some(problem.to_string()),
+            None => self.schedule.lasting_error().map(str::to_owned),
+        };
+        self.signer.report(problem);
     }
 
+    /// Writes the ledger and the ClusterTrustBundle, if this replica is the leader.
+    ///
     /// The ledger comes first, because a replacement of the key only waits for a bundle that the ledger names.
     async fn publish(&mut self) -> Result<(), Problem> {
         let Some(stored) = self.store.objects().map(|objects| objects.bundle) else {
@@ -271,7 +301,9 @@ impl Running {
         let bundle = self.signer.options.signer.bundle_name();
         let namespace = self.signer.options.accounts.storage_namespace.clone();
         let authority = self.signer.authority.load_full();
-        if !self.tenure.may_write(
+
+        // Every replica checks the owner, so that each one reports a foreign bundle.
+        if !self.ownership.may_write(
             stored.as_ref(),
             &namespace,
             authority.roots(),
@@ -282,10 +314,12 @@ impl Running {
         if !*self.signer.is_leader.borrow() {
             return Ok(());
         }
-        match self.record(None).await {
+
+        match self.update_ledger(None).await {
             Ok(()) | Err(StoreError::AlreadyExists(_) | StoreError::Conflict(_)) => {}
             Err(error) => return Err(Problem::Ledger(error)),
         }
+
         let wanted = ClusterTrustBundle::new(
             authority.roots(),
             &namespace,

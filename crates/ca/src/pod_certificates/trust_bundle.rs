@@ -25,9 +25,10 @@ impl ClusterTrustBundle {
             .filter(|root| root.permissions.is_ca)
             .map(|root| root.to_pem())
             .collect();
-        let published = stored
-            .filter(|stored| stored.pem == pem)
-            .map_or(Some(now), |stored| stored.published);
+        let published = match stored {
+            Some(stored) if stored.pem == pem => stored.published,
+            _ => Some(now),
+        };
         let version = stored.and_then(|stored| stored.version.clone());
         Self {
             owner: Some(storage_namespace.to_owned()),
@@ -58,12 +59,12 @@ impl ClusterTrustBundle {
 
 /// Decides whether an installation may write the bundle.
 #[derive(Debug, Default)]
-pub struct Tenure {
+pub struct BundleOwnership {
     /// When the bundle last had another owner.
     foreign_at: Option<Instant>,
 }
 
-impl Tenure {
+impl BundleOwnership {
     /// A bundle without an owner belongs to the installation whose roots it has.
     pub fn may_write(
         &mut self,
@@ -73,13 +74,19 @@ impl Tenure {
         now: Instant,
     ) -> bool {
         match stored.and_then(|stored| stored.owner.as_deref()) {
-            Some(owner) => {
-                self.foreign_at = (owner != storage_namespace).then_some(now);
-                self.foreign_at.is_none()
+            Some(owner) if owner == storage_namespace => {
+                self.foreign_at = None;
+                true
+            }
+            Some(_) => {
+                self.foreign_at = Some(now);
+                false
             }
             None => {
-                stored.is_none_or(|stored| stored.roots().iter().any(|root| roots.has_key_of(root)))
-                    && self.foreign_at.is_none_or(|at| now >= at + RESTORE_PERIOD)
+                let is_absent_or_own = stored
+                    .is_none_or(|stored| stored.roots().iter().any(|root| roots.has_key_of(root)));
+                let owner_may_restore = self.foreign_at.is_some_and(|at| now < at + RESTORE_PERIOD);
+                is_absent_or_own && !owner_may_restore
             }
         }
     }
@@ -98,7 +105,7 @@ mod tests {
     fn the_owner_restores_its_bundle_before_another_installation_may_create_it() {
         let (ours, theirs, now) = (roots(), roots(), Instant::now());
         let mut bundle = ClusterTrustBundle::new(&ours, "a", None, NOW);
-        let (mut a, mut b) = (Tenure::default(), Tenure::default());
+        let (mut a, mut b) = (BundleOwnership::default(), BundleOwnership::default());
         let mut writers = |stored: Option<&ClusterTrustBundle>, now| {
             (
                 a.may_write(stored, "a", &ours, now),

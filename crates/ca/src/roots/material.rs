@@ -26,8 +26,10 @@ const NEXT_CERT: &str = "next-ca-cert.pem";
 const NEXT_KEY: &str = "next-ca-key.pem";
 
 const PHASE: &str = "ca.portcullis.dev/rollover-phase";
+const TRUST_PHASE: &str = "trust";
+const SIGN_PHASE: &str = "sign";
 const SINCE: &str = "ca.portcullis.dev/rollover-since";
-/// In seconds.
+/// The annotation with the longest TTL that a CSR service has allowed, in seconds.
 const MAX_WORKLOAD_TTL: &str = "ca.portcullis.dev/longest-life";
 
 /// Phases of a CA key replacement; see [`super::rollover`].
@@ -44,6 +46,8 @@ pub enum RolloverState {
     Sign { since: OffsetDateTime },
 }
 
+/// The parsed Secret of a self-signed root.
+///
 /// The key matches the certificate; the validity period is not checked.
 #[derive(Debug)]
 pub struct RootMaterial {
@@ -72,6 +76,7 @@ impl RootMaterial {
         })
     }
 
+    /// Builds the authority, which trusts the stored and the configured roots until they expire.
     pub fn into_self_signed(
         self,
         options: &RootOptions,
@@ -83,11 +88,8 @@ impl RootMaterial {
         };
         let key = PrivateKey::from_pem(self.secret.bytes(CA_KEY))
             .map_err(|error| refused(CaMaterialError::Key(CA_KEY, error)))?;
-        let mut roots = self.roots.clone();
-        for extra in options.extra_roots.iter() {
-            roots.insert(extra.clone());
-        }
-        let roots = roots.without_expired(now);
+
+        let roots = self.roots.union(&options.extra_roots).without_expired(now);
         let authority = Authority::new(
             self.certificate.clone(),
             key,
@@ -97,7 +99,8 @@ impl RootMaterial {
             now,
         )
         .map_err(refused)?
-        .of_edition(self.edition());
+        .with_edition(self.edition());
+
         Ok(SelfSignedRoot {
             authority: Arc::new(authority),
             rollover: self.rollover.clone(),
@@ -160,12 +163,16 @@ impl RootMaterial {
 
     /// Stores `lifetime` if it is higher than the stored value; returns whether it is.
     pub(super) fn record_max_workload_ttl(&mut self, lifetime: Option<Duration>) -> bool {
-        let Some(lifetime) = lifetime.filter(|lifetime| {
-            self.max_workload_ttl()
-                .is_none_or(|noted| noted < *lifetime)
-        }) else {
+        let Some(lifetime) = lifetime else {
             return false;
         };
+        if self
+            .max_workload_ttl()
+            .is_some_and(|recorded| recorded >= lifetime)
+        {
+            return false;
+        }
+
         self.secret
             .annotations
             .insert(MAX_WORKLOAD_TTL.to_owned(), lifetime.as_secs().to_string());
@@ -177,36 +184,50 @@ impl RootMaterial {
         self.roots = roots;
     }
 
-    /// Enters the trust phase.
-    pub(super) fn set_next(&mut self, next: &Certificate, key: &PrivateKey, now: OffsetDateTime) {
+    /// Adds `next` to the trusted roots, and stores its key for the sign phase.
+    pub(super) fn enter_trust_phase(
+        &mut self,
+        next: &Certificate,
+        key: &PrivateKey,
+        now: OffsetDateTime,
+    ) {
         self.set(NEXT_CERT, next.to_pem());
         self.set(NEXT_KEY, key.to_pem().to_string());
+
         let mut roots = self.roots.clone();
         roots.insert(next.clone());
         self.set_roots(roots);
-        self.set_phase(Some("trust"), now);
+        self.set_phase(TRUST_PHASE, now);
     }
 
-    /// Removes and returns the next root and its key.
-    pub(super) fn take_next(&mut self) -> Result<(Certificate, PrivateKey), CaMaterialError> {
+    /// Makes the next root the signer. The old key is overwritten, but its roots stay trusted.
+    pub(super) fn enter_sign_phase(&mut self, now: OffsetDateTime) -> Result<(), CaMaterialError> {
         let (next, key) = pair_in(&self.secret, NEXT_CERT, NEXT_KEY)?;
         self.secret.data.remove(NEXT_CERT);
         self.secret.data.remove(NEXT_KEY);
-        Ok((next, key))
+
+        self.set_signer(next, Some(&key), now);
+        self.set_phase(SIGN_PHASE, now);
+        Ok(())
     }
 
-    pub(super) fn set_phase(&mut self, phase: Option<&str>, now: OffsetDateTime) {
+    /// Completes the replacement: only the roots of the signing key stay trusted.
+    pub(super) fn drop_old_roots(&mut self) {
+        let signing_key = &self.certificate.public_key_info;
+        let kept = self
+            .roots
+            .iter()
+            .filter(|root| root.public_key_info == *signing_key);
+        self.set_roots(RootBundle::new(kept.cloned()));
+
+        self.secret.annotations.remove(PHASE);
+        self.secret.annotations.remove(SINCE);
+    }
+
+    fn set_phase(&mut self, phase: &str, now: OffsetDateTime) {
         let annotations = &mut self.secret.annotations;
-        match phase {
-            None => {
-                annotations.remove(PHASE);
-                annotations.remove(SINCE);
-            }
-            Some(phase) => {
-                annotations.insert(PHASE.to_owned(), phase.to_owned());
-                annotations.insert(SINCE.to_owned(), timestamp(now));
-            }
-        }
+        annotations.insert(PHASE.to_owned(), phase.to_owned());
+        annotations.insert(SINCE.to_owned(), timestamp(now));
     }
 
     fn set(&mut self, key: &str, text: String) {
@@ -221,15 +242,16 @@ fn rollover_state(secret: &RawSecret) -> Result<RolloverState, CaMaterialError> 
     };
     match secret.annotations.get(PHASE).map(String::as_str) {
         None => Ok(RolloverState::Steady),
-        Some("trust") => Ok(RolloverState::Trust {
+        Some(TRUST_PHASE) => Ok(RolloverState::Trust {
             since: since()?,
             next: Box::new(pair_in(secret, NEXT_CERT, NEXT_KEY)?.0),
         }),
-        Some("sign") => Ok(RolloverState::Sign { since: since()? }),
+        Some(SIGN_PHASE) => Ok(RolloverState::Sign { since: since()? }),
         Some(_) => Err(CaMaterialError::Rollover(PHASE)),
     }
 }
 
+/// Parses a certificate and its matching private key from two entries of the Secret.
 fn pair_in(
     secret: &RawSecret,
     certificate: &'static str,

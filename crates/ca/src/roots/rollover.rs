@@ -16,7 +16,10 @@ use portcullis_tls::path::Purpose;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::{RolloverState, RootError, RootMaterial, RootOptions, SelfSignedRoot, read, self_sign};
+use super::{
+    RolloverState, RootError, RootMaterial, RootOptions, SelfSignedRoot, read, self_sign,
+    write_and_reload,
+};
 use crate::accounts;
 use crate::bundle::RootBundle;
 use crate::certificate::Certificate;
@@ -28,6 +31,7 @@ use crate::pod_certificates::ledger;
 use crate::profile;
 use crate::store::{CaStore, RawSecret, StoreError};
 
+/// A [`RolloverState`] without its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
@@ -57,7 +61,7 @@ impl RolloverState {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Readiness {
     pub missing: Vec<String>,
-    /// They do not delay the next phase.
+    /// Problems that do not delay the next phase.
     pub warnings: Vec<String>,
 }
 
@@ -67,6 +71,7 @@ impl Readiness {
     }
 }
 
+/// Why the next phase was not entered.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RolloverError {
     #[error(transparent)]
@@ -89,15 +94,8 @@ pub async fn readiness<S: CaStore>(
     settle: Duration,
     now: OffsetDateTime,
 ) -> Result<Readiness, RolloverError> {
-    Ok(missing(
-        store,
-        options,
-        maps,
-        &read(store, options).await?,
-        settle,
-        now,
-    )
-    .await?)
+    let material = read(store, options).await?;
+    Ok(readiness_of(store, options, maps, &material, settle, now).await?)
 }
 
 /// Enters the next phase. `force` ignores the reasons against it.
@@ -110,16 +108,16 @@ pub async fn advance<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<SelfSignedRoot, RolloverError> {
     let mut material = read(store, options).await?;
-    let readiness = missing(store, options, maps, &material, settle, now).await?;
+    let readiness = readiness_of(store, options, maps, &material, settle, now).await?;
     if !force && !readiness.is_complete() {
         return Err(RolloverError::NotReady(readiness));
     }
-    enter_next(&mut material, options, now)?;
-    store.write_secret(&material.secret).await?;
-    Ok(read(store, options).await?.into_self_signed(options, now)?)
+
+    enter_next_phase(&mut material, options, now)?;
+    Ok(write_and_reload(store, options, &material, now).await?)
 }
 
-fn enter_next(
+fn enter_next_phase(
     material: &mut RootMaterial,
     options: &RootOptions,
     now: OffsetDateTime,
@@ -128,6 +126,7 @@ fn enter_next(
         secret: options.secret_name(),
         reason,
     };
+
     match material.rollover.phase() {
         Phase::Steady => {
             let key = PrivateKey::generate(options.next.key.unwrap_or(material.key.algorithm()))?;
@@ -136,29 +135,15 @@ fn enter_next(
                 None => material.certificate.subject.clone(),
             };
             let next = self_sign(&key, &name, None, options, now)?;
-            material.set_next(&next, &key, now);
+            material.enter_trust_phase(&next, &key, now);
         }
-        Phase::Trust => {
-            let (next, key) = material.take_next().map_err(refused)?;
-            material.set_signer(next, Some(&key), now);
-            material.set_phase(Some("sign"), now);
-        }
-        Phase::Sign => {
-            let ours = material.certificate.public_key_info.clone();
-            let kept = material
-                .roots
-                .iter()
-                .filter(|root| root.public_key_info == ours)
-                .cloned();
-            let kept = RootBundle::new(kept);
-            material.set_roots(kept);
-            material.set_phase(None, now);
-        }
+        Phase::Trust => material.enter_sign_phase(now).map_err(refused)?,
+        Phase::Sign => material.drop_old_roots(),
     }
     Ok(())
 }
 
-async fn missing<S: CaStore>(
+async fn readiness_of<S: CaStore>(
     store: &S,
     options: &RootOptions,
     maps: &RootConfigMaps,
@@ -166,68 +151,100 @@ async fn missing<S: CaStore>(
     settle: Duration,
     now: OffsetDateTime,
 ) -> Result<Readiness, StoreError> {
-    let mut missing = Vec::new();
-    let mut secrets = match material.rollover {
+    let (mut missing, since) = match &material.rollover {
+        // The first phase only adds a root, which no workload has to be ready for.
         RolloverState::Steady => return Ok(Readiness::default()),
-        _ => [
-            store.secrets(accounts::SECRET_TYPE).await?,
-            store.issued_secrets().await?,
-        ]
-        .concat(),
+        RolloverState::Trust { since, next } => {
+            let missing =
+                lacking_next_root(store, options, maps, &material.roots, next, settle, now).await?;
+            (missing, *since)
+        }
+        RolloverState::Sign { since } => {
+            (using_old_key(store, options, material, now).await?, *since)
+        }
     };
-    secrets.retain(|it| {
-        !is_of_another_mesh(
-            &it.labels,
-            &roots_in(it),
-            &options.storage_namespace,
-            &material.roots,
-        )
-    });
-    match &material.rollover {
-        RolloverState::Steady => {}
-        RolloverState::Trust { next, .. } => {
-            missing.extend(
-                ledger::missing_root(store, &options.storage_namespace, next, settle, now).await?,
-            );
-            missing.extend(maps_without(store, options, maps, &material.roots, next).await?);
-            missing.extend(
-                secrets
-                    .iter()
-                    .filter(|secret| !roots_in(secret).contains(next))
-                    .map(|secret| {
-                        format!("Secret {} does not hold the next root yet", secret.name)
-                    }),
-            );
-        }
-        RolloverState::Sign { .. } => {
-            let signer = &material.certificate;
-            missing
-                .extend(ledger::outstanding(store, &options.storage_namespace, signer, now).await?);
-            missing.extend(
-                secrets
-                    .iter()
-                    .filter(|secret| !is_signed_by(secret, signer, now))
-                    .map(|secret| {
-                        format!("Secret {} holds a certificate of the old key", secret.name)
-                    }),
-            );
-        }
+
+    // The store has no record of what clients of the CSR service hold, so only time can decide.
+    let settled = since + settle;
+    if now < settled {
+        let until = settled.format(&Rfc3339).unwrap_or_default();
+        missing.push(format!(
+            "callers of the CSR service may hold older certificates until {until}"
+        ));
     }
-    if let Some(since) = material.rollover.since() {
-        let settled = since + settle;
-        if now < settled {
-            let until = settled.format(&Rfc3339).unwrap_or_default();
+
+    let warning = ledger::short_settle_warning(store, &options.storage_namespace, settle).await?;
+    Ok(Readiness {
+        missing,
+        warnings: Vec::from_iter(warning),
+    })
+}
+
+/// Describes the objects whose workloads would reject a certificate under the root `next`.
+async fn lacking_next_root<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    maps: &RootConfigMaps,
+    roots: &RootBundle,
+    next: &Certificate,
+    settle: Duration,
+    now: OffsetDateTime,
+) -> Result<Vec<String>, StoreError> {
+    let secrets = secrets_of_mesh(store, options, roots).await?;
+
+    let mut missing = Vec::new();
+    missing
+        .extend(ledger::missing_root(store, &options.storage_namespace, next, settle, now).await?);
+    missing.extend(maps_lacking_root(store, options, maps, roots, next).await?);
+    for secret in &secrets {
+        if !roots_in(secret).contains(next) {
             missing.push(format!(
-                "callers of the CSR service may hold older certificates until {until}"
+                "Secret {} does not hold the next root yet",
+                secret.name
             ));
         }
     }
-    let warnings =
-        Vec::from_iter(ledger::short_settle(store, &options.storage_namespace, settle).await?);
-    Ok(Readiness { missing, warnings })
+    Ok(missing)
 }
 
-async fn maps_without<S: CaStore>(
+/// Describes the certificates that would no longer verify without the old roots.
+async fn using_old_key<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    material: &RootMaterial,
+    now: OffsetDateTime,
+) -> Result<Vec<String>, StoreError> {
+    let secrets = secrets_of_mesh(store, options, &material.roots).await?;
+    let signer = &material.certificate;
+
+    let mut missing = ledger::outstanding(store, &options.storage_namespace, signer, now).await?;
+    for secret in &secrets {
+        if !is_signed_by(secret, signer, now) {
+            missing.push(format!(
+                "Secret {} holds a certificate of the old key",
+                secret.name
+            ));
+        }
+    }
+    Ok(missing)
+}
+
+/// The Secrets of accounts and hosts, unless they belong to another mesh in the same cluster.
+async fn secrets_of_mesh<S: CaStore>(
+    store: &S,
+    options: &RootOptions,
+    roots: &RootBundle,
+) -> Result<Vec<RawSecret>, StoreError> {
+    let mut secrets = store.secrets(accounts::SECRET_TYPE).await?;
+    secrets.extend(store.issued_secrets().await?);
+
+    let namespace = &options.storage_namespace;
+    secrets
+        .retain(|secret| !is_of_another_mesh(&secret.labels, &roots_in(secret), namespace, roots));
+    Ok(secrets)
+}
+
+async fn maps_lacking_root<S: CaStore>(
     store: &S,
     options: &RootOptions,
     maps: &RootConfigMaps,
@@ -236,21 +253,21 @@ async fn maps_without<S: CaStore>(
 ) -> Result<Vec<String>, StoreError> {
     let namespaces = store.namespaces().await?;
     let existing = distribution::read_maps(store, maps).await?;
-    let wanted = distribution::root_map_names(&namespaces, &options.storage_namespace, maps);
-    let is_ready = |name: &portcullis_base::names::object::ObjectName| {
+
+    let mut missing = Vec::new();
+    for name in distribution::root_map_names(&namespaces, &options.storage_namespace, maps) {
         // The namespace may be outside the scope of the service, and no workload has old roots from there.
-        let Some(map) = existing.get(name) else {
-            return true;
+        let Some(map) = existing.get(&name) else {
+            continue;
         };
         let bundle = distribution::parse_bundle(map).unwrap_or_default();
-        bundle.contains(next)
-            || is_of_another_mesh(&map.labels, &bundle, &options.storage_namespace, roots)
-    };
-    Ok(wanted
-        .into_iter()
-        .filter(|name| !is_ready(name))
-        .map(|name| format!("ConfigMap {name} does not hold the next root yet"))
-        .collect())
+        if !bundle.contains(next)
+            && !is_of_another_mesh(&map.labels, &bundle, &options.storage_namespace, roots)
+        {
+            missing.push(format!("ConfigMap {name} does not hold the next root yet"));
+        }
+    }
+    Ok(missing)
 }
 
 fn roots_in(secret: &RawSecret) -> RootBundle {

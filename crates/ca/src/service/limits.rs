@@ -12,6 +12,7 @@ const MAX_CALLERS: usize = 10_000;
 /// Calls that sign at the same time. The others wait, and their namespaces take turns.
 const SIGNING: usize = 4;
 
+/// The load that the CSR service accepts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SigningLimits {
     /// Calls that sign or wait, over all callers.
@@ -33,9 +34,11 @@ impl Default for SigningLimits {
     }
 }
 
+/// A caller has emptied its token bucket.
 #[derive(Debug, PartialEq, Eq)]
 pub struct RateExceeded;
 
+/// Enforces [`SigningLimits`], with a token bucket for each caller.
 pub struct CallLimiter {
     limits: SigningLimits,
     slots: FairSlots<String>,
@@ -78,11 +81,13 @@ impl CallLimiter {
     pub fn check_rate(&self, caller: &SpiffeId, now: OffsetDateTime) -> Result<(), RateExceeded> {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if callers.len() >= MAX_CALLERS && !callers.contains_key(caller) {
+            // A full bucket is the same as none, so removing it loses nothing.
             callers.retain(|_, bucket| {
                 bucket.fill(&self.limits, now);
                 bucket.tokens < self.limits.burst
             });
         }
+
         let full = || Bucket {
             tokens: self.limits.burst,
             updated: now,

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::store::trust_bundle::ClusterTrustBundle;
 
+/// Forwards each call to the store that was selected at startup.
 #[derive(Clone)]
 pub enum AnyStore {
     Directory(DirectoryStore),
@@ -27,7 +28,7 @@ impl AnyStore {
     }
 }
 
-macro_rules! ask {
+macro_rules! delegate {
     ($store:expr, $method:ident($($argument:expr),*)) => {
         match $store {
             AnyStore::Directory(store) => store.$method($($argument),*).await,
@@ -38,61 +39,61 @@ macro_rules! ask {
 
 impl CaStore for AnyStore {
     async fn change_token(&self) -> Result<ChangeToken, StoreError> {
-        ask!(self, change_token())
+        delegate!(self, change_token())
     }
 
     async fn changed(&self, since: &ChangeToken) {
-        ask!(self, changed(since))
+        delegate!(self, changed(since))
     }
 
     async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
-        ask!(self, secret(name))
+        delegate!(self, secret(name))
     }
 
     async fn secrets(&self, kind: &str) -> Result<Vec<RawSecret>, StoreError> {
-        ask!(self, secrets(kind))
+        delegate!(self, secrets(kind))
     }
 
     async fn write_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
-        ask!(self, write_secret(secret))
+        delegate!(self, write_secret(secret))
     }
 
     async fn delete_secret(&self, secret: &RawSecret) -> Result<(), StoreError> {
-        ask!(self, delete_secret(secret))
+        delegate!(self, delete_secret(secret))
     }
 
     async fn config_maps(&self, name: &str) -> Result<Vec<RawConfigMap>, StoreError> {
-        ask!(self, config_maps(name))
+        delegate!(self, config_maps(name))
     }
 
     async fn config_map(&self, name: &ObjectName) -> Result<Option<RawConfigMap>, StoreError> {
-        ask!(self, config_map(name))
+        delegate!(self, config_map(name))
     }
 
     async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
-        ask!(self, write_config_map(map))
+        delegate!(self, write_config_map(map))
     }
 
     async fn accounts(&self) -> Result<Accounts, StoreError> {
-        ask!(self, accounts())
+        delegate!(self, accounts())
     }
 
     async fn ingresses(&self) -> Result<Vec<IngressHosts>, StoreError> {
-        ask!(self, ingresses())
+        delegate!(self, ingresses())
     }
 
     async fn issued_secrets(&self) -> Result<Vec<RawSecret>, StoreError> {
-        ask!(self, issued_secrets())
+        delegate!(self, issued_secrets())
     }
 
     async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
-        ask!(self, namespaces())
+        delegate!(self, namespaces())
     }
 
     async fn cluster_trust_bundle(
         &self,
         name: &str,
     ) -> Result<Option<ClusterTrustBundle>, StoreError> {
-        ask!(self, cluster_trust_bundle(name))
+        delegate!(self, cluster_trust_bundle(name))
     }
 }

@@ -43,11 +43,12 @@ const MAX_FILE_BYTES: u64 = 2 * 1024 * 1024;
 /// Older temporary files were left by a process that died.
 const MAX_TEMPORARY_FILE_AGE: Duration = Duration::from_secs(3600);
 
+/// A [`CaStore`] with one file for each object.
 #[derive(Clone)]
 pub struct DirectoryStore {
     state: PathBuf,
     manifests: Arc<Manifests>,
-    /// Of a running CA.
+    /// Set for a running CA, whose namespace exists even without a manifest.
     storage_namespace: Option<String>,
     watches: Option<Arc<Watches>>,
 }
@@ -86,13 +87,14 @@ impl DirectoryStore {
             if let Err(error) = state_files::create_folder(folder) {
                 tracing::warn!(folder = %folder.display(), %error, "cannot create the directory");
             }
-            let namespaces = list(folder).unwrap_or_default();
-            let files = namespaces
-                .iter()
-                .flat_map(|namespace| list(namespace).unwrap_or_default());
-            files
-                .filter(|path| is_abandoned(path))
-                .for_each(|path| drop(fs::remove_file(path)));
+
+            for namespace in list(folder).unwrap_or_default() {
+                for path in list(&namespace).unwrap_or_default() {
+                    if is_abandoned(&path) {
+                        let _ = fs::remove_file(path);
+                    }
+                }
+            }
         }
         own
     }
@@ -107,6 +109,8 @@ impl DirectoryStore {
             .join(format!("{name}.json")))
     }
 
+    /// Reads all objects of one kind.
+    ///
     /// The names come from the paths, not from the content. For an invalid file, `unreadable` returns a replacement
     /// or `None` to skip it.
     fn read_all<T>(
@@ -117,10 +121,7 @@ impl DirectoryStore {
     ) -> Result<Vec<T>, StoreError> {
         let mut all = Vec::new();
         for namespace in list(&self.state.join(kind.folder()))? {
-            for path in list(&namespace)?
-                .into_iter()
-                .filter(|path| is_object_file(path))
-            {
+            for path in object_files(&namespace)? {
                 let Some(name) = name_of(&path) else { continue };
                 let (version, parsed) = match read(&path) {
                     Ok(None) => continue,
@@ -129,9 +130,10 @@ impl DirectoryStore {
                             parse(&bytes, name.clone()).map_err(|reason| malformed(&path, reason));
                         (version_of(&bytes), parsed)
                     }
-                    // Matches no content, so a write reports the cause.
+                    // The empty version matches no content, so a write reports the cause.
                     Err(error) => (ResourceVersion(String::new()), Err(error)),
                 };
+
                 match parsed {
                     Ok(object) => all.push(object),
                     Err(error) => {
@@ -146,7 +148,7 @@ impl DirectoryStore {
         Ok(all)
     }
 
-    /// On a blocking thread: `fsync` is slow, but several can run at the same time.
+    /// Writes on a blocking thread: `fsync` is slow, but several can run at the same time.
     async fn write_blocking(
         &self,
         kind: Kind,
@@ -164,6 +166,7 @@ impl DirectoryStore {
             .unwrap_or_else(panicked)
     }
 
+    /// Creates the file (`version` is `None`) or replaces exactly that version, by renaming a draft.
     fn write(
         &self,
         kind: Kind,
@@ -174,22 +177,22 @@ impl DirectoryStore {
         let path = self.path(kind, name)?;
         let folder = path.parent().unwrap_or(&self.state);
         state_files::create_folder(folder).map_err(|error| failed(folder, &error))?;
+
         let draft = draft_path(folder);
         // A file with this name was left by a process that died.
         let _ = fs::remove_file(&draft);
         let draft = state_files::stage_at(&draft, 0o600, content)
             .map_err(|error| failed(folder, &error))?;
+
         match version {
-            None => match draft
-                .persist_noclobber(&path)
-                .map(drop)
-                .map_err(io::Error::from)
-            {
-                Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                    return Err(StoreError::AlreadyExists(name.clone()));
+            None => {
+                if let Err(error) = draft.persist_noclobber(&path).map_err(io::Error::from) {
+                    return Err(match error.kind() {
+                        io::ErrorKind::AlreadyExists => StoreError::AlreadyExists(name.clone()),
+                        _ => failed(&path, &error),
+                    });
                 }
-                other => other.map_err(|error| failed(&path, &error))?,
-            },
+            }
             Some(version) => {
                 // The lock makes comparing and renaming atomic.
                 let _lock = self.lock()?;
@@ -201,6 +204,7 @@ impl DirectoryStore {
                     .map_err(|error| failed(&path, &error.error))?;
             }
         }
+
         state_files::sync_folder(folder).map_err(|error| failed(folder, &error))
     }
 
@@ -227,16 +231,14 @@ impl DirectoryStore {
         let mut hash = Context::new(&SHA256);
         for kind in [Kind::Secret, Kind::ConfigMap] {
             for namespace in list(&self.state.join(kind.folder()))? {
-                list(&namespace)?
-                    .iter()
-                    .filter(|path| is_object_file(path))
-                    .for_each(|path| stamp(path, &mut hash));
+                for path in object_files(&namespace)? {
+                    hash_metadata(&path, &mut hash);
+                }
             }
         }
-        self.manifests
-            .list()
-            .manifests()
-            .for_each(|path| stamp(path, &mut hash));
+        for path in self.manifests.list().manifests() {
+            hash_metadata(path, &mut hash);
+        }
         Ok(ChangeToken(HEXLOWER.encode(hash.finish().as_ref())))
     }
 }
@@ -365,6 +367,7 @@ impl CaStore for DirectoryStore {
     async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         let (documents, _) = self.manifests.read();
         let mut all: BTreeMap<String, Namespace> = BTreeMap::new();
+
         // Without a manifest, a namespace exists if it contains a Secret, a ServiceAccount or the CA.
         let folders = list(&self.state.join(Kind::Secret.folder()))?;
         let of_secrets = folders
@@ -380,6 +383,8 @@ impl CaStore for DirectoryStore {
         {
             all.insert(name.clone(), Namespace::named(&name));
         }
+
+        // A manifest replaces the implied namespace, which has no labels.
         all.extend(
             documents
                 .namespaces
@@ -419,12 +424,13 @@ fn file_name(name: &str) -> Result<&str, StoreError> {
         && !name.starts_with('.')
         && name.len() <= 240
         && name.bytes().all(allowed);
-    let reason = "expected letters, digits, '-', '_' and '.'";
-    let error = || StoreError::Malformed {
-        object: format!("name {name:?}"),
-        reason: reason.to_owned(),
-    };
-    fits.then_some(name).ok_or_else(error)
+    if !fits {
+        return Err(StoreError::Malformed {
+            object: format!("name {name:?}"),
+            reason: "expected letters, digits, '-', '_' and '.'".to_owned(),
+        });
+    }
+    Ok(name)
 }
 
 fn name_of(path: &Path) -> Option<ObjectName> {
@@ -436,13 +442,18 @@ fn is_abandoned(path: &Path) -> bool {
     let is_draft = path
         .file_name()
         .is_some_and(|name| name.as_encoded_bytes().starts_with(b".draft-"));
-    let written = || {
-        fs::symlink_metadata(path)
-            .and_then(|found| found.modified())
-            .ok()
-    };
-    let age = || written().and_then(|written| written.elapsed().ok());
-    is_draft && age().is_some_and(|age| age >= MAX_TEMPORARY_FILE_AGE)
+    is_draft && age_of(path).is_some_and(|age| age >= MAX_TEMPORARY_FILE_AGE)
+}
+
+fn age_of(path: &Path) -> Option<Duration> {
+    let modified = fs::symlink_metadata(path).ok()?.modified().ok()?;
+    modified.elapsed().ok()
+}
+
+fn object_files(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {
+    let mut paths = list(folder)?;
+    paths.retain(|path| is_object_file(path));
+    Ok(paths)
 }
 
 fn is_object_file(path: &Path) -> bool {
@@ -473,7 +484,7 @@ fn list(folder: &Path) -> Result<Vec<PathBuf>, StoreError> {
 }
 
 /// A file that was deleted meanwhile adds nothing, which changes the hash as well.
-fn stamp(path: &Path, hash: &mut Context) {
+fn hash_metadata(path: &Path, hash: &mut Context) {
     let Ok(found) = fs::metadata(path) else {
         return;
     };

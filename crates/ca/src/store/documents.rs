@@ -74,10 +74,11 @@ impl Documents {
         for document in documents(text) {
             let document = document.content.map_err(|error| error.to_string())?;
             match document.get_str("kind") {
-                Some("List") => document
-                    .items_at(["items"])
-                    .iter()
-                    .for_each(|item| self.add_object(item)),
+                Some("List") => {
+                    for item in document.items_at(["items"]) {
+                        self.add_object(item);
+                    }
+                }
                 _ => self.add_object(&document),
             }
         }
@@ -146,7 +147,7 @@ fn metadata(
     metadata
 }
 
-/// With a final newline.
+/// Encodes indented JSON with a final newline.
 fn encode(document: &Value) -> Zeroizing<String> {
     let mut text = serde_json::to_string_pretty(document).unwrap_or_default();
     text.push('\n');

@@ -4,6 +4,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_store::annotations::requests_certificate;
 use portcullis_store::objects::{Ingress, IngressTls};
 
+/// The hosts that an Ingress claims, and the certificates that it requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IngressHosts {
     pub ingress: ObjectName,
@@ -24,36 +25,37 @@ pub struct CertificateRequest {
 }
 
 impl From<Ingress> for IngressHosts {
-    fn from(
-        Ingress {
+    fn from(ingress: Ingress) -> Self {
+        let Ingress {
             metadata,
             tls,
             rules,
             ..
-        }: Ingress,
-    ) -> Self {
+        } = ingress;
         let of_rules = rules
             .iter()
             .filter_map(|rule| rule.host.as_deref())
             .filter(|host| !host.is_empty());
         let claims: Vec<_> = of_rules.map(str::to_ascii_lowercase).collect();
-        let request = |IngressTls { hosts, secret, .. }| {
-            Some(CertificateRequest {
-                ingress: metadata.name.clone(),
-                secret: ObjectName::new(metadata.name.namespace.clone(), secret.name()?),
-                hosts: if hosts.is_empty() {
+
+        let mut requests = Vec::new();
+        if requests_certificate(&metadata.annotations) {
+            for IngressTls { hosts, secret, .. } in tls {
+                let Some(secret) = secret.name() else {
+                    continue;
+                };
+                let hosts = if hosts.is_empty() {
                     claims.clone()
                 } else {
-                    hosts.into_iter().map(|it| it.host).collect()
-                },
-            })
-        };
-        let requested = if requests_certificate(&metadata.annotations) {
-            tls
-        } else {
-            Vec::new()
-        };
-        let requests = requested.into_iter().filter_map(request).collect();
+                    hosts.into_iter().map(|entry| entry.host).collect()
+                };
+                requests.push(CertificateRequest {
+                    ingress: metadata.name.clone(),
+                    secret: ObjectName::new(metadata.name.namespace.clone(), secret),
+                    hosts,
+                });
+            }
+        }
         Self {
             ingress: metadata.name,
             created: metadata.created,

@@ -9,6 +9,7 @@ mod mirror;
 mod scope;
 pub(crate) mod signer_store;
 
+use std::collections::BTreeMap;
 use std::slice;
 use std::sync::Arc;
 
@@ -49,6 +50,8 @@ pub struct WatchOptions {
     pub pods: bool,
 }
 
+/// A [`CaStore`] on the API server.
+///
 /// Clones share the watches.
 #[derive(Clone)]
 pub struct KubernetesStore {
@@ -92,10 +95,12 @@ impl KubernetesStore {
             changes: changes.clone(),
             tasks: JoinSet::new(),
         };
+
         // Only changes of these Secrets matter, not their content.
         for name in [roots::SECRET_NAME, plugged_in::SECRET_NAME] {
             watches.start(kinds::secret_versions(&needs.storage_namespace, name));
         }
+
         let scope = needs.namespaces.as_slice();
         let storage = slice::from_ref(&needs.storage_namespace);
         let maps = [
@@ -124,6 +129,7 @@ impl KubernetesStore {
             pods: needs.pods.then(|| watches.within(&[], kinds::pods())),
             changes,
         };
+
         Self {
             api,
             followed: Some(Arc::new(Watched {
@@ -154,7 +160,7 @@ impl KubernetesStore {
     ) -> Result<Vec<T>, StoreError> {
         match self.mirrors().and_then(mirror) {
             Some(mirror) => mirror.all().ok_or_else(|| not_listed(&kind.collection)),
-            None => list(&self.api, kind).await.map_err(refused),
+            None => list(&self.api, kind).await.map_err(store_error),
         }
     }
 
@@ -181,11 +187,11 @@ impl KubernetesStore {
                     .write(Method::PATCH, &path, JSON_PATCH, patch)
                     .await;
                 patched.map_err(|error| match error {
-                    // Deleted meanwhile.
+                    // The object was deleted or changed since it was read.
                     ApiError::Refused {
                         code: 404 | 409, ..
                     } => StoreError::Conflict(name.clone()),
-                    error => refused(error),
+                    error => store_error(error),
                 })
             }
         }
@@ -217,7 +223,7 @@ impl CaStore for KubernetesStore {
     }
 
     async fn secret(&self, name: &ObjectName) -> Result<Option<RawSecret>, StoreError> {
-        let Some(text) = self.api.find(&path_of(name)).await.map_err(refused)? else {
+        let Some(text) = self.api.find(&path_of(name)).await.map_err(store_error)? else {
             return Ok(None);
         };
         let secret = ApiObject::parse(&text)
@@ -252,13 +258,16 @@ impl CaStore for KubernetesStore {
                 Content::Patch(patch(version, parts))
             }
         };
+
         let written = self.write(kinds::secrets(), &secret.name, content).await?;
-        let written = ApiObject::parse(&written).map_err(refused)?;
+        let written = ApiObject::parse(&written).map_err(store_error)?;
+
+        // The next reconciliation must see this write, even if the watch lags.
         if let Some(mirror) = self.mirrors().and_then(|mirrors| mirrors.holding(secret))
-            && let Some(now) = kinds::secret(&written)
+            && let Some(stored) = kinds::secret(&written)
         {
-            mirror.put_written(secret.name.clone(), now, |known| {
-                known.and_then(|it| it.version.as_ref()) == secret.version.as_ref()
+            mirror.put_written(secret.name.clone(), stored, |known| {
+                known.and_then(|known| known.version.as_ref()) == secret.version.as_ref()
             });
         }
         Ok(())
@@ -273,16 +282,9 @@ impl CaStore for KubernetesStore {
             "apiVersion": "v1", "kind": "DeleteOptions", "preconditions": { "resourceVersion": version },
         });
         let path = path_of(&secret.name);
-        match self
-            .api
-            .write(
-                Method::DELETE,
-                &path,
-                JSON,
-                Zeroizing::new(options.to_string()),
-            )
-            .await
-        {
+        let body = Zeroizing::new(options.to_string());
+
+        match self.api.write(Method::DELETE, &path, JSON, body).await {
             Ok(_) | Err(ApiError::Refused { code: 404, .. }) => {
                 if let Some(mirror) = self.mirrors().and_then(|mirrors| mirrors.holding(secret)) {
                     mirror.remove(&secret.name);
@@ -292,7 +294,7 @@ impl CaStore for KubernetesStore {
             Err(ApiError::Refused { code: 409, .. }) => {
                 Err(StoreError::Conflict(secret.name.clone()))
             }
-            Err(error) => Err(refused(error)),
+            Err(error) => Err(store_error(error)),
         }
     }
 
@@ -312,12 +314,13 @@ impl CaStore for KubernetesStore {
         if watched.is_some_and(|scoped| scoped.of(&name.namespace).is_none()) {
             return Ok(None);
         }
+
         let WatchedKind { collection, decode } = kinds::config_maps_called(&name.name);
         let kind = WatchedKind {
             collection: collection.in_namespace(&name.namespace),
             decode,
         };
-        Ok(list(&self.api, kind).await.map_err(refused)?.pop())
+        Ok(list(&self.api, kind).await.map_err(store_error)?.pop())
     }
 
     async fn write_config_map(&self, map: &RawConfigMap) -> Result<(), StoreError> {
@@ -331,22 +334,24 @@ impl CaStore for KubernetesStore {
                 Content::Patch(patch(version, parts))
             }
         };
+
         let written = self.write(kinds::config_maps(), &map.name, content).await?;
-        let written = ApiObject::parse(&written).map_err(refused)?;
+        let written = ApiObject::parse(&written).map_err(store_error)?;
+
         if let Some(mirror) = self
             .mirrors()
             .and_then(|mirrors| mirrors.config_maps(&map.name.name)?.of(&map.name.namespace))
-            && let Some(now) = kinds::config_map(&written)
+            && let Some(stored) = kinds::config_map(&written)
         {
-            mirror.put_written(map.name.clone(), now, |known| {
-                known.and_then(|it| it.version.as_ref()) == map.version.as_ref()
+            mirror.put_written(map.name.clone(), stored, |known| {
+                known.and_then(|known| known.version.as_ref()) == map.version.as_ref()
             });
         }
         Ok(())
     }
 
     async fn accounts(&self) -> Result<Accounts, StoreError> {
-        // Before the list, which can only become more complete.
+        // This is read before the list, which can only become more complete meanwhile.
         let complete = !self
             .mirrors()
             .and_then(|mirrors| mirrors.accounts.as_ref())
@@ -388,11 +393,11 @@ impl CaStore for KubernetesStore {
         name: &str,
     ) -> Result<Option<ClusterTrustBundle>, StoreError> {
         let path = kinds::trust_bundles().path_of(name);
-        let Some(text) = self.api.find(&path).await.map_err(refused)? else {
+        let Some(text) = self.api.find(&path).await.map_err(store_error)? else {
             return Ok(None);
         };
         Ok(Some(ClusterTrustBundle::decode(
-            &ApiObject::parse(&text).map_err(refused)?,
+            &ApiObject::parse(&text).map_err(store_error)?,
         )))
     }
 }
@@ -404,7 +409,7 @@ struct Watches {
 }
 
 impl Watches {
-    /// No namespace means all.
+    /// Starts a watch in each of `namespaces`, or one for the whole cluster if there are none.
     fn within<T: Clone + PartialEq + Send + 'static>(
         &mut self,
         namespaces: &[String],
@@ -413,17 +418,16 @@ impl Watches {
         if namespaces.is_empty() {
             return Scoped::Cluster(self.start(kind));
         }
-        let start = |namespace: &String| {
-            let collection = kind.collection.clone().in_namespace(namespace);
-            (
-                namespace.clone(),
-                self.start(WatchedKind {
-                    collection,
-                    decode: kind.decode,
-                }),
-            )
-        };
-        Scoped::Namespaces(namespaces.iter().map(start).collect())
+
+        let mut mirrors = BTreeMap::new();
+        for namespace in namespaces {
+            let mirror = self.start(WatchedKind {
+                collection: kind.collection.clone().in_namespace(namespace),
+                decode: kind.decode,
+            });
+            mirrors.insert(namespace.clone(), mirror);
+        }
+        Scoped::Namespaces(mirrors)
     }
 
     fn start<T: Clone + PartialEq + Send + 'static>(
@@ -448,11 +452,14 @@ impl Mirrors {
     }
 
     fn secrets(&self, kind: &str) -> Option<&Scoped<RawSecret>> {
-        self.secrets
-            .as_ref()
-            .filter(|_| kind == accounts::SECRET_TYPE)
+        if kind == accounts::SECRET_TYPE {
+            self.secrets.as_ref()
+        } else {
+            None
+        }
     }
 
+    /// The mirror whose watch reports `secret`.
     fn holding(&self, secret: &RawSecret) -> Option<&Mirror<RawSecret>> {
         let scoped = if hosts::is_managed(secret) {
             self.issued.as_ref()
@@ -494,11 +501,11 @@ fn not_created(error: ApiError, name: &ObjectName) -> StoreError {
         } if message.contains("is being terminated") => {
             StoreError::NamespaceTerminating(name.namespace.to_string())
         }
-        error => refused(error),
+        error => store_error(error),
     }
 }
 
-fn refused(error: ApiError) -> StoreError {
+fn store_error(error: ApiError) -> StoreError {
     match error {
         ApiError::Refused {
             code: 403, message, ..

@@ -12,6 +12,7 @@ use super::{
 use crate::hosts;
 use crate::store::trust_bundle::ClusterTrustBundle;
 
+/// The state of a [`MemoryStore`], which tests read and change directly.
 #[derive(Default)]
 pub struct Contents {
     pub secrets: BTreeMap<ObjectName, RawSecret>,
@@ -66,12 +67,14 @@ impl MemoryStore {
         {
             return Err(StoreError::NamespaceTerminating(name.namespace.to_string()));
         }
+
         match (given, existing(&contents)) {
             (None, None) => {}
             (None, Some(_)) => return Err(StoreError::AlreadyExists(name.clone())),
             (Some(given), Some(Some(existing))) if *given == existing => {}
             (Some(_), _) => return Err(StoreError::Conflict(name.clone())),
         }
+
         contents.next_version += 1;
         contents.writes += 1;
         let version = ResourceVersion(contents.next_version.to_string());

@@ -9,6 +9,7 @@ pub const OWNER: &str = "ca.portcullis.dev/storage-namespace";
 /// When the roots last changed.
 pub const PUBLISHED: &str = "ca.portcullis.dev/published";
 
+/// The object from which kubelets give the roots to pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterTrustBundle {
     /// The annotation [`OWNER`].

@@ -17,6 +17,7 @@ use crate::store::{CaStore, Namespace, RawSecret, StoreError};
 /// Only successful writes count: they cause the next reconciliation, and failures must not block a namespace.
 const WRITES_PER_NAMESPACE: usize = 128;
 
+/// Writes the Secrets of one reconciliation, up to a share for each namespace.
 pub struct SecretWriter<'a, S> {
     store: &'a S,
     writer: Writer<'a>,
@@ -24,6 +25,7 @@ pub struct SecretWriter<'a, S> {
     roots: &'static str,
     /// Whether a Secret that already exists is managed by the CA.
     is_managed: fn(&RawSecret) -> bool,
+    /// Successful writes by namespace.
     counts: Mutex<HashMap<Arc<str>, usize>>,
 }
 
@@ -66,11 +68,6 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
         action: &RenewalAction,
         issue: impl FnOnce() -> Result<RawSecret, SecretError>,
     ) -> Result<ReconcileOutcome, SecretError> {
-        let has_share = || {
-            self.counts()
-                .get(&name.namespace)
-                .is_none_or(|count| *count < WRITES_PER_NAMESPACE)
-        };
         let written = match (action, existing) {
             (RenewalAction::Keep { .. }, _) | (RenewalAction::Delete, None) => {
                 return Ok(ReconcileOutcome::Done);
@@ -79,16 +76,18 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
             (RenewalAction::Contested(other), _) => {
                 return Err(SecretError::Contested(other.clone()));
             }
-            _ if !has_share() => return Ok(ReconcileOutcome::Deferred),
+            _ if self.has_used_share(&name.namespace) => return Ok(ReconcileOutcome::Deferred),
             (RenewalAction::Delete, Some(existing)) => self.store.delete_secret(existing).await,
             (RenewalAction::UpdateRoots, Some(existing)) => self.write(existing.clone()).await,
             (RenewalAction::UpdateRoots | RenewalAction::Issue(_), _) => self.write(issue()?).await,
         };
+
         match written {
             Ok(()) => {
                 *self.counts().entry(name.namespace.clone()).or_default() += 1;
                 Ok(ReconcileOutcome::Done)
             }
+            // The CA lists only its own kind of Secret, so a user's Secret first shows up here.
             Err(StoreError::AlreadyExists(name)) => match self.store.secret(&name).await? {
                 Some(other) if !(self.is_managed)(&other) => Err(SecretError::Unmanaged(name)),
                 _ => Ok(ReconcileOutcome::Deferred),
@@ -102,6 +101,11 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
         }
     }
 
+    fn has_used_share(&self, namespace: &str) -> bool {
+        self.counts()
+            .get(namespace)
+            .is_some_and(|count| *count >= WRITES_PER_NAMESPACE)
+    }
     async fn write(&self, secret: RawSecret) -> Result<(), StoreError> {
         self.store
             .write_secret(&self.writer.with_roots(secret, self.roots))

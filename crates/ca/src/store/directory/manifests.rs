@@ -12,9 +12,10 @@ use portcullis_store::manifest::files::{Listing, MAX_FILE_SIZE};
 use super::{Kind, StoreError, failed, malformed, read_up_to};
 use crate::store::documents::Documents;
 
-/// Of a set of folders that changes while it is read.
+/// How often the folders are read if their files keep changing meanwhile.
 const MAX_ATTEMPTS: usize = 4;
 
+/// Reads the source directories, and remembers the last valid content of each file.
 pub struct Manifests {
     folders: Vec<PathBuf>,
     state: PathBuf,
@@ -47,23 +48,28 @@ impl Manifests {
         let mut listing = Listing::of(self.folders.iter().map(PathBuf::as_path));
         let own = [Kind::Secret, Kind::ConfigMap]
             .map(|kind| fs::canonicalize(self.state.join(kind.folder())).ok());
+
+        // The CA's own files are at `STATE/KIND/NAMESPACE/NAME.json`.
         let is_own = |path: &Path| {
-            let kind = path.ancestors().nth(2).filter(|it| {
-                it.ends_with(Kind::Secret.folder()) || it.ends_with(Kind::ConfigMap.folder())
-            });
-            kind.and_then(|it| fs::canonicalize(it).ok())
-                .is_some_and(|it| own.contains(&Some(it)))
+            let Some(folder) = path.ancestors().nth(2) else {
+                return false;
+            };
+            let is_named_as_kind = folder.ends_with(Kind::Secret.folder())
+                || folder.ends_with(Kind::ConfigMap.folder());
+            is_named_as_kind
+                && fs::canonicalize(folder).is_ok_and(|folder| own.contains(&Some(folder)))
         };
         listing.files.retain(|path| !is_own(path));
         listing
     }
 
-    /// Also returns an error if the result may be incomplete.
+    /// Returns the objects of all manifests, with an error if they may be incomplete.
     pub fn read(&self) -> (Documents, Option<StoreError>) {
         let mut known = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         let mut listing = self.list();
         for _ in 0..MAX_ATTEMPTS {
             let files = read_listed(&listing, &known);
+
             // A file that moves meanwhile is in neither place, which would delete the keys of its accounts.
             let again = self.list();
             if again.manifests().eq(listing.manifests()) {
@@ -76,6 +82,7 @@ impl Manifests {
             }
             listing = again;
         }
+
         combine(
             &known,
             Some(StoreError::Unavailable(
@@ -89,20 +96,24 @@ fn read_listed(
     listing: &Listing,
     before: &BTreeMap<PathBuf, CachedManifest>,
 ) -> BTreeMap<PathBuf, CachedManifest> {
-    let is_unlisted = |path: &Path| {
-        listing
+    // The files of a folder that cannot be listed are kept as they were.
+    let mut files = BTreeMap::new();
+    for (path, file) in before {
+        if listing
             .unreadable
             .iter()
             .any(|(folder, _)| path.starts_with(folder))
-    };
-    let unlisted = before
-        .iter()
-        .filter(|(path, _)| is_unlisted(path))
-        .map(|(path, file)| (path.clone(), file.clone()));
-    let listed = listing.manifests().filter_map(|path| {
+        {
+            files.insert(path.clone(), file.clone());
+        }
+    }
+
+    for path in listing.manifests() {
         let file = match documents(path) {
-            Ok(documents) => CachedManifest {
-                content: Some(Arc::new(documents?)),
+            // The file was deleted after it was listed.
+            Ok(None) => continue,
+            Ok(Some(documents)) => CachedManifest {
+                content: Some(Arc::new(documents)),
                 error: None,
             },
             Err(error) => {
@@ -116,9 +127,9 @@ fn read_listed(
                 }
             }
         };
-        Some((path.clone(), file))
-    });
-    unlisted.chain(listed).collect()
+        files.insert(path.clone(), file);
+    }
+    files
 }
 
 fn combine(

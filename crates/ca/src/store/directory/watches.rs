@@ -16,6 +16,7 @@ use super::{ChangeToken, StoreError};
 /// Interval of checks without an event.
 const RESCAN: Duration = Duration::from_secs(60);
 
+/// Counts the changes in the state and source directories.
 pub struct Watches {
     changes: watch::Sender<u64>,
     scanned: Mutex<Option<Scanned>>,
@@ -32,14 +33,17 @@ struct Scanned {
 impl Watches {
     pub fn new(own: &[PathBuf], manifests: &[PathBuf]) -> notify::Result<Self> {
         let changes = watch::Sender::new(0);
-        let told = changes.clone();
+        let sender = changes.clone();
         let mut watcher = notify::recommended_watcher(move |event: notify::Result<Event>| {
-            if event.map_or(true, |event| {
-                event.need_rescan() || changes_something(&event)
-            }) {
-                told.send_modify(|count| *count += 1);
+            let may_have_changed = match event {
+                Ok(event) => event.need_rescan() || changes_something(&event),
+                Err(_) => true,
+            };
+            if may_have_changed {
+                sender.send_modify(|count| *count += 1);
             }
         })?;
+
         for folder in own.iter().chain(manifests) {
             watcher.watch(folder, RecursiveMode::Recursive)?;
         }
@@ -57,11 +61,13 @@ impl Watches {
     ) -> Result<ChangeToken, StoreError> {
         let mut scanned = self.scanned.lock().unwrap_or_else(PoisonError::into_inner);
         let count = *self.changes.borrow();
+
         if scanned
             .as_ref()
             .is_none_or(|scanned| scanned.at.elapsed() >= RESCAN)
         {
             let hash = scan()?;
+            // If the files differ although no event was counted, the file system sent none.
             if scanned
                 .as_ref()
                 .is_some_and(|before| before.hash != hash && before.count == count)
@@ -74,6 +80,7 @@ impl Watches {
                 count: *self.changes.borrow(),
             });
         }
+
         Ok(ChangeToken::of(&self.changes))
     }
 

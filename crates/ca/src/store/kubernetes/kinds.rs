@@ -11,6 +11,7 @@ use crate::hosts;
 /// Returns `None` for objects to ignore.
 pub type Decode<T> = fn(&ApiObject<'_>) -> Option<T>;
 
+/// A collection on the API server, with the decoder of its objects.
 pub struct WatchedKind<T> {
     pub collection: Collection,
     pub decode: Decode<T>,
@@ -34,7 +35,7 @@ pub fn namespaces() -> WatchedKind<Namespace> {
     })
 }
 
-/// Only those with hosts or certificate requests.
+/// Ingresses with hosts or certificate requests.
 pub fn ingresses() -> WatchedKind<IngressHosts> {
     WatchedKind::new(
         Collection::new(&["networking.k8s.io/v1"], "ingresses"),
@@ -63,7 +64,7 @@ pub fn secret_versions(namespace: &str, name: &str) -> WatchedKind<String> {
     WatchedKind::new(collection, |object| Some(object.version().to_owned()))
 }
 
-/// In all namespaces.
+/// The ConfigMaps with this name in all namespaces.
 pub fn config_maps_called(name: &str) -> WatchedKind<RawConfigMap> {
     WatchedKind::new(
         config_maps().with_fields(format!("metadata.name={name}")),
@@ -71,7 +72,7 @@ pub fn config_maps_called(name: &str) -> WatchedKind<RawConfigMap> {
     )
 }
 
-/// Without labels and addresses, whose changes do not concern the CA.
+/// Pods without their labels and addresses, whose changes do not concern the CA.
 pub fn pods() -> WatchedKind<Pod> {
     WatchedKind::new(core("pods"), |object| {
         let pod = Pod::read(&object.document)?;

@@ -15,6 +15,7 @@ use super::kinds::{Decode, WatchedKind};
 
 type Items<T> = BTreeMap<ObjectName, T>;
 
+/// The objects that one watch has reported.
 pub struct Mirror<T> {
     /// `None` until the first list is complete.
     items: Mutex<Option<Items<T>>>,
@@ -60,10 +61,8 @@ impl<T: Clone + PartialEq> Mirror<T> {
         value: T,
         is_replaced: impl FnOnce(Option<&T>) -> bool,
     ) {
-        if let Some(items) = self
-            .items()
-            .as_mut()
-            .filter(|items| is_replaced(items.get(&name)))
+        if let Some(items) = self.items().as_mut()
+            && is_replaced(items.get(&name))
         {
             items.insert(name, value);
         }
@@ -113,7 +112,8 @@ impl<T: Clone + PartialEq> Mirror<T> {
         self.items.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn take(&self, event: WatchEvent<'_>, decode: Decode<T>, listed: &mut Items<T>) {
+    /// Applies one event. The pages of a list collect in `listed` until the list is complete.
+    fn apply(&self, event: WatchEvent<'_>, decode: Decode<T>, listed: &mut Items<T>) {
         match event {
             WatchEvent::Page(page) => {
                 read(&page, decode, listed);
@@ -123,7 +123,7 @@ impl<T: Clone + PartialEq> Mirror<T> {
             }
             WatchEvent::Applied(object) => match decode(&object) {
                 Some(value) => self.put(object.name.clone(), value),
-                // No longer relevant.
+                // The object has changed so that it no longer concerns the CA.
                 None => self.forget(&object.name),
             },
             WatchEvent::Deleted(object) => self.remove(&object.name),
@@ -165,6 +165,7 @@ pub async fn follow<T: Clone + PartialEq>(api: Api, kind: WatchedKind<T>, mirror
     let mut watch = Watch::new(List::new(api, kind.collection));
     let mut listed = Items::new();
     let mut failing = false;
+
     loop {
         let event = watch.next().await;
         match &event {
@@ -172,15 +173,16 @@ pub async fn follow<T: Clone + PartialEq>(api: Api, kind: WatchedKind<T>, mirror
             WatchEvent::Failed(ApiError::Expired) => {
                 tracing::debug!(what, "watch expired, listing again")
             }
-            WatchEvent::Failed(error) if std::mem::replace(&mut failing, true) => {
+            WatchEvent::Failed(error) if failing => {
                 tracing::debug!(what, %error, "watch failed, retrying");
             }
             WatchEvent::Failed(error) => {
+                failing = true;
                 tracing::warn!(what, %error, "watch failed, changes are not detected until a retry succeeds");
             }
             _ => {}
         }
-        mirror.take(event, kind.decode, &mut listed);
+        mirror.apply(event, kind.decode, &mut listed);
     }
 }
 
@@ -257,7 +259,7 @@ mod tests {
                 objects,
                 completes,
             };
-            mirror.take(WatchEvent::Page(page), decode, &mut listed);
+            mirror.apply(WatchEvent::Page(page), decode, &mut listed);
         };
         take("a", None);
         assert_eq!(mirror.all(), None, "there are more pages");
@@ -276,7 +278,7 @@ mod tests {
         let mirror = mirror();
         mirror.replace(Items::new());
         let take = |event: fn(ApiObject<'static>) -> WatchEvent<'static>, keep: Option<&str>| {
-            mirror.take(event(object("a", keep)), decode, &mut Items::new());
+            mirror.apply(event(object("a", keep)), decode, &mut Items::new());
         };
         take(WatchEvent::Applied, Some("x"));
         assert_eq!(mirror.all().unwrap(), ["x"]);

@@ -7,6 +7,7 @@ use portcullis_kube::ApiError;
 
 use super::mirror::Mirror;
 
+/// The mirrors of one kind: one for the cluster, or one for each namespace.
 pub enum Scoped<T> {
     Cluster(Arc<Mirror<T>>),
     Namespaces(BTreeMap<String, Arc<Mirror<T>>>),

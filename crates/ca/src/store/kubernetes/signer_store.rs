@@ -23,6 +23,7 @@ use crate::store::{CaStore, Namespace, RawConfigMap, StoreError};
 
 const MERGE_PATCH: &str = "application/merge-patch+json";
 
+/// Watches and writes the requests, the ClusterTrustBundle and the ledger.
 pub struct SignerStore {
     signer: SignerName,
     ledger_name: ObjectName,
@@ -53,6 +54,7 @@ impl SignerStore {
             changes: watch::Sender::new(0),
             tasks: JoinSet::new(),
         };
+
         let ledger_name = ObjectName::new(storage_namespace, ledger::MAP);
         let open_requests = WatchedKind {
             collection: requests().with_fields(format!("spec.signerName={signer}")),
@@ -67,6 +69,7 @@ impl SignerStore {
             collection: kinds::config_maps().single(&ledger_name),
             decode: kinds::config_map,
         };
+
         Self {
             signer: signer.clone(),
             ledger_name,
@@ -84,15 +87,14 @@ impl SignerStore {
 
     /// Why a watch cannot work until an administrator acts.
     pub fn refusal(&self) -> Option<Arc<ApiError>> {
-        let of_namespaces = || self.namespaces.as_ref()?.refusal();
-        let of_singles = || self.bundle.refusal().or_else(|| self.ledger.refusal());
         self.requests
             .refusal()
-            .or_else(of_singles)
-            .or_else(of_namespaces)
+            .or_else(|| self.bundle.refusal())
+            .or_else(|| self.ledger.refusal())
+            .or_else(|| self.namespaces.as_ref()?.refusal())
     }
 
-    /// Those without an answer.
+    /// The requests that have no answer yet.
     pub fn requests(&self) -> Vec<Arc<Request>> {
         self.requests.all().unwrap_or_default()
     }
