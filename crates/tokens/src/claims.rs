@@ -9,7 +9,12 @@ use serde_json::{Map, Value};
 const MAX_NAME: usize = 256;
 /// The start of the year 10000, in Unix time.
 const END_OF_TIME: f64 = 253_402_300_800.0;
+/// Estimated bytes of memory for a value or the name of a member, besides its text.
+const VALUE_OVERHEAD: usize = 48;
+/// Estimated bytes of memory for an object: even one member takes a whole node of a B-tree.
+const OBJECT_OVERHEAD: usize = 640;
 
+/// The payload of a token, a JSON object. Its `Debug` output hides the content.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Claims(Map<String, Value>);
 
@@ -19,23 +24,26 @@ impl Claims {
         serde_json::from_slice(json).ok().map(Self)
     }
 
-    /// Entra ID refers to its API in place of a claim with too many values.
+    /// Whether the issuer omitted the claim `name`. Entra ID refers to its API in place of a claim
+    /// with too many values.
     pub fn is_left_out(&self, name: &str) -> bool {
-        let all = self.as_map();
-        all.get("_claim_names")
-            .is_some_and(|it| it.get(name).is_some())
-            || name == "groups" && all.contains_key("hasgroups")
+        let omitted = self.0.get("_claim_names");
+        if omitted.is_some_and(|names| names.get(name).is_some()) {
+            return true;
+        }
+        name == "groups" && self.0.contains_key("hasgroups")
     }
 
     pub fn as_map(&self) -> &Map<String, Value> {
         &self.0
     }
 
+    /// The top-level claim `name`, if it is a string.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.0.get(name)?.as_str()
     }
 
-    /// In Unix time.
+    /// The claim `exp`, in Unix time.
     pub fn expires(&self) -> Option<i64> {
         self.time("exp")
     }
@@ -48,18 +56,21 @@ impl Claims {
             .then_some(seconds as i64)
     }
 
+    /// Looks up a claim, which may be nested. See [`ClaimName`] for the meaning of dots.
     pub fn get(&self, name: &ClaimName) -> Option<&Value> {
         let mut object = &self.0;
         let mut rest = &*name.0;
         loop {
+            // A member with exactly this name takes precedence over a nested one.
             if let Some(value) = object.get(rest) {
                 return Some(value);
             }
-            let mut splits = rest
-                .match_indices('.')
-                .filter_map(|(at, _)| rest.get(..at).zip(rest.get(at + 1..)));
-            (object, rest) =
-                splits.find_map(|(outer, inner)| Some((object.get(outer)?.as_object()?, inner)))?;
+
+            // Otherwise the shortest prefix that names an object leads one level down.
+            let (nested, inner) = splits_at_dots(rest)
+                .find_map(|(outer, inner)| Some((object.get(outer)?.as_object()?, inner)))?;
+            object = nested;
+            rest = inner;
         }
     }
 
@@ -67,14 +78,12 @@ impl Claims {
     /// (RFC 8693, section 4.2).
     pub fn values(&self, name: &ClaimName) -> Vec<Cow<'_, str>> {
         match self.get(name) {
-            Some(Value::String(scopes)) if matches!(&*name.0, "scope" | "scp") => {
+            Some(Value::String(scopes)) if name.is_scope() => {
                 scopes.split_ascii_whitespace().map(Cow::from).collect()
             }
             Some(Value::Array(items)) => items.iter().filter_map(scalar).collect(),
             // Zitadel lists the organizations under each role.
-            Some(Value::Object(roles))
-                if name.0.starts_with("urn:zitadel:") && name.0.ends_with(":roles") =>
-            {
+            Some(Value::Object(roles)) if name.is_zitadel_roles() => {
                 roles.keys().map(Cow::from).collect()
             }
             value => value.and_then(scalar).into_iter().collect(),
@@ -83,91 +92,119 @@ impl Claims {
 
     /// The string at `path`, or the strings of the list there.
     pub fn strings_at(&self, path: &[Box<str>]) -> impl Iterator<Item = &str> {
-        let outer = path
-            .split_first()
-            .and_then(|(first, rest)| Some((self.0.get(&**first)?, rest)));
-        let value =
-            outer.and_then(|(outer, rest)| rest.iter().try_fold(outer, |it, name| it.get(&**name)));
-        value.into_iter().flat_map(items).filter_map(Value::as_str)
+        self.value_at(path)
+            .into_iter()
+            .flat_map(items)
+            .filter_map(Value::as_str)
+    }
+
+    #[inline]
+    fn value_at(&self, path: &[Box<str>]) -> Option<&Value> {
+        let (first, rest) = path.split_first()?;
+        let mut value = self.0.get(&**first)?;
+        for name in rest {
+            value = value.get(&**name)?;
+        }
+        Some(value)
     }
 
     /// Turns a string into the list of its words. Dots in `name` are part of it, or lead into objects.
     pub fn split_into_words(&mut self, name: &str) {
-        split_at(&mut self.0, name);
+        split_words_in(&mut self.0, name);
     }
 
-    /// Roughly the bytes of memory that they take.
+    /// Estimates the bytes of memory that the claims take.
     pub fn size(&self) -> usize {
         size_of_object(&self.0)
     }
 
-    /// A claim for a header field. The items of a list are separated by commas, so their own are escaped. A value is
-    /// left out if a recipient would read another one: with control characters or outer whitespace.
+    /// Formats a claim as the value of a header field. The items of a list are separated by commas.
+    /// A value or item is left out if a recipient would read a different one.
     pub fn field_value(&self, name: &ClaimName) -> Option<HeaderValue> {
-        let is_exact = |text: &Cow<'_, str>| {
-            !text.is_empty() && text.trim() == text && !text.contains(char::is_control)
-        };
         let text = match self.get(name)? {
             Value::Array(items) => {
-                let items = items.iter().filter_map(scalar).filter(is_exact);
-                items
+                let escaped: Vec<_> = items
+                    .iter()
+                    .filter_map(field_text)
                     .map(|item| list_item(&item))
-                    .collect::<Vec<_>>()
-                    .join(",")
+                    .collect();
+                escaped.join(",")
             }
-            value => scalar(value).filter(is_exact)?.into_owned(),
+            value => field_text(value)?.into_owned(),
         };
-        HeaderValue::try_from(text)
-            .ok()
-            .filter(|value| !value.is_empty())
+
+        if text.is_empty() {
+            return None;
+        }
+        HeaderValue::try_from(text).ok()
     }
 }
 
-/// `text` for a field whose items are separated by commas.
+/// The text of a scalar, if a header field carries it unchanged. Recipients strip outer whitespace
+/// (RFC 9110, section 5.5), so they would read `"admin "` as `admin`.
+#[inline]
+fn field_text(value: &Value) -> Option<Cow<'_, str>> {
+    let text = scalar(value)?;
+    if text.is_empty() || text.trim() != text || text.contains(char::is_control) {
+        return None;
+    }
+    Some(text)
+}
+
+/// Escapes `text` for a field whose items are separated by commas.
 pub fn list_item(text: &str) -> String {
     text.replace('%', "%25").replace(',', "%2C")
 }
 
-fn split_at(object: &mut Map<String, Value>, name: &str) {
+/// All ways to split `name` at one dot, with the shortest prefix first.
+#[inline]
+fn splits_at_dots(name: &str) -> impl Iterator<Item = (&str, &str)> {
+    name.match_indices('.')
+        .filter_map(|(at, _)| Some((name.get(..at)?, name.get(at + 1..)?)))
+}
+
+fn split_words_in(object: &mut Map<String, Value>, name: &str) {
     if let Some(value) = object.get_mut(name)
         && let Some(text) = value.as_str()
     {
         *value = text.split_ascii_whitespace().collect();
     }
-    for (outer, inner) in name
-        .match_indices('.')
-        .filter_map(|(at, _)| name.get(..at).zip(name.get(at + 1..)))
-    {
+
+    // Unlike a lookup, this follows every reading of the dots.
+    for (outer, inner) in splits_at_dots(name) {
         if let Some(Value::Object(object)) = object.get_mut(outer) {
-            split_at(object, inner);
+            split_words_in(object, inner);
         }
     }
 }
 
 /// The items of a list, or else the value itself.
 pub(crate) fn items(value: &Value) -> &[Value] {
-    value
-        .as_array()
-        .map_or(std::slice::from_ref(value), Vec::as_slice)
+    match value {
+        Value::Array(items) => items,
+        single => std::slice::from_ref(single),
+    }
 }
 
 fn size_of_object(members: &Map<String, Value>) -> usize {
-    // Even one member takes a whole node of a B-tree.
-    640 + members
+    let content: usize = members
         .iter()
-        .map(|(name, value)| 48 + name.len() + size_of_value(value))
-        .sum::<usize>()
+        .map(|(name, value)| VALUE_OVERHEAD + name.len() + size_of_value(value))
+        .sum();
+    OBJECT_OVERHEAD + content
 }
 
 fn size_of_value(value: &Value) -> usize {
-    48 + match value {
+    let content = match value {
         Value::String(text) => text.len(),
         Value::Array(items) => items.iter().map(size_of_value).sum(),
         Value::Object(members) => size_of_object(members),
         Value::Null | Value::Bool(_) | Value::Number(_) => 0,
-    }
+    };
+    VALUE_OVERHEAD + content
 }
 
+/// The text of a string, number or boolean.
 fn scalar(value: &Value) -> Option<Cow<'_, str>> {
     match value {
         Value::String(text) => Some(text.into()),
@@ -202,6 +239,16 @@ impl ClaimName {
         let is_valid = (1..=MAX_NAME).contains(&text.len())
             && text.bytes().all(|byte| byte.is_ascii_graphic());
         is_valid.then(|| Self(text.into()))
+    }
+
+    #[inline]
+    fn is_scope(&self) -> bool {
+        matches!(&*self.0, "scope" | "scp")
+    }
+
+    #[inline]
+    fn is_zitadel_roles(&self) -> bool {
+        self.0.starts_with("urn:zitadel:") && self.0.ends_with(":roles")
     }
 }
 

@@ -14,6 +14,7 @@ pub fn url_of(issuer: &str) -> String {
     )
 }
 
+/// The members of a discovery document that the gateway uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Metadata {
     pub issuer: String,
@@ -40,6 +41,8 @@ fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
+/// Why a discovery document was rejected.
+///
 /// Messages contain no text of the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataError {
@@ -61,11 +64,10 @@ impl Metadata {
         if !vendors::may_publish(issuer, &metadata.issuer) {
             return Err(MetadataError::Issuer);
         }
-        let is_valid = |url: &String| {
-            let has_scheme = url.starts_with("https://")
-                || (url.starts_with("http://") && issuer.starts_with("http://"));
-            has_scheme && url.len() <= MAX_URL && url.bytes().all(|byte| byte.is_ascii_graphic())
-        };
+        if !is_usable_endpoint(&metadata.jwks_uri, issuer) {
+            return Err(MetadataError::Endpoint);
+        }
+
         for endpoint in [
             &mut metadata.authorization_endpoint,
             &mut metadata.token_endpoint,
@@ -73,19 +75,22 @@ impl Metadata {
             &mut metadata.end_session_endpoint,
             &mut metadata.revocation_endpoint,
         ] {
-            endpoint.take_if(|url| !is_valid(url));
+            endpoint.take_if(|url| !is_usable_endpoint(url, issuer));
         }
-        if is_valid(&metadata.jwks_uri) {
-            Ok(metadata)
-        } else {
-            Err(MetadataError::Endpoint)
-        }
+        Ok(metadata)
     }
 
-    /// The members that this type has.
+    /// Serializes the members that this type has, without the rest of the original document.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
+}
+
+/// An endpoint may use plain HTTP only if its issuer does.
+fn is_usable_endpoint(url: &str, issuer: &str) -> bool {
+    let has_scheme = url.starts_with("https://")
+        || (url.starts_with("http://") && issuer.starts_with("http://"));
+    has_scheme && url.len() <= MAX_URL && url.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 #[cfg(test)]

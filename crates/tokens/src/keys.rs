@@ -12,7 +12,11 @@ use serde_json::{Value, json};
 pub const MAX_KEYS: usize = 256;
 /// Bytes of an RSA modulus: 2,048 to 8,192 bits.
 const MODULUS_SIZES: RangeInclusive<usize> = 256..=1024;
+/// Bytes of an RSA exponent.
+const EXPONENT_SIZES: RangeInclusive<usize> = 1..=8;
 
+/// A supported value of `alg`.
+///
 /// There is no HMAC and no `none`, so a token cannot have a public key used as a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
@@ -38,7 +42,11 @@ enum Scheme {
 
 impl Algorithm {
     pub(crate) fn named(name: &Value) -> Option<Self> {
-        Self::deserialize(name).ok().filter(|_| name.is_string())
+        // serde would also read a variant from an object, such as `{"RS256": null}`.
+        if !name.is_string() {
+            return None;
+        }
+        Self::deserialize(name).ok()
     }
 
     fn scheme(self) -> Scheme {
@@ -57,6 +65,7 @@ impl Algorithm {
     }
 }
 
+/// Why a JSON Web Key Set was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeySetError {
     #[error("not a JSON Web Key Set")]
@@ -69,6 +78,7 @@ pub enum KeySetError {
     TooManyKeys,
 }
 
+/// The keys with which the tokens of one issuer are verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet(Box<[Key]>);
 
@@ -81,6 +91,7 @@ impl KeySet {
             .get("keys")
             .and_then(Value::as_array)
             .ok_or(KeySetError::Malformed)?;
+
         let keys: Box<[Key]> = listed.iter().filter_map(Key::from_json).collect();
         match keys.len() {
             0 => Err(KeySetError::NoUsableKey),
@@ -104,9 +115,10 @@ impl KeySet {
         id: Option<&str>,
         algorithm: Algorithm,
     ) -> impl Iterator<Item = &Key> {
-        let has_id = move |key: &&Key| {
-            id.zip(key.id.as_deref())
-                .is_none_or(|(wanted, id)| wanted == id)
+        let has_id = move |key: &&Key| match (id, key.id.as_deref()) {
+            (Some(wanted), Some(own)) => wanted == own,
+            // Key IDs are optional, both in a token and in a key.
+            _ => true,
         };
         self.0
             .iter()
@@ -118,7 +130,7 @@ impl KeySet {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Key {
     id: Option<Box<str>>,
-    /// An RSA key without it has several.
+    /// The member `alg`. Without it, an RSA key fits all RSA algorithms.
     algorithm: Option<Algorithm>,
     /// Entra ID publishes the keys of all tenants together, and binds some to one.
     pub issuer: Option<Box<str>>,
@@ -170,91 +182,80 @@ static CURVES: [Curve; 4] = [
 /// First byte of a point with both coordinates (SEC 1, section 2.3.3).
 const UNCOMPRESSED: u8 = 4;
 
+impl PublicKey {
+    fn rsa(jwk: &Value) -> Option<Self> {
+        Some(Self::Rsa {
+            modulus: integer_member(jwk, "n", MODULUS_SIZES)?,
+            exponent: integer_member(jwk, "e", EXPONENT_SIZES)?,
+        })
+    }
+
+    fn point(jwk: &Value, key_type: &str) -> Option<Self> {
+        let name = text_member(jwk, "crv")?;
+        let curve = CURVES
+            .iter()
+            .find(|curve| curve.key_type == key_type && curve.name == name)?;
+
+        let coordinate = |name| bytes_member(jwk, name).filter(|bytes| bytes.len() == curve.size);
+        let point = match curve.algorithm {
+            // `x` is the whole key (RFC 8037, section 2).
+            Algorithm::EdDsa => coordinate("x")?,
+            _ => [vec![UNCOMPRESSED], coordinate("x")?, coordinate("y")?].concat(),
+        };
+        Some(Self::Point(curve, point))
+    }
+}
+
 impl Key {
-    fn from_json(key: &Value) -> Option<Self> {
-        let text = |name: &str| key.get(name)?.as_str();
-        let bytes = |name: &str| {
-            URL_SAFE_NO_PAD
-                .decode(text(name)?.trim_end_matches('='))
-                .ok()
-        };
-        let may_verify = |operations: &Value| {
-            operations
-                .as_array()
-                .is_some_and(|it| it.contains(&"verify".into()))
-        };
-        // The second is that of SPIFFE bundles.
-        let signs = |usage: &Value| usage == "sig" || usage == "jwt-svid";
-        if !key.get("use").is_none_or(signs) || !key.get("key_ops").is_none_or(may_verify) {
+    /// Reads a JWK. Returns `None` if it is invalid, unsupported, or not meant for signatures.
+    fn from_json(jwk: &Value) -> Option<Self> {
+        if !is_for_signatures(jwk) {
             return None;
         }
-        let public = if text("kty")? == "RSA" {
-            // Some issuers write the sign byte of a big integer.
-            let number = |name| {
-                Some(
-                    bytes(name)?
-                        .into_iter()
-                        .skip_while(|byte| *byte == 0)
-                        .collect::<Vec<_>>(),
-                )
-            };
-            let modulus = number("n").filter(|it| MODULUS_SIZES.contains(&it.len()))?;
-            PublicKey::Rsa {
-                modulus,
-                exponent: number("e").filter(|it| (1..=8).contains(&it.len()))?,
-            }
-        } else {
-            let curve = CURVES
-                .iter()
-                .find(|it| (Some(it.key_type), Some(it.name)) == (text("kty"), text("crv")))?;
-            let coordinate = |name| bytes(name).filter(|it| it.len() == curve.size);
-            let point = match curve.algorithm {
-                Algorithm::EdDsa => coordinate("x")?,
-                _ => [vec![UNCOMPRESSED], coordinate("x")?, coordinate("y")?].concat(),
-            };
-            PublicKey::Point(curve, point)
+
+        let public = match text_member(jwk, "kty")? {
+            "RSA" => PublicKey::rsa(jwk)?,
+            key_type => PublicKey::point(jwk, key_type)?,
         };
-        let algorithm = match key.get("alg").filter(|name| !name.is_null()) {
+        let algorithm = match jwk.get("alg") {
+            None | Some(Value::Null) => None,
             Some(name) => Some(Algorithm::named(name)?),
-            None => None,
         };
         let key = Self {
-            id: text("kid").map(Into::into),
+            id: text_member(jwk, "kid").map(Into::into),
             algorithm,
-            issuer: text("issuer").map(Into::into),
+            issuer: text_member(jwk, "issuer").map(Into::into),
             public,
         };
-        algorithm
-            .is_none_or(|algorithm| key.signs_with(algorithm))
-            .then_some(key)
+
+        // A key whose `alg` belongs to another type of key could verify nothing.
+        if algorithm.is_some_and(|algorithm| !key.signs_with(algorithm)) {
+            return None;
+        }
+        Some(key)
     }
 
     fn to_json(&self) -> Value {
         let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         let id = &self.id;
         let algorithm = self.algorithm;
+
         let mut key = match &self.public {
             PublicKey::Rsa { modulus, exponent } => {
                 json!({"kid": id, "alg": algorithm, "kty": "RSA", "n": text(modulus), "e": text(exponent)})
             }
-            PublicKey::Point(
-                Curve {
-                    key_type,
-                    name,
-                    size,
-                    ..
-                },
-                point,
-            ) => {
-                let mut coordinates = point.rchunks_exact(*size).rev().map(text);
+            PublicKey::Point(curve, point) => {
+                // Counting from the end skips the byte `UNCOMPRESSED`, if there is one.
+                let mut coordinates = point.rchunks_exact(curve.size).rev().map(text);
                 let x = coordinates.next();
                 let y = coordinates.next();
-                json!({"kid": id, "alg": algorithm, "kty": key_type, "crv": name, "x": x, "y": y})
+                json!({"kid": id, "alg": algorithm, "kty": curve.key_type, "crv": curve.name, "x": x, "y": y})
             }
         };
-        self.issuer
-            .iter()
-            .for_each(|issuer| key["issuer"] = json!(issuer));
+
+        if let Some(issuer) = &self.issuer {
+            key["issuer"] = json!(issuer);
+        }
         key
     }
 
@@ -284,6 +285,37 @@ impl Key {
             _ => false,
         }
     }
+}
+
+/// Whether the optional members `use` and `key_ops` allow verifying (RFC 7517, section 4).
+fn is_for_signatures(jwk: &Value) -> bool {
+    // SPIFFE bundles mark their keys with `jwt-svid`.
+    let use_allows = jwk
+        .get("use")
+        .is_none_or(|usage| usage == "sig" || usage == "jwt-svid");
+    let operations_allow = match jwk.get("key_ops") {
+        None => true,
+        Some(Value::Array(operations)) => operations.iter().any(|operation| operation == "verify"),
+        Some(_) => false,
+    };
+    use_allows && operations_allow
+}
+
+fn text_member<'a>(jwk: &'a Value, name: &str) -> Option<&'a str> {
+    jwk.get(name)?.as_str()
+}
+
+/// Decodes base64url, with or without padding.
+fn bytes_member(jwk: &Value, name: &str) -> Option<Vec<u8>> {
+    let encoded = text_member(jwk, name)?.trim_end_matches('=');
+    URL_SAFE_NO_PAD.decode(encoded).ok()
+}
+
+/// Decodes a big-endian integer without leading zeros: some issuers write its sign byte.
+fn integer_member(jwk: &Value, name: &str, sizes: RangeInclusive<usize>) -> Option<Vec<u8>> {
+    let bytes = bytes_member(jwk, name)?;
+    let integer: Vec<_> = bytes.into_iter().skip_while(|byte| *byte == 0).collect();
+    sizes.contains(&integer.len()).then_some(integer)
 }
 
 #[cfg(test)]

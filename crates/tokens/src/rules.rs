@@ -3,7 +3,6 @@
 //! Alternatives are separated by a word, because values contain all the usual separators: `auth0|123`, `read:all`.
 
 use std::fmt;
-use std::iter::Peekable;
 
 use serde_json::Value;
 
@@ -12,6 +11,7 @@ use crate::claims::{ClaimName, Claims};
 /// Names and values in one list of rules.
 pub const MAX_WORDS: usize = 512;
 
+/// A requirement for one claim, such as `groups = admin or staff`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimRule {
     pub name: ClaimName,
@@ -21,13 +21,14 @@ pub struct ClaimRule {
 
 impl ClaimRule {
     pub fn is_met_by(&self, claims: &Claims) -> bool {
-        if !self.any_of.is_empty() {
-            return claims
-                .values(&self.name)
-                .iter()
-                .any(|value| self.any_of.iter().any(|it| **it == **value));
+        if self.any_of.is_empty() {
+            return claims.get(&self.name).is_some_and(is_affirmative);
         }
-        claims.get(&self.name).is_some_and(is_affirmative)
+
+        let values = claims.values(&self.name);
+        values
+            .iter()
+            .any(|value| self.any_of.iter().any(|allowed| **allowed == **value))
     }
 }
 
@@ -47,34 +48,39 @@ pub fn is_affirmative(value: &Value) -> bool {
 impl fmt::Display for ClaimRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.name)?;
-        let mut values = self.any_of.iter().enumerate();
-        values.try_for_each(|(at, value)| {
-            write!(f, " {} \"{value}\"", if at == 0 { "=" } else { "or" })
-        })
+        for (index, value) in self.any_of.iter().enumerate() {
+            let separator = if index == 0 { "=" } else { "or" };
+            write!(f, " {separator} \"{value}\"")?;
+        }
+        Ok(())
     }
 }
 
-/// All of them must be met.
+/// The rules that a token must all meet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClaimRules(pub Box<[ClaimRule]>);
 
 impl ClaimRules {
     /// Rules are separated by commas or line ends. `None` if `text` is invalid or has no rule.
     pub fn parse(text: &str) -> Option<Self> {
-        let symbols = symbols(text)?;
+        let symbols = tokenize(text)?;
         let words = symbols
             .iter()
-            .filter(|it| matches!(it, Symbol::Word(_) | Symbol::Quoted(_)))
+            .filter(|symbol| matches!(symbol, Symbol::Word(_) | Symbol::Quoted(_)))
             .count();
-        let listed = symbols
+        if !(1..=MAX_WORDS).contains(&words) {
+            return None;
+        }
+
+        let rules = symbols
             .split(|symbol| *symbol == Symbol::End)
-            .filter(|rule| !rule.is_empty());
-        let rules = listed
-            .map(|it| rule(it.iter().copied().peekable()))
+            .filter(|rule| !rule.is_empty())
+            .map(parse_rule)
             .collect::<Option<_>>()?;
-        (1..=MAX_WORDS).contains(&words).then_some(Self(rules))
+        Some(Self(rules))
     }
 
+    /// Whether one of the rules is about `claim`.
     pub fn names(&self, claim: &str) -> bool {
         self.0.iter().any(|rule| rule.name.as_str() == claim)
     }
@@ -93,62 +99,66 @@ enum Symbol<'a> {
     End,
 }
 
-fn symbols(mut text: &str) -> Option<Vec<Symbol<'_>>> {
+/// Returns `None` if a quotation mark is not closed.
+fn tokenize(mut text: &str) -> Option<Vec<Symbol<'_>>> {
     let mut symbols = Vec::new();
     loop {
         text = text.trim_start_matches([' ', '\t', '\r']);
-        let mut rest = text.chars();
-        let (symbol, rest) = match rest.next() {
-            None => return Some(symbols),
-            Some(',' | '\n') => (Symbol::End, rest.as_str()),
-            Some('=') => (Symbol::Equals, rest.as_str()),
-            Some('"') => rest
-                .as_str()
-                .split_once('"')
-                .map(|(quoted, rest)| (Symbol::Quoted(quoted), rest))?,
-            Some(_) => {
-                let end = text
-                    .find([' ', '\t', '\r', '\n', ',', '=', '"'])
-                    .unwrap_or(text.len());
-                let (word, rest) = text.split_at(end);
-                (
-                    if word == "or" {
-                        Symbol::Or
-                    } else {
-                        Symbol::Word(word)
-                    },
-                    rest,
-                )
-            }
-        };
+        if text.is_empty() {
+            return Some(symbols);
+        }
+
+        let (symbol, rest) = split_symbol(text)?;
         symbols.push(symbol);
         text = rest;
     }
 }
 
-fn rule<'a>(mut symbols: Peekable<impl Iterator<Item = Symbol<'a>>>) -> Option<ClaimRule> {
-    // `a != b` must not be read as a rule about the claim `a!`.
-    let Symbol::Word(name) = symbols.next()? else {
+/// Returns the symbol at the start of `text`, and the text after it.
+fn split_symbol(text: &str) -> Option<(Symbol<'_>, &str)> {
+    if let Some(rest) = text.strip_prefix([',', '\n']) {
+        return Some((Symbol::End, rest));
+    }
+    if let Some(rest) = text.strip_prefix('=') {
+        return Some((Symbol::Equals, rest));
+    }
+    if let Some(rest) = text.strip_prefix('"') {
+        let (quoted, rest) = rest.split_once('"')?;
+        return Some((Symbol::Quoted(quoted), rest));
+    }
+
+    let end = text.find([' ', '\t', '\r', '\n', ',', '=', '"']);
+    match text.split_at(end.unwrap_or(text.len())) {
+        ("or", rest) => Some((Symbol::Or, rest)),
+        (word, rest) => Some((Symbol::Word(word), rest)),
+    }
+}
+
+/// Parses `NAME`, or `NAME = VALUE` with any number of `or VALUE`.
+fn parse_rule(symbols: &[Symbol<'_>]) -> Option<ClaimRule> {
+    let [Symbol::Word(name), alternatives @ ..] = symbols else {
         return None;
     };
-    let name = ClaimName::parse(name).filter(|_| !name.ends_with(['!', '<', '>', '~']))?;
-    let mut any_of = Vec::new();
-    while symbols
-        .next_if_eq(if any_of.is_empty() {
-            &Symbol::Equals
-        } else {
-            &Symbol::Or
-        })
-        .is_some()
-    {
-        match symbols.next()? {
-            Symbol::Word(value) | Symbol::Quoted(value) if !value.contains(char::is_control) => {
-                any_of.push(value.into())
-            }
-            _ => return None,
-        }
+    // `a!=b` must not be read as a rule about the claim `a!`.
+    if name.ends_with(['!', '<', '>', '~']) {
+        return None;
     }
-    symbols.next().is_none().then(|| ClaimRule {
+    let name = ClaimName::parse(name)?;
+
+    let mut any_of = Vec::new();
+    let mut expected = Symbol::Equals;
+    for alternative in alternatives.chunks(2) {
+        let [separator, Symbol::Word(value) | Symbol::Quoted(value)] = *alternative else {
+            return None;
+        };
+        if separator != expected || value.contains(char::is_control) {
+            return None;
+        }
+        any_of.push(value.into());
+        expected = Symbol::Or;
+    }
+
+    Some(ClaimRule {
         name,
         any_of: any_of.into(),
     })

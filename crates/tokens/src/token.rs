@@ -19,6 +19,7 @@ pub const CLOCK_SKEW: i64 = 60;
 /// Signature checks for one token. There are several if the token or the keys have no key ID.
 const MAX_ATTEMPTS: usize = 8;
 
+/// Why a token was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error("not a signed JWT")]
@@ -48,6 +49,7 @@ pub enum TokenError {
     NotYetValid,
 }
 
+/// The values of `aud` that are accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Audiences {
     /// Also accepts tokens without `aud`.
@@ -64,6 +66,7 @@ pub struct Expected<'a> {
     pub expiry: Expiry,
 }
 
+/// How the claim `exp` is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
     /// `exp` is required, and exact.
@@ -82,7 +85,7 @@ impl<'a> Expected<'a> {
     }
 }
 
-/// Decoded, but not verified.
+/// A token that is decoded, but not verified.
 pub struct Token<'a> {
     algorithm: Algorithm,
     key_id: Option<String>,
@@ -97,6 +100,7 @@ impl<'a> Token<'a> {
         if text.len() > MAX_TOKEN {
             return Err(TokenError::TooLarge);
         }
+
         let (signed, signature) = text.rsplit_once('.').ok_or(TokenError::Malformed)?;
         let (header, payload) = signed.split_once('.').ok_or(TokenError::Malformed)?;
         let decode = |part| {
@@ -104,8 +108,10 @@ impl<'a> Token<'a> {
                 .decode(part)
                 .map_err(|_| TokenError::Malformed)
         };
+
         let mut header: Map<String, Value> =
             serde_json::from_slice(&decode(header)?).map_err(|_| TokenError::Malformed)?;
+        // No extension is supported, so none may be critical (RFC 7515, section 4.1.11).
         if header.contains_key("crit") {
             return Err(TokenError::CriticalHeader);
         }
@@ -118,10 +124,12 @@ impl<'a> Token<'a> {
             Some(Value::Null) | None => None,
             Some(_) => return Err(TokenError::Malformed),
         };
+
         let claims = Claims::from_json(&decode(payload)?).ok_or(TokenError::Malformed)?;
         if claims.size() > MAX_CLAIMS {
             return Err(TokenError::TooLarge);
         }
+
         Ok(Self {
             algorithm,
             key_id,
@@ -176,8 +184,12 @@ impl<'a> Token<'a> {
                 .as_ref()
                 .is_none_or(|own| vendors::may_sign_for(own, iss))
         });
+
         let mut keys = keys.take(MAX_ATTEMPTS).peekable();
-        keys.peek().ok_or(TokenError::UnknownKey)?;
+        if keys.peek().is_none() {
+            return Err(TokenError::UnknownKey);
+        }
+
         let is_signed =
             keys.any(|key| key.has_signed(self.algorithm, self.signed.as_bytes(), &self.signature));
         if is_signed {
@@ -192,21 +204,19 @@ impl<'a> Token<'a> {
         if expected.issuer.is_some() && self.unverified_issuer() != expected.issuer {
             return Err(TokenError::Issuer);
         }
+
         let Audiences::OneOf(accepted) = expected.audiences else {
             return Ok(());
         };
-        let named = items(
-            self.claims
-                .as_map()
-                .get("aud")
-                .ok_or(TokenError::NoAudience)?,
-        );
+        let claim = self.claims.as_map().get("aud");
+        let named = items(claim.ok_or(TokenError::NoAudience)?);
         if !named.iter().all(Value::is_string) {
             return Err(TokenError::Malformed);
         }
+
         let is_accepted = named
             .iter()
-            .any(|named| accepted.iter().any(|it| named == &**it));
+            .any(|named| accepted.iter().any(|audience| named == &**audience));
         if is_accepted {
             Ok(())
         } else {
@@ -215,18 +225,13 @@ impl<'a> Token<'a> {
     }
 
     fn check_times(&self, expiry: Expiry, now: i64) -> Result<(), TokenError> {
-        let time = |name| {
-            let is_present = self.claims.as_map().contains_key(name);
-            is_present
-                .then(|| self.claims.time(name).ok_or(TokenError::Malformed))
-                .transpose()
+        let grace = match expiry {
+            Expiry::Strict => 0,
+            // A token that expired exactly `CLOCK_SKEW` ago is still accepted.
+            Expiry::Lenient => CLOCK_SKEW + 1,
         };
-        let grace = if expiry == Expiry::Lenient {
-            CLOCK_SKEW + 1
-        } else {
-            0
-        };
-        match (time("exp")?, time("nbf")?) {
+
+        match (self.optional_time("exp")?, self.optional_time("nbf")?) {
             (None, _) if expiry == Expiry::Strict => Err(TokenError::NoExpiry),
             (Some(end), _) if end.saturating_add(grace) <= now => Err(TokenError::Expired(end)),
             (_, Some(start)) if start > now.saturating_add(CLOCK_SKEW) => {
@@ -234,6 +239,16 @@ impl<'a> Token<'a> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// A claim that may be absent, but must otherwise be a valid time.
+    #[inline]
+    fn optional_time(&self, name: &str) -> Result<Option<i64>, TokenError> {
+        if !self.claims.as_map().contains_key(name) {
+            return Ok(None);
+        }
+        let time = self.claims.time(name).ok_or(TokenError::Malformed)?;
+        Ok(Some(time))
     }
 }
 

@@ -1,10 +1,14 @@
 //! Where large providers depart from OpenID Connect. They are recognized by the issuer that a route names.
 
 const GOOGLE: &str = "https://accounts.google.com";
-/// In the issuer that Entra ID publishes for several tenants. Tokens have their claim `tid` in its place.
+/// The placeholder in the issuer that Entra ID publishes for several tenants. Tokens have their
+/// claim `tid` in its place.
 const TENANT: &str = "{tenantid}";
 /// The path segments that stand for several tenants.
 const TENANT_GROUPS: [&str; 2] = ["common", "organizations"];
+/// The parts of a URL before its path, when split at slashes: `https:`, an empty one, and the host.
+const ORIGIN_PARTS: usize = 3;
+const USER_FLOW_PREFIX: &str = "b2c_1";
 
 pub fn is_google(issuer: &str) -> bool {
     issuer == GOOGLE
@@ -17,25 +21,30 @@ pub fn is_keycloak(issuer: &str) -> bool {
 pub fn is_entra(issuer: &str) -> bool {
     ["https://login.microsoftonline.", "https://sts.windows.net/"]
         .iter()
-        .any(|it| issuer.starts_with(it))
+        .any(|prefix| issuer.starts_with(prefix))
 }
 
 /// Whether the tokens come from every tenant of Entra ID, which anyone can create.
 pub fn is_for_all_tenants(issuer: &str) -> bool {
+    if issuer.contains(TENANT) {
+        return true;
+    }
+
     let mut segments = issuer.trim_end_matches('/').rsplit('/');
-    let is_group = |segment: Option<&str>| segment.is_some_and(|it| TENANT_GROUPS.contains(&it));
-    issuer.contains(TENANT)
-        || match segments.next() {
-            Some("v2.0") => is_group(segments.next()),
-            last => is_group(last) && is_entra(issuer),
-        }
+    let is_group =
+        |segment: Option<&str>| segment.is_some_and(|name| TENANT_GROUPS.contains(&name));
+    match segments.next() {
+        Some("v2.0") => is_group(segments.next()),
+        last => is_group(last) && is_entra(issuer),
+    }
 }
 
 /// Azure AD B2C publishes a document for each user flow, and all name the issuer of the tenant.
 pub fn is_user_flow(issuer: &str) -> bool {
-    issuer.split('/').skip(3).any(|it| {
-        it.get(..5)
-            .is_some_and(|start| start.eq_ignore_ascii_case("b2c_1"))
+    let mut path = issuer.split('/').skip(ORIGIN_PARTS);
+    path.any(|segment| {
+        let start = segment.get(..USER_FLOW_PREFIX.len());
+        start.is_some_and(|start| start.eq_ignore_ascii_case(USER_FLOW_PREFIX))
     })
 }
 
@@ -56,11 +65,14 @@ pub(crate) fn location(issuer: &str) -> String {
 
 /// Whether the document of `issuer` may name the issuer `published`.
 pub(crate) fn may_publish(issuer: &str, published: &str) -> bool {
-    let is_same_origin = || issuer.split('/').take(3).eq(published.split('/').take(3));
-    match published.contains(TENANT) {
-        true => is_for_all_tenants(issuer),
-        false => published == issuer || is_user_flow(issuer) && is_same_origin(),
+    if published.contains(TENANT) {
+        return is_for_all_tenants(issuer);
     }
+    published == issuer || (is_user_flow(issuer) && origin(issuer).eq(origin(published)))
+}
+
+fn origin(url: &str) -> impl Iterator<Item = &str> {
+    url.split('/').take(ORIGIN_PARTS)
 }
 
 /// Whether a key with the member `issuer` can sign tokens with `iss`. Only the tenant counts, because both versions of
