@@ -16,6 +16,7 @@ const FORBIDDEN: Backoff = Backoff::new(Duration::from_secs(1), REFUSED);
 /// Upper limit for `Retry-After`.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
+/// Counts consecutive failures, and computes the delay after each.
 #[derive(Debug, Default)]
 pub struct Retries {
     failures: u32,
@@ -29,11 +30,14 @@ impl Retries {
     /// The delay after `error`: randomly between half and all of a value that doubles each time, or up to 50% more than
     /// `Retry-After`.
     pub fn next(&mut self, error: &ApiError) -> Duration {
+        let earlier_failures = self.failures;
+        self.failures = earlier_failures.saturating_add(1);
+
         let pause = match error {
             // The next step is a new list, which can follow immediately. Only a server that repeats the error needs a
             // delay.
-            ApiError::Expired | ApiError::Rewound if self.failures == 0 => Duration::ZERO,
-            ApiError::Refused { code: 403, .. } => FORBIDDEN.delay(self.failures),
+            ApiError::Expired | ApiError::Rewound if earlier_failures == 0 => Duration::ZERO,
+            ApiError::Refused { code: 403, .. } => FORBIDDEN.delay(earlier_failures),
             ApiError::Absent
             | ApiError::Refused {
                 code: 400 | 401 | 404,
@@ -43,14 +47,13 @@ impl Retries {
                 retry_after: Some(wait),
                 ..
             } => {
-                self.failures = self.failures.saturating_add(1);
+                // The usual jitter shortens a delay, but the server asked for at least this one.
                 return (*wait)
                     .clamp(PAUSE.first, RETRY_AFTER)
                     .mul_f64(1.0 + fastrand::f64() / 2.0);
             }
-            _ => PAUSE.delay(self.failures),
+            _ => PAUSE.delay(earlier_failures),
         };
-        self.failures = self.failures.saturating_add(1);
         with_jitter(pause, fastrand::f64())
     }
 }

@@ -82,21 +82,16 @@ impl Collection {
 
     /// Like [`path`](Self::path), limited to `namespace` if the collection spans all namespaces.
     pub(super) fn path_within(&self, namespace: Option<&str>, query: &[(&str, &str)]) -> String {
-        let mut path = self.root(namespace);
-        let fields = self
-            .fields
-            .as_deref()
-            .map(|fields| ("fieldSelector", fields));
-        let labels = self
-            .labels
-            .as_deref()
-            .map(|labels| ("labelSelector", labels));
+        let selectors = [
+            ("fieldSelector", self.fields.as_deref().unwrap_or_default()),
+            ("labelSelector", self.labels.as_deref().unwrap_or_default()),
+        ];
         let query = query
             .iter()
-            .copied()
-            .chain(fields)
-            .chain(labels)
+            .chain(&selectors)
             .filter(|(_, value)| !value.is_empty());
+
+        let mut path = self.root(namespace);
         for (index, (key, value)) in query.enumerate() {
             path.push(if index == 0 { '?' } else { '&' });
             path.push_str(key);
@@ -107,17 +102,20 @@ impl Collection {
     }
 
     fn root(&self, namespace: Option<&str>) -> String {
+        // The core group has no name, and a prefix of its own.
         let group = if self.api_version.contains('/') {
             "apis"
         } else {
             "api"
         };
         let mut path = format!("/{group}/{}", self.api_version);
+
         let namespace = namespace.filter(|namespace| !namespace.is_empty());
         if let Some(namespace) = self.namespace.as_deref().or(namespace) {
             path.push_str("/namespaces/");
             path.extend(utf8_percent_encode(namespace, NON_ALPHANUMERIC));
         }
+
         path.push('/');
         path.push_str(self.plural);
         path

@@ -17,11 +17,11 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use tower_service::Service;
 
-use super::{ApiError, chain, transport};
+use super::{ApiError, transport, with_causes};
 
 /// Minimum time between reads when the API server rejects credentials whose files are unchanged. Each read may run an
 /// exec plugin.
-const REFUSED: Duration = Duration::from_secs(5);
+const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A client that sends each request with the latest credentials. Clones share them.
 #[derive(Clone)]
@@ -44,18 +44,23 @@ enum Source {
 
 struct Current {
     client: Client,
-    files: Vec<Version>,
+    files: Vec<WatchedFile>,
     read: Instant,
 }
 
 /// A file and its last known state.
-struct Version {
+struct WatchedFile {
     path: PathBuf,
     stamp: Option<Stamp>,
 }
 
-/// Modification time, length and inode.
-type Stamp = (SystemTime, u64, u64);
+/// The metadata by which a change of a file is detected.
+#[derive(PartialEq, Eq)]
+struct Stamp {
+    modified: SystemTime,
+    length: u64,
+    inode: u64,
+}
 
 impl RenewingClient {
     /// Reads the credentials and also returns their configuration.
@@ -68,6 +73,7 @@ impl RenewingClient {
             None if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() => Source::Pod,
             None => Source::kubeconfig(default_kubeconfigs())?,
         };
+
         let (config, files) = source.load().await?;
         let current = Current {
             client: transport::client(config.clone())?,
@@ -89,35 +95,34 @@ impl Shared {
     /// The client with the latest credentials. If they cannot be read, the previous ones stay in use.
     async fn client(&self) -> Client {
         let mut current = self.current.lock().await;
-        let mut changed = false;
-        for file in &mut current.files {
-            let stamp = stamp(&file.path);
-            changed |= std::mem::replace(&mut file.stamp, stamp) != stamp;
+        let changed = current.update_stamps();
+        let refused =
+            self.refused.load(Ordering::Relaxed) && current.read.elapsed() >= MIN_RELOAD_INTERVAL;
+        if !changed && !refused {
+            return current.client.clone();
         }
-        let refused = self.refused.load(Ordering::Relaxed) && current.read.elapsed() >= REFUSED;
-        if changed || refused {
-            self.refused.store(false, Ordering::Relaxed);
-            current.read = Instant::now();
-            // Rejected credentials are read every few seconds: only log changes.
-            match (self.load().await, changed) {
-                (Ok((client, files)), _) => {
-                    (current.client, current.files) = (client, files);
-                    if changed {
-                        tracing::info!("the credentials for the API server have changed");
-                    }
-                }
-                (Err(error), true) => {
-                    tracing::warn!("{error}; the gateway keeps the previous credentials")
-                }
-                (Err(error), false) => {
-                    tracing::debug!("{error}; the gateway keeps the previous credentials")
+
+        self.refused.store(false, Ordering::Relaxed);
+        current.read = Instant::now();
+
+        // Rejected credentials are read every few seconds, so only a changed file is reported.
+        match self.load().await {
+            Ok((client, files)) => {
+                current.client = client;
+                current.files = files;
+                if changed {
+                    tracing::info!("the credentials for the API server have changed");
                 }
             }
+            Err(error) if changed => {
+                tracing::warn!("{error}; the gateway keeps the previous credentials")
+            }
+            Err(error) => tracing::debug!("{error}; the gateway keeps the previous credentials"),
         }
         current.client.clone()
     }
 
-    async fn load(&self) -> Result<(Client, Vec<Version>), ApiError> {
+    async fn load(&self) -> Result<(Client, Vec<WatchedFile>), ApiError> {
         let (config, files) = self.source.load().await?;
         if config.cluster_url != self.server {
             let message =
@@ -128,24 +133,39 @@ impl Shared {
     }
 }
 
+impl Current {
+    /// Returns whether any file has changed since the last call.
+    fn update_stamps(&mut self) -> bool {
+        let mut changed = false;
+        for file in &mut self.files {
+            let stamp = stamp(&file.path);
+            changed |= file.stamp != stamp;
+            file.stamp = stamp;
+        }
+        changed
+    }
+}
+
 impl Source {
     fn kubeconfig(paths: Vec<PathBuf>) -> Result<Self, ApiError> {
         let context = merge(&paths)?.current_context;
         Ok(Self::Kubeconfig(paths, context))
     }
 
-    async fn load(&self) -> Result<(Config, Vec<Version>), ApiError> {
+    async fn load(&self) -> Result<(Config, Vec<WatchedFile>), ApiError> {
         let Self::Kubeconfig(paths, context) = self else {
             // `kube` itself reads the files of a ServiceAccount again.
             let config =
-                Config::incluster().map_err(|error| ApiError::Credentials(chain(&error)))?;
+                Config::incluster().map_err(|error| ApiError::Credentials(with_causes(&error)))?;
             return Ok((config, Vec::new()));
         };
-        // Before reading the files, so that a change during the read is noticed.
-        let mut files: Vec<_> = paths.iter().cloned().map(Version::of).collect();
+
+        // Each file is stamped before it is read, so that a change during the read is noticed.
+        let mut files: Vec<_> = paths.iter().cloned().map(WatchedFile::of).collect();
         let file = merge(paths)?;
         let (named, authority) = named_files(&file, context.as_deref());
-        files.extend(named.into_iter().map(Version::of));
+        files.extend(named.into_iter().map(WatchedFile::of));
+
         let options = KubeConfigOptions {
             context: context.clone(),
             ..KubeConfigOptions::default()
@@ -156,7 +176,7 @@ impl Source {
     }
 }
 
-impl Version {
+impl WatchedFile {
     fn of(path: PathBuf) -> Self {
         Self {
             stamp: stamp(&path),
@@ -167,7 +187,11 @@ impl Version {
 
 fn stamp(path: &Path) -> Option<Stamp> {
     let metadata = std::fs::metadata(path).ok()?;
-    Some((metadata.modified().ok()?, metadata.len(), metadata.ino()))
+    Some(Stamp {
+        modified: metadata.modified().ok()?,
+        length: metadata.len(),
+        inode: metadata.ino(),
+    })
 }
 
 pub(super) fn default_kubeconfigs() -> Vec<PathBuf> {
@@ -187,12 +211,12 @@ pub(super) fn default_kubeconfigs() -> Vec<PathBuf> {
 
 /// Merges the files like kubectl: the first value of each field wins.
 pub(super) fn merge(paths: &[PathBuf]) -> Result<Kubeconfig, ApiError> {
-    let merged = paths
-        .iter()
-        .try_fold(Kubeconfig::default(), |merged, path| {
-            merged.merge(Kubeconfig::read_from(path)?)
-        });
-    merged.map_err(unusable)
+    let mut merged = Kubeconfig::default();
+    for path in paths {
+        let next = Kubeconfig::read_from(path).map_err(unusable)?;
+        merged = merged.merge(next).map_err(unusable)?;
+    }
+    Ok(merged)
 }
 
 pub(super) async fn configure(
@@ -202,14 +226,13 @@ pub(super) async fn configure(
     let mut config = Config::from_custom_kubeconfig(file, options)
         .await
         .map_err(unusable)?;
-    // kubectl ignores the line break at the end of the file.
-    if let Some(Ok(text)) = config
-        .auth_info
-        .token_file
-        .as_ref()
-        .map(std::fs::read_to_string)
+
+    // The token file is read here, to ignore the line break at its end as kubectl does.
+    if let Some(path) = &config.auth_info.token_file
+        && let Ok(text) = std::fs::read_to_string(path)
     {
-        (config.auth_info.token, config.auth_info.token_file) = (Some(text.trim().into()), None);
+        config.auth_info.token = Some(text.trim().into());
+        config.auth_info.token_file = None;
     }
     Ok(config)
 }
@@ -217,24 +240,32 @@ pub(super) async fn configure(
 /// The credential files and the CA file that a context names. The CA file is used only if the kubeconfig has no
 /// inline CA; `transport` reads it again every minute.
 fn named_files(file: &Kubeconfig, context: Option<&str>) -> (Vec<PathBuf>, Option<PathBuf>) {
-    let context = file.contexts.iter().find(|it| Some(&*it.name) == context);
-    let Some(context) = context.and_then(|it| it.context.as_ref()) else {
+    let context = file
+        .contexts
+        .iter()
+        .find(|named| Some(&*named.name) == context);
+    let Some(context) = context.and_then(|named| named.context.as_ref()) else {
         return Default::default();
     };
-    let cluster = file.clusters.iter().find(|it| it.name == context.cluster);
-    let cluster = cluster.and_then(|it| it.cluster.as_ref());
+
+    let cluster = file
+        .clusters
+        .iter()
+        .find(|named| named.name == context.cluster);
+    let cluster = cluster.and_then(|named| named.cluster.as_ref());
     let authority = cluster.filter(|cluster| cluster.certificate_authority_data.is_none());
     let authority = authority
         .and_then(|cluster| cluster.certificate_authority.as_ref())
         .map(PathBuf::from);
+
     let user = file
         .auth_infos
         .iter()
-        .find(|it| Some(&it.name) == context.user.as_ref());
-    let user = user.and_then(|it| it.auth_info.as_ref());
+        .find(|named| Some(&named.name) == context.user.as_ref());
+    let user = user.and_then(|named| named.auth_info.as_ref());
     let of_user = user
         .into_iter()
-        .flat_map(|it| [&it.client_certificate, &it.client_key, &it.token_file]);
+        .flat_map(|user| [&user.client_certificate, &user.client_key, &user.token_file]);
     (of_user.flatten().map(PathBuf::from).collect(), authority)
 }
 
@@ -245,7 +276,7 @@ fn unusable(error: KubeconfigError) -> ApiError {
             let line = error.location().map_or(0, |location| location.line());
             format!("the kubeconfig is not valid YAML (line {line})")
         }
-        error => chain(error),
+        error => with_causes(error),
     })
 }
 

@@ -51,8 +51,10 @@ impl Api {
         versions: &[&'static str],
         plural: &str,
     ) -> Result<Option<&'static str>, ApiError> {
-        let read = |_| ApiError::Unreadable;
-        let groups: Groups = serde_json::from_slice(&self.get("/apis").await?).map_err(read)?;
+        let unreadable = |_| ApiError::Unreadable;
+        let groups: Groups =
+            serde_json::from_slice(&self.get("/apis").await?).map_err(unreadable)?;
+
         for version in versions.iter().copied() {
             // The core group has no name and always exists.
             if !version.contains('/') {
@@ -60,7 +62,7 @@ impl Api {
             }
             if groups.has(version) {
                 let text = self.get(&format!("/apis/{version}")).await?;
-                let kinds: Kinds = serde_json::from_slice(&text).map_err(read)?;
+                let kinds: Kinds = serde_json::from_slice(&text).map_err(unreadable)?;
                 if kinds
                     .resources
                     .iter()

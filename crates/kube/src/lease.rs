@@ -16,14 +16,17 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 /// After this time without renewal other replicas may take the Lease.
-const DURATION: Duration = Duration::from_secs(15);
+const LEASE_DURATION: Duration = Duration::from_secs(15);
 /// After this time without renewal the leader stops writing, before others may take the Lease.
-const DEADLINE: Duration = Duration::from_secs(10);
+const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 /// Time between attempts to renew or take the Lease.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_PERIOD: Duration = Duration::from_secs(2);
 /// Timeout of one request, as in `client-go`.
-const REQUEST: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The status code of a write that another replica has preceded.
+const CONFLICT: u16 = 409;
 
+/// One replica's part in the election for a Lease.
 pub struct Election {
     leases: Api<Lease>,
     name: String,
@@ -31,9 +34,10 @@ pub struct Election {
     leader: watch::Sender<bool>,
     /// Another holder's last update, and when this replica first saw it.
     seen: Option<(LeaseSpec, Instant)>,
+    /// When the last successful renewal was started; `None` if another replica holds the Lease.
     renewed: Option<Instant>,
     /// When the Lease was last read or written, or the election started.
-    known: Instant,
+    last_contact: Instant,
     /// The last error, to log it only once.
     last_logged: Option<String>,
     problem: watch::Sender<Option<String>>,
@@ -49,7 +53,7 @@ impl Election {
             leader: watch::channel(false).0,
             seen: None,
             renewed: None,
-            known: Instant::now(),
+            last_contact: Instant::now(),
             last_logged: None,
             problem: watch::channel(None).0,
         }
@@ -68,28 +72,30 @@ impl Election {
     /// Takes part until `stop` is true, then releases the Lease so that another replica does not have to wait.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         loop {
-            let error = match timeout(REQUEST, self.attempt()).await {
+            let error = match timeout(REQUEST_TIMEOUT, self.attempt()).await {
                 Ok(Ok(())) => None,
                 Ok(Err(Error::Api(status))) => Some(status.message),
                 Ok(Err(error)) => Some(error.to_string()),
                 Err(_) => Some("the API server did not respond in time".to_owned()),
             };
-            self.note(error);
-            self.publish();
+            self.record_outcome(error);
+            self.publish_leadership();
+
             tokio::select! {
-                () = sleep(RETRY.mul_f64(0.75 + fastrand::f64() / 2.0)) => self.publish(),
+                () = sleep(RETRY_PERIOD.mul_f64(0.75 + fastrand::f64() / 2.0)) => self.publish_leadership(),
                 _ = stop.wait_for(|stop| *stop) => break,
             }
         }
+
         if self.leader.send_replace(false) {
-            let _ = timeout(REQUEST, self.release()).await;
+            let _ = timeout(REQUEST_TIMEOUT, self.release()).await;
         }
     }
 
     /// Logs a new error immediately, and reports it as a problem once it has lasted.
-    fn note(&mut self, error: Option<String>) {
+    fn record_outcome(&mut self, error: Option<String>) {
         match &error {
-            None => self.known = Instant::now(),
+            None => self.last_contact = Instant::now(),
             Some(message) if self.last_logged != error => {
                 tracing::warn!(
                     lease = self.name,
@@ -98,57 +104,41 @@ impl Election {
             }
             Some(_) => {}
         }
-        let problem = error.clone().filter(|_| self.known.elapsed() >= DEADLINE);
+
+        let has_lasted = self.last_contact.elapsed() >= RENEW_DEADLINE;
+        let problem = if has_lasted { error.clone() } else { None };
         self.last_logged = error;
         self.problem
             .send_if_modified(|known| mem::replace(known, problem) != *known);
     }
 
-    fn publish(&self) {
+    fn publish_leadership(&self) {
         let leads = self
             .renewed
-            .is_some_and(|renewed| renewed.elapsed() < DEADLINE);
+            .is_some_and(|renewed| renewed.elapsed() < RENEW_DEADLINE);
         self.leader
             .send_if_modified(|known| mem::replace(known, leads) != leads);
     }
 
     /// Renews the Lease, or takes it if it is free.
     async fn attempt(&mut self) -> Result<(), Error> {
+        // Leadership counts from before the request, so a slow response cannot prolong it.
         let started = Instant::now();
         let Some(lease) = self.leases.get_opt(&self.name).await? else {
-            let spec = self.spec(None);
-            let metadata = ObjectMeta {
-                name: Some(self.name.clone()),
-                ..ObjectMeta::default()
-            };
-            match self
-                .leases
-                .create(
-                    &PostParams::default(),
-                    &Lease {
-                        metadata,
-                        spec: Some(spec),
-                    },
-                )
-                .await
-            {
-                Ok(_) => self.renewed = Some(started),
-                // Another replica was faster.
-                Err(Error::Api(status)) if status.code == 409 => {}
-                Err(error) => return Err(error),
-            }
-            return Ok(());
+            return self.create(started).await;
         };
+
         let spec = lease.spec.clone().unwrap_or_default();
         let holder = spec.holder_identity.as_deref().unwrap_or_default();
         if holder != self.identity && !holder.is_empty() && !self.is_abandoned(&spec) {
             self.renewed = None;
             return Ok(());
         }
+
         // The `resourceVersion` in the metadata makes this fail if another replica was faster.
         let lease = Lease {
             metadata: lease.metadata,
-            spec: Some(self.spec(Some(&spec))),
+            spec: Some(self.own_spec(Some(&spec))),
         };
         match self
             .leases
@@ -156,7 +146,24 @@ impl Election {
             .await
         {
             Ok(_) => self.renewed = Some(started),
-            Err(Error::Api(status)) if status.code == 409 => self.seen = None,
+            Err(Error::Api(status)) if status.code == CONFLICT => self.seen = None,
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    async fn create(&mut self, started: Instant) -> Result<(), Error> {
+        let lease = Lease {
+            metadata: ObjectMeta {
+                name: Some(self.name.clone()),
+                ..ObjectMeta::default()
+            },
+            spec: Some(self.own_spec(None)),
+        };
+
+        match self.leases.create(&PostParams::default(), &lease).await {
+            Ok(_) => self.renewed = Some(started),
+            Err(Error::Api(status)) if status.code == CONFLICT => {}
             Err(error) => return Err(error),
         }
         Ok(())
@@ -167,7 +174,7 @@ impl Election {
         let seconds = spec
             .lease_duration_seconds
             .and_then(|seconds| u64::try_from(seconds).ok());
-        let duration = seconds.map_or(DURATION, Duration::from_secs);
+        let duration = seconds.map_or(LEASE_DURATION, Duration::from_secs);
         match &self.seen {
             Some((seen, since)) if seen == spec => since.elapsed() > duration,
             _ => {
@@ -177,23 +184,27 @@ impl Election {
         }
     }
 
-    fn spec(&self, before: Option<&LeaseSpec>) -> LeaseSpec {
+    /// The content with which this replica holds the Lease, as the successor of `before`.
+    fn own_spec(&self, before: Option<&LeaseSpec>) -> LeaseSpec {
         let now = MicroTime(Timestamp::now());
-        let transitions = before
-            .and_then(|spec| spec.lease_transitions)
-            .unwrap_or_default();
-        let ours = before.and_then(|spec| spec.holder_identity.as_ref()) == Some(&self.identity);
-        let acquired = before
-            .and_then(|spec| spec.acquire_time.clone())
-            .filter(|_| ours);
+        let mut transitions = 0;
+        let mut acquired = None;
+        if let Some(before) = before {
+            transitions = before.lease_transitions.unwrap_or_default();
+            let is_renewal = before.holder_identity.as_ref() == Some(&self.identity);
+            if is_renewal {
+                acquired = before.acquire_time.clone();
+            } else {
+                transitions = transitions.saturating_add(1);
+            }
+        }
+
         LeaseSpec {
             holder_identity: Some(self.identity.clone()),
-            lease_duration_seconds: i32::try_from(DURATION.as_secs()).ok(),
+            lease_duration_seconds: i32::try_from(LEASE_DURATION.as_secs()).ok(),
             acquire_time: Some(acquired.unwrap_or_else(|| now.clone())),
             renew_time: Some(now),
-            lease_transitions: Some(
-                transitions.saturating_add(i32::from(before.is_some() && !ours)),
-            ),
+            lease_transitions: Some(transitions),
             ..LeaseSpec::default()
         }
     }
@@ -227,14 +238,14 @@ mod tests {
         let mut election = Election::new(client, "edge", "portcullis-leader", "pod".into());
         let problem = election.problem();
         let forbidden = || Some("leases is forbidden".to_owned());
-        election.note(forbidden());
+        election.record_outcome(forbidden());
         assert_eq!(*problem.borrow(), None, "it may be temporary");
-        tokio::time::advance(DEADLINE).await;
-        election.note(forbidden());
+        tokio::time::advance(RENEW_DEADLINE).await;
+        election.record_outcome(forbidden());
         assert_eq!(*problem.borrow(), forbidden());
-        election.note(None);
+        election.record_outcome(None);
         assert_eq!(*problem.borrow(), None);
-        election.note(forbidden());
+        election.record_outcome(forbidden());
         assert_eq!(*problem.borrow(), None);
     }
 }

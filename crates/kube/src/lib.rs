@@ -3,6 +3,9 @@
 //!
 //! `kube` handles kubeconfig, ServiceAccount tokens, the CA and exec plugins; requests and responses are plain HTTP
 //! with JSON text.
+//!
+//! Start with [`Watch::next`], which turns a [`List`] and the changes after it into one sequence
+//! of events. Single requests go through [`Api`], and [`lease`] elects a leader.
 
 pub mod lease;
 
@@ -46,9 +49,9 @@ use zeroize::Zeroizing;
 /// The path of the keys that sign ServiceAccount tokens.
 pub const KEY_SET: &str = "/openid/v1/jwks";
 /// Timeout for the response head. An API server limits its own requests to 60 s, and may need them under load.
-const HEAD: Duration = Duration::from_secs(65);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(65);
 /// Maximum pause within a response body, except for watches.
-const BODY: Duration = Duration::from_secs(60);
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum length of a response in bytes, except for watches.
 const MAX_RESPONSE_SIZE: usize = 64 << 20;
 
@@ -85,6 +88,8 @@ pub enum ApiError {
     Absent,
 }
 
+/// A client of one API server.
+///
 /// Clones share their connections.
 #[derive(Clone)]
 pub struct Api {
@@ -117,7 +122,7 @@ fn server_of(config: &Config) -> Arc<str> {
 }
 
 impl Api {
-    /// With fixed credentials.
+    /// Creates a client whose credentials are not read again; [`connect`] follows their changes.
     pub fn new(config: Config) -> Result<Self, ApiError> {
         Ok(Self {
             server: server_of(&config),
@@ -136,13 +141,15 @@ impl Api {
         let AuthInfo {
             token, token_file, ..
         } = &*self.credentials;
-        let of_file = token_file
-            .as_ref()
-            .and_then(|file| std::fs::read_to_string(file).ok());
-        of_file
-            .or_else(|| Some(token.as_ref()?.expose_secret().into()))
-            .unwrap_or_default()
-            .into()
+        if let Some(file) = token_file
+            && let Ok(token) = std::fs::read_to_string(file)
+        {
+            return token.into();
+        }
+        match token {
+            Some(token) => token.expose_secret().to_owned().into(),
+            None => Zeroizing::default(),
+        }
     }
 
     /// For requests through the typed API of `kube`.
@@ -152,7 +159,7 @@ impl Api {
 
     /// Sends a GET request and returns the response body.
     pub async fn get(&self, path: &str) -> Result<Zeroizing<Vec<u8>>, ApiError> {
-        read(self.send(Method::GET, path, None).await?.into_body()).await
+        read_body(self.send(Method::GET, path, None).await?.into_body()).await
     }
 
     /// Like [`Self::get`], with `None` for an object that does not exist.
@@ -164,9 +171,8 @@ impl Api {
     }
 
     async fn watch(&self, path: &str) -> Result<Lines, ApiError> {
-        Ok(Lines::new(
-            self.send(Method::GET, path, None).await?.into_body(),
-        ))
+        let response = self.send(Method::GET, path, None).await?;
+        Ok(Lines::new(response.into_body()))
     }
 
     /// Sends a request with a JSON body of this media type and returns the response body.
@@ -177,12 +183,8 @@ impl Api {
         media_type: &'static str,
         body: Zeroizing<String>,
     ) -> Result<Zeroizing<Vec<u8>>, ApiError> {
-        read(
-            self.send(method, path, Some((media_type, body)))
-                .await?
-                .into_body(),
-        )
-        .await
+        let response = self.send(method, path, Some((media_type, body))).await?;
+        read_body(response.into_body()).await
     }
 
     async fn send(
@@ -200,6 +202,7 @@ impl Api {
             .method(method)
             .uri(path)
             .header(ACCEPT, accepted);
+
         let body = match content {
             None => Body::empty(),
             Some((media_type, body)) => {
@@ -210,7 +213,8 @@ impl Api {
         let request = request
             .body(body)
             .map_err(|error| ApiError::Unreachable(error.to_string()))?;
-        let response = timeout(HEAD, self.client.send(request))
+
+        let response = timeout(HEAD_TIMEOUT, self.client.send(request))
             .await
             .map_err(|_| ApiError::Timeout)??;
         match response.status() {
@@ -234,13 +238,15 @@ async fn refusal(response: Response<Body>) -> ApiError {
         .headers()
         .get(RETRY_AFTER)
         .and_then(|value| value.to_str().ok()?.parse().ok());
-    let body = read(response.into_body()).await.unwrap_or_default();
+
+    let body = read_body(response.into_body()).await.unwrap_or_default();
     let status: Status = serde_json::from_slice(&body).unwrap_or_default();
     let message = match status.message {
         // Sent by a proxy rather than an API server.
         message if message.is_empty() => "the API server rejected the request".to_owned(),
         message => message,
     };
+
     ApiError::Refused {
         code,
         message,
@@ -248,9 +254,9 @@ async fn refusal(response: Response<Body>) -> ApiError {
     }
 }
 
-async fn read(mut body: Body) -> Result<Zeroizing<Vec<u8>>, ApiError> {
+async fn read_body(mut body: Body) -> Result<Zeroizing<Vec<u8>>, ApiError> {
     let mut bytes = Zeroizing::new(Vec::new());
-    while let Some(frame) = timeout(BODY, body.frame())
+    while let Some(frame) = timeout(BODY_TIMEOUT, body.frame())
         .await
         .map_err(|_| ApiError::Timeout)?
     {
@@ -277,14 +283,14 @@ impl From<kube::Error> for ApiError {
                 message: status.message,
                 retry_after: None,
             },
-            kube::Error::Auth(error) => Self::Credentials(chain(&error)),
-            error => Self::Unreachable(chain(&error)),
+            kube::Error::Auth(error) => Self::Credentials(with_causes(&error)),
+            error => Self::Unreachable(with_causes(&error)),
         }
     }
 }
 
 /// The error and its causes, each once.
-fn chain(error: &dyn std::error::Error) -> String {
+fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

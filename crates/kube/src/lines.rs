@@ -30,11 +30,13 @@ impl Lines {
         let Some(frame) = self.body.frame().await else {
             return Ok(false);
         };
+
         self.buffer.drain(..self.taken);
         self.taken = 0;
         if let Ok(data) = frame?.into_data() {
             self.buffer.extend_from_slice(&data);
         }
+
         if self.buffer.len() > MAX_LINE_LENGTH && !self.buffer.contains(&b'\n') {
             Err(ApiError::Unreadable)
         } else {

@@ -13,7 +13,7 @@ use super::object::ApiObject;
 use super::{Api, ApiError, Collection};
 
 /// Objects per page, which bounds the memory for the response text.
-const PAGE: usize = 200;
+const PAGE_SIZE: usize = 200;
 
 /// Lists a collection. After an error or an interrupted list it starts again with the first page.
 pub struct List {
@@ -34,10 +34,11 @@ pub struct List {
 struct Progress {
     limit: usize,
     /// The `continue` token; empty for the first page.
-    next: String,
+    continue_token: String,
     deadline: Option<Instant>,
 }
 
+/// One response of a [`List`]. Its objects borrow from the response text.
 pub struct Page<'a> {
     /// The first page of a list. Discards the pages of an earlier list that was not completed.
     pub is_first: bool,
@@ -77,18 +78,13 @@ impl List {
     /// # Errors
     /// The server did not return a page. The next call starts a new list.
     pub async fn next_page(&mut self) -> Result<Page<'_>, ApiError> {
-        let mut progress = self.progress.take().unwrap_or_else(|| Progress {
-            limit: PAGE,
-            next: String::new(),
-            deadline: self
-                .first_list_timeout
-                .take()
-                .map(|timeout| Instant::now() + timeout),
-        });
+        // The progress is put back only on success, so an error or a cancellation starts over.
+        let mut progress = self.progress.take().unwrap_or_else(|| self.start_list());
         self.text = self.fetch(&mut progress).await?;
         let page: PageText =
             serde_json::from_slice(&self.text).map_err(|_| ApiError::Unreadable)?;
         let version = page.metadata.version(&page.kind)?.to_owned();
+
         let objects: Vec<_> = page
             .items
             .unwrap_or_default()
@@ -98,19 +94,23 @@ impl List {
         if let Some(object) = objects.first() {
             self.namespace = Some(object.name.namespace.clone());
         }
+
+        // After a restore, later versions are compared with the restored data.
         let is_rewound = is_older(&version, self.latest);
         if is_rewound {
             self.latest = None;
         }
-        let is_first = progress.next.is_empty();
-        progress.next = page.metadata.next;
-        let completes = if progress.next.is_empty() {
+
+        let is_first = progress.continue_token.is_empty();
+        progress.continue_token = page.metadata.continue_token;
+        let completes = if progress.continue_token.is_empty() {
             self.latest = self.latest.max(version.parse().ok());
             Some(version)
         } else {
             self.progress = Some(progress);
             None
         };
+
         let api_version = self.collection.api_version;
         Ok(Page {
             is_first,
@@ -119,6 +119,15 @@ impl List {
             objects,
             completes,
         })
+    }
+
+    fn start_list(&mut self) -> Progress {
+        let timeout = self.first_list_timeout.take();
+        Progress {
+            limit: PAGE_SIZE,
+            continue_token: String::new(),
+            deadline: timeout.map(|timeout| Instant::now() + timeout),
+        }
     }
 
     /// Continues with the first page of a new list.
@@ -150,26 +159,31 @@ impl List {
         }
     }
 
+    /// Requests one page, with a smaller size or in another API version if necessary.
     async fn fetch(&mut self, progress: &mut Progress) -> Result<Zeroizing<Vec<u8>>, ApiError> {
         loop {
             let limit = progress.limit.to_string();
             let path = self
                 .collection
-                .path(&[("limit", &limit), ("continue", &progress.next)]);
-            match in_time(progress.deadline, self.api.get(&path)).await {
+                .path(&[("limit", &limit), ("continue", &progress.continue_token)]);
+
+            match with_deadline(progress.deadline, self.api.get(&path)).await {
                 Err(ApiError::TooLarge) if progress.limit > 1 => progress.limit /= 2,
+                // The server may have the resource type in another of the supported versions.
                 Err(not_found @ ApiError::Refused { code: 404, .. }) => {
                     let versions = self.collection.versions;
                     let plural = self.collection.plural;
                     let found =
-                        in_time(progress.deadline, self.api.first_version(versions, plural))
+                        with_deadline(progress.deadline, self.api.first_version(versions, plural))
                             .await?;
                     let found = found.ok_or(ApiError::Absent)?;
                     if found == self.collection.api_version {
                         return Err(not_found);
                     }
+
+                    // The list starts again in that version.
                     self.collection.api_version = found;
-                    progress.next.clear();
+                    progress.continue_token.clear();
                 }
                 answer => return answer,
             }
@@ -178,13 +192,13 @@ impl List {
 }
 
 fn is_older(version: &str, latest: Option<u64>) -> bool {
-    let number = version.parse::<u64>().ok();
-    number
-        .zip(latest)
-        .is_some_and(|(number, latest)| number < latest)
+    match (version.parse::<u64>(), latest) {
+        (Ok(number), Some(latest)) => number < latest,
+        _ => false,
+    }
 }
 
-async fn in_time<T>(
+async fn with_deadline<T>(
     deadline: Option<Instant>,
     request: impl Future<Output = Result<T, ApiError>>,
 ) -> Result<T, ApiError> {
@@ -214,7 +228,7 @@ struct Metadata {
     resource_version: String,
     /// The `continue` token; empty on the last page.
     #[serde(default, rename = "continue")]
-    next: String,
+    continue_token: String,
 }
 
 impl Metadata {

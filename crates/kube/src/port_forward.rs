@@ -21,9 +21,9 @@ impl Api {
     > {
         let pods = kube::Api::<Pod>::namespaced(self.client.clone(), &pod.namespace);
         let mut forwarder = pods.portforward(&pod.name, &[port]).await?;
-        forwarder
-            .take_stream(port)
-            .zip(forwarder.take_error(port))
-            .ok_or(ApiError::Unreadable)
+
+        let stream = forwarder.take_stream(port).ok_or(ApiError::Unreadable)?;
+        let node_error = forwarder.take_error(port).ok_or(ApiError::Unreadable)?;
+        Ok((stream, node_error))
     }
 }

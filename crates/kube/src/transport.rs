@@ -23,19 +23,19 @@ use tokio::time::timeout;
 use tower_service::Service;
 
 /// Timeout for connecting, including the TLS handshake.
-const CONNECT: Duration = Duration::from_secs(5);
-/// TCP keepalive: idle time before the first probe…
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Idle time before the first TCP keepalive probe.
 const KEEPALIVE: Duration = Duration::from_secs(15);
-/// …time between probes…
-const PROBE: Duration = Duration::from_secs(5);
+/// Time between keepalive probes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const PROBES: u32 = 3;
-/// …and time without acknowledgement until the connection is closed. client-go takes 45 s.
+/// Time without acknowledgement until the connection is closed. client-go takes 45 s.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(30);
 /// How long an unused connection stays open. Short, because the next request on a dead connection would wait for its
 /// full timeout.
-const IDLE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Does not connect yet.
+/// Builds a client, which does not connect yet.
 pub(super) fn client(mut config: Config) -> Result<Client, kube::Error> {
     config.proxy_url = config
         .proxy_url
@@ -44,12 +44,14 @@ pub(super) fn client(mut config: Config) -> Result<Client, kube::Error> {
     if config.proxy_url.is_some() {
         return Client::try_from(config);
     }
+
     let connector = TimeLimited(config.rustls_https_connector_with_connector(tcp())?);
     let http = HttpClient::builder(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
-        .pool_idle_timeout(IDLE)
+        .pool_idle_timeout(IDLE_TIMEOUT)
         .build::<_, Body>(connector);
     let http = AnyError(http);
+
     let headers = config.extra_headers_layer()?;
     let stack = ClientBuilder::new(http, config.default_namespace.clone()).with_layer(&headers);
     let base = config.base_uri_layer();
@@ -64,11 +66,12 @@ fn usable_proxy(proxy: Uri, server: &Uri) -> Option<Uri> {
     let mut variables = ["HTTPS_PROXY", "https_proxy"]
         .into_iter()
         .filter_map(|name| std::env::var(name).ok());
-    let is_from_variable = variables.any(|text| text.parse::<Uri>().is_ok_and(|it| it == proxy));
+    let is_from_variable = variables.any(|text| text.parse::<Uri>().is_ok_and(|uri| uri == proxy));
     let url = HttpUrl::parse_trusted(&server.to_string());
     if is_from_variable && url.is_ok_and(|url| outgoing::is_direct(&url)) {
         return None;
     }
+
     Some(if proxy.scheme().is_some() {
         proxy
     } else {
@@ -77,9 +80,9 @@ fn usable_proxy(proxy: Uri, server: &Uri) -> Option<Uri> {
 }
 
 #[derive(Clone, Copy)]
-struct Resolver;
+struct DnsResolver;
 
-impl Service<Name> for Resolver {
+impl Service<Name> for DnsResolver {
     type Response = std::vec::IntoIter<SocketAddr>;
     type Error = BoxError;
     type Future = BoxFuture<Self::Response>;
@@ -94,12 +97,12 @@ impl Service<Name> for Resolver {
     }
 }
 
-fn tcp() -> HttpConnector<Resolver> {
-    let mut connector = HttpConnector::new_with_resolver(Resolver);
+fn tcp() -> HttpConnector<DnsResolver> {
+    let mut connector = HttpConnector::new_with_resolver(DnsResolver);
     connector.enforce_http(false);
     connector.set_nodelay(true);
     connector.set_keepalive(Some(KEEPALIVE));
-    connector.set_keepalive_interval(Some(PROBE));
+    connector.set_keepalive_interval(Some(PROBE_INTERVAL));
     connector.set_keepalive_retries(Some(PROBES));
     #[cfg(target_os = "linux")]
     connector.set_tcp_user_timeout(Some(UNACKNOWLEDGED));
@@ -131,7 +134,7 @@ where
     }
 }
 
-/// Adds the timeout [`CONNECT`] to a connector.
+/// Adds the timeout [`CONNECT_TIMEOUT`] to a connector.
 #[derive(Clone)]
 struct TimeLimited<C>(C);
 
@@ -152,7 +155,9 @@ where
         Box::pin(async move {
             let timed_out =
                 |_| io::Error::new(io::ErrorKind::TimedOut, "timed out while connecting");
-            timeout(CONNECT, connecting).await.map_err(timed_out)?
+            timeout(CONNECT_TIMEOUT, connecting)
+                .await
+                .map_err(timed_out)?
         })
     }
 }

@@ -8,7 +8,7 @@ use kube::config::{AuthInfo, KubeConfigOptions};
 use super::credentials::{configure, default_kubeconfigs, merge};
 use super::{Api, ApiError};
 
-/// Each field replaces that of the kubeconfig.
+/// The flags of kubectl. Each one replaces the same field of the kubeconfig.
 #[derive(Default)]
 pub struct Overrides {
     pub kubeconfig: Option<PathBuf>,
@@ -28,52 +28,21 @@ pub struct Overrides {
 /// # Errors
 /// The credentials are missing or invalid.
 pub async fn connect_as_user(overrides: Overrides) -> Result<Api, ApiError> {
-    let Overrides {
-        kubeconfig,
-        context,
-        cluster,
-        user,
-        server,
-        token,
-        ..
-    } = overrides;
-    let existing = || {
-        default_kubeconfigs()
-            .into_iter()
-            .filter(|path| path.exists())
-            .collect()
-    };
-    let paths: Vec<_> = kubeconfig.map_or_else(existing, |path| vec![path]);
-    let mut config = match &server {
-        _ if !paths.is_empty() => {
-            configure(
-                merge(&paths)?,
-                &KubeConfigOptions {
-                    context,
-                    cluster,
-                    user,
-                },
-            )
-            .await?
-        }
-        Some(server) => Config::new(server.clone()),
-        None => Config::incluster().map_err(|_| {
-            ApiError::Credentials(
-                "there is no kubeconfig: set KUBECONFIG, or use --kubeconfig FILE".into(),
-            )
-        })?,
-    };
-    if let Some(server) = server {
+    let mut config = load_config(&overrides).await?;
+
+    if let Some(server) = overrides.server {
         config.cluster_url = server;
     }
-    if let Some(token) = token {
+    // A token replaces all other credentials, so it must be set before the impersonation.
+    if let Some(token) = overrides.token {
         config.auth_info = AuthInfo {
             token: Some(token.into()),
             ..AuthInfo::default()
         };
     }
     if let Some(file) = overrides.certificate_authority {
-        (config.root_cert, config.root_cert_file) = (None, Some(file));
+        config.root_cert = None;
+        config.root_cert_file = Some(file);
     }
     if let Some(user) = overrides.impersonated_user {
         config.auth_info.impersonate = Some(user);
@@ -82,5 +51,34 @@ pub async fn connect_as_user(overrides: Overrides) -> Result<Api, ApiError> {
         config.auth_info.impersonate_groups = Some(overrides.impersonated_groups);
     }
     config.accept_invalid_certs |= overrides.skips_verification;
+
     Api::new(config)
+}
+
+/// Uses the first of a kubeconfig, `--server` alone, and the ServiceAccount of the pod.
+async fn load_config(overrides: &Overrides) -> Result<Config, ApiError> {
+    let paths = match &overrides.kubeconfig {
+        Some(path) => vec![path.clone()],
+        None => default_kubeconfigs()
+            .into_iter()
+            .filter(|path| path.exists())
+            .collect(),
+    };
+    if !paths.is_empty() {
+        let options = KubeConfigOptions {
+            context: overrides.context.clone(),
+            cluster: overrides.cluster.clone(),
+            user: overrides.user.clone(),
+        };
+        return configure(merge(&paths)?, &options).await;
+    }
+
+    if let Some(server) = &overrides.server {
+        return Ok(Config::new(server.clone()));
+    }
+    Config::incluster().map_err(|_| {
+        ApiError::Credentials(
+            "there is no kubeconfig: set KUBECONFIG, or use --kubeconfig FILE".into(),
+        )
+    })
 }

@@ -32,6 +32,7 @@ const GRACE: Duration = Duration::from_secs(5);
 /// After a watch that was closed sooner than this, the next one is delayed.
 const MIN_LIFETIME: Duration = Duration::from_secs(1);
 
+/// What a [`Watch`] reports: objects, or the state of the watch itself.
 pub enum WatchEvent<'a> {
     /// A page of a list. The last page replaces everything the caller knew before.
     Page(Page<'a>),
@@ -49,6 +50,7 @@ pub enum WatchEvent<'a> {
     Failed(ApiError),
 }
 
+/// Follows a collection without end, and lists it again after any failure.
 pub struct Watch {
     list: List,
     step: Step,
@@ -91,7 +93,8 @@ impl Watch {
     /// Lists again immediately.
     pub fn restart(&mut self) {
         self.list.restart();
-        (self.step, self.resume) = (Step::List, None);
+        self.step = Step::List;
+        self.resume = None;
     }
 
     /// Waits for the next event. Cancel-safe: no change is lost, but a list may start again.
@@ -101,10 +104,14 @@ impl Watch {
             Ok(None) => read(&mut self.list, &mut self.step, &mut self.backoff).await,
             Err(error) => Err(error),
         };
-        event.unwrap_or_else(|error| {
-            self.resume = Some(Instant::now() + self.backoff.next(&error));
-            WatchEvent::Failed(error)
-        })
+
+        match event {
+            Ok(event) => event,
+            Err(error) => {
+                self.resume = Some(Instant::now() + self.backoff.next(&error));
+                WatchEvent::Failed(error)
+            }
+        }
     }
 
     /// Returns the next event without objects, or `None` if objects can be read.
@@ -113,6 +120,7 @@ impl Watch {
             sleep_until(resume).await;
             self.restart();
         }
+
         loop {
             match &mut self.step {
                 Step::List => return Ok(None),
@@ -124,6 +132,7 @@ impl Watch {
                     Waited::Line => return Ok(None),
                     Waited::Idle => return Ok(Some(WatchEvent::Idle)),
                     Waited::Closed => {
+                        // A server that closes each watch at once must not cause a busy loop.
                         let pause = if watch.opened.elapsed() < MIN_LIFETIME {
                             self.backoff.next(&ApiError::Ended)
                         } else {
@@ -179,6 +188,7 @@ impl OpenWatch {
             LIFE
         };
         let life = shortest + spread.mul_f64(fastrand::f64());
+
         let path = list.collection.path(&[
             ("watch", "1"),
             ("allowWatchBookmarks", "true"),
@@ -186,6 +196,7 @@ impl OpenWatch {
             ("resourceVersion", version),
         ]);
         let lines = list.api.watch(&path).await?;
+
         let deadline = opened + life + GRACE;
         Ok(Self {
             lines,
@@ -196,16 +207,19 @@ impl OpenWatch {
         })
     }
 
+    /// Waits for a complete line. After a burst of lines, it reports `Idle` once before it waits.
     async fn wait(&mut self) -> Result<Waited, ApiError> {
         while !self.lines.has_line() {
             let filled = if self.is_busy {
-                // The next call sees the end of the response again.
+                // Only data that has already arrived is read. If the response has ended, the next
+                // call sees that again.
                 self.lines.fill().now_or_never().unwrap_or(Ok(false))?
             } else {
                 timeout_at(self.deadline, self.lines.fill())
                     .await
                     .map_err(|_| ApiError::Timeout)??
             };
+
             if !filled {
                 let was_busy = std::mem::take(&mut self.is_busy);
                 return Ok(if was_busy {
@@ -215,6 +229,7 @@ impl OpenWatch {
                 });
             }
         }
+
         self.is_busy = true;
         Ok(Waited::Line)
     }
@@ -229,11 +244,14 @@ impl OpenWatch {
             return Ok(WatchEvent::Idle);
         };
         backoff.reset();
+
+        // Bookmarks also advance the version from which the next watch starts.
         let version = version_of(&object);
         if !version.is_empty() {
             version.clone_into(&mut self.version);
             list.saw(version);
         }
+
         Ok(match (kind, ApiObject::new(object)) {
             (LineKind::Added | LineKind::Modified, Some(object)) => WatchEvent::Applied(object),
             (LineKind::Deleted, Some(object)) => WatchEvent::Deleted(object),
