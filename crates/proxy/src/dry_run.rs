@@ -96,6 +96,8 @@ fn pipeline(snapshot: &Arc<Snapshot>) -> io::Result<Rc<Pipeline>> {
     ))
 }
 
+/// Simulates the connection, with its TLS handshake if there is a server name, and routes `request`
+/// on it.
 fn accept(
     pipeline: &Rc<Pipeline>,
     snapshot: &Snapshot,

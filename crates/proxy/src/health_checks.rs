@@ -111,7 +111,8 @@ pub async fn run(shared: Shared) {
     }
 }
 
-/// Starts and stops checks, which the address of their health identifies. Unchanged ones continue.
+/// Starts and stops checks to match `clusters`. Unchanged ones continue. The key of a check is the
+/// memory address of the health state that it updates.
 fn update_checks<'a>(
     clusters: impl IntoIterator<Item = &'a Arc<Cluster>>,
     mut running: HashMap<usize, RunningCheck>,
@@ -180,6 +181,8 @@ impl CheckTarget {
         }
     }
 
+    /// Checks the endpoint at each interval. It takes [`FAILURES`] failures in a row to report it
+    /// as failed, and one success to report it as healthy.
     async fn watch(self: Rc<Self>, checker: Rc<Checker>) {
         // Spreads the checks of endpoints that start together.
         sleep(self.check.interval.min(DEBOUNCE).mul_f64(fastrand::f64())).await;

@@ -446,6 +446,8 @@ impl Upstream {
         outcome.unwrap_or_else(|_| Err(FailureReason::ReadTimeout.into()))
     }
 
+    /// Sends one attempt on an idle connection, or on a new one if there is none or the attempt
+    /// has no `check` for idle ones.
     async fn send_http1<B: UploadBody>(
         &self,
         attempt: &Attempt<'_>,
@@ -482,6 +484,7 @@ impl Upstream {
         .await
     }
 
+    /// Sends one attempt on a shared connection with room for its head and body, or on a new one.
     async fn send_http2<B: UploadBody>(
         &self,
         attempt: &Attempt<'_>,

@@ -93,6 +93,7 @@ pub fn run(parts: WorkerParts) -> io::Result<()> {
     runtime.block_on(serve(parts))
 }
 
+/// Builds the state of a worker, starts its background tasks, and serves until it has drained.
 async fn serve(parts: WorkerParts) -> io::Result<()> {
     let deadlines = Deadlines::new();
     let snapshot = parts.shared.load();

@@ -409,6 +409,8 @@ impl<S: Services> Hbone<S> {
         self.worker.journal.stats.tunnels.refused.add_one();
     }
 
+    /// Copies data until both directions have closed, and fills in `record`. The tunnel is aborted
+    /// if it stays idle, or if a new policy denies it.
     async fn relay(
         &self,
         mut tunnel: Tunnel<impl Backend>,

@@ -241,7 +241,8 @@ impl Budgets {
         self.backends.set_held(requests);
     }
 
-    /// `size` is the memory of the encoder in bytes.
+    /// Reserves `size` bytes for an encoder. A refusal counts as shedding only if `fallback` leaves
+    /// the response uncompressed.
     pub fn take_encoder(
         &self,
         namespace: &Arc<str>,

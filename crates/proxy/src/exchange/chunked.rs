@@ -173,7 +173,7 @@ impl ChunkDecoder {
         Ok(Some(size))
     }
 
-    /// The trailer section ends with an empty line.
+    /// Takes the trailer section from `input`. Returns `None` until its empty line has arrived.
     fn take_trailers(&mut self, input: &mut BytesMut) -> Result<Option<HeaderMap>, ChunkError> {
         let section = input.get(..MAX_TRAILERS).unwrap_or(input);
         let unseen = section.get(self.searched..).unwrap_or_default();

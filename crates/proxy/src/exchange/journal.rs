@@ -194,6 +194,7 @@ impl Journal {
         }
     }
 
+    /// Writes the access log line of a request that has ended.
     #[inline]
     fn write(&self, log: &LogFields, request: &EndedRequest<'_>, options: &AccessLogOptions) {
         let texts = &log.texts;

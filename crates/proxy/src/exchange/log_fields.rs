@@ -163,7 +163,9 @@ impl Default for LogFields {
 }
 
 impl LogFields {
-    /// Follows [`Self::default`] or [`Self::clear`]. `named` is set for a custom format.
+    /// Copies what the log line needs from `request`, before the stages change it.
+    ///
+    /// Must follow [`Self::default`] or [`Self::clear`]. `named` is set for a custom format.
     #[inline]
     pub fn start<B>(
         &mut self,

@@ -19,7 +19,7 @@ pub struct Matcher {
 }
 
 impl Matcher {
-    /// Returns `None` for an empty list.
+    /// Compiles `patterns`. Returns `None` for an empty list.
     pub fn new(patterns: &[MapPattern]) -> Option<Self> {
         let mut matcher = Self {
             texts: Vec::new(),

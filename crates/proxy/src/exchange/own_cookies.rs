@@ -123,6 +123,11 @@ impl SetCookies {
         );
         self.0.extend(HeaderValue::try_from(line));
     }
+
+    /// Makes the browser delete the cookie that was set with this path and name.
+    pub fn delete_for(&mut self, path: &str, name: &str) {
+        self.add_for(path, name, "", 0);
+    }
 }
 
 #[cfg(test)]

@@ -146,6 +146,7 @@ impl Providers {
         drop(fetch);
     }
 
+    /// Exports the documents that have been fetched, each with the time of its last check.
     pub fn save_state(&self) -> Vec<SavedProvider> {
         // The documents are serialized after the lock is released.
         let mut known = Vec::new();
@@ -223,6 +224,10 @@ struct Entry {
 }
 
 impl Entry {
+    /// Returns the documents or the fetch to wait for, and a [`Fetch`] if the caller must run it.
+    ///
+    /// `insufficient` are documents that lack the key of a token. That allows an early fetch, but
+    /// only one per interval, because any client can send such a token.
     fn look_up(
         &mut self,
         insufficient: Option<&Weak<Documents>>,

@@ -180,6 +180,7 @@ impl SpoolFile {
         self.read_and_free(range, done)
     }
 
+    /// Reads `range`, and returns the disk space of `done` by punching a hole into the file.
     fn read_and_free(
         &self,
         range: Range<usize>,

@@ -68,6 +68,7 @@ impl Stored {
         })
     }
 
+    /// Returns the next piece: first those in the file, then the rest in memory.
     pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<io::Result<Bytes>>> {
         let content = match &self.content {
             Some(content) if self.left() > 0 => content,

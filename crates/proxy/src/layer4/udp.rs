@@ -261,6 +261,7 @@ impl Session<'_> {
         ENDED_NORMALLY
     }
 
+    /// Passes the datagrams of the backend to the client. Returns the reason for the access log.
     async fn relay_to_client(&self) -> &'static str {
         while let Ok(ready) = self
             .backend

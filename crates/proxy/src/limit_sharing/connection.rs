@@ -30,8 +30,9 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Also passes the counts of the server to `limiter`, so that a new replica grants no new burst. `peers` keeps the
-    /// nodes of a cluster, for when the configured ones are gone.
+    /// Connects to the server or its cluster, and passes its counts to `limiter`, so that a new
+    /// replica grants no new burst. `peers` keeps the nodes of a cluster, for when the configured
+    /// ones are gone.
     pub async fn open(
         server: &Arc<LimitServer>,
         peers: &mut Vec<Address>,
@@ -40,6 +41,7 @@ impl Connection {
         let configured = Node::find(server, &server.url.servers);
         let mut node = match &peers[..] {
             [] => configured.await?,
+            // Most of the timeout is left for the other nodes.
             peers => match timeout(server.timeout / 4, configured).await {
                 Ok(Ok(node)) => node,
                 _ => Node::find(server, &[&server.url.servers[..], peers].concat()).await?,

@@ -40,6 +40,14 @@ pub struct RequestContext<'a> {
     pub plan: ResponsePlan,
 }
 
+/// A header field that the Service of an `ExternalAuth` filter sets.
+pub struct FilterField {
+    pub name: HeaderName,
+    pub value: HeaderValue,
+    /// The value is added to the existing ones instead of replacing them.
+    pub appends: bool,
+}
+
 /// State of the `ExternalAuth` filters, of the guards of a Gateway, of renewals, and of credentials that can be revoked.
 #[derive(Default)]
 pub struct Filtering {
@@ -53,8 +61,8 @@ pub struct Filtering {
     pub listener: Option<ListenerPass>,
     /// The request fields that those guards and the Services of the listener have set.
     pub vouched: Vec<HeaderName>,
-    /// Fields for the response, from the Services that allowed the request, each with whether it is appended.
-    pub for_client: Vec<(HeaderName, HeaderValue, bool)>,
+    /// Fields for the response, from the Services that allowed the request.
+    pub for_client: Vec<FilterField>,
 }
 
 /// The filters of a listener that have allowed a request.
@@ -66,7 +74,8 @@ pub struct ListenerPass {
 }
 
 impl<'a> RequestContext<'a> {
-    /// `accel` is set for the target of an `X-Accel-Redirect`.
+    /// Starts the log record, and notes what the response must know about its recipient. `accel` is
+    /// set for the target of an `X-Accel-Redirect`.
     pub fn new(
         connection: &'a ClientConnection,
         settings: &'a RequestSettings,

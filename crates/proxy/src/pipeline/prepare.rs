@@ -41,6 +41,8 @@ pub struct BackendRequest<'a> {
     pub destination: Destination,
 }
 
+/// Selects the backend, and turns the admitted request into the one for it.
+///
 /// First computes all that depends on the client's request, and only then changes that request, so
 /// that no variable reads what is meant for the backend.
 #[inline]
@@ -170,6 +172,7 @@ fn write_nginx_fields(
         head.headers_mut().insert(HOST, host);
     }
 
+    // `X-Original-Forwarded-For` has the received value of `forwarded-for-header`.
     let field = &*visitor.settings.settings.forwarded_for_header;
     if !field.eq_ignore_ascii_case("x-forwarded-for") {
         let claimed = HeaderName::try_from(field)
@@ -223,6 +226,7 @@ struct Configured {
 }
 
 impl Configured {
+    /// Evaluates the header rules of all layers while the request is still the client's.
     #[inline(never)]
     fn new(request: &ClientRequest<'_>, route: &Route, context: &RequestContext<'_>) -> Box<Self> {
         let scripted = context.scripted.as_deref();
@@ -263,6 +267,8 @@ impl Configured {
         all
     }
 
+    /// Removes the client's values of the fields that the gateway vouches for, and then writes the
+    /// results of the rules and the identity.
     #[inline(never)]
     fn apply(
         self,

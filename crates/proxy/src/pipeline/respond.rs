@@ -467,13 +467,13 @@ fn add_fields(status: StatusCode, headers: &mut Fields, context: &RequestContext
 
     if let Some(filtering) = &context.filtering {
         // All removals come first, so that the lines of the filters do not replace each other.
-        for (name, _, appends) in &filtering.for_client {
-            if !appends && name != SET_COOKIE {
-                headers.remove(name);
+        for field in &filtering.for_client {
+            if !field.appends && field.name != SET_COOKIE {
+                headers.remove(&field.name);
             }
         }
-        for (name, value, _) in &filtering.for_client {
-            headers.append(name, value);
+        for field in &filtering.for_client {
+            headers.append(&field.name, &field.value);
         }
     }
 

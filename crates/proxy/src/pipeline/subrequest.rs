@@ -208,6 +208,7 @@ impl Receiver {
         Ok(head)
     }
 
+    /// Sends `outgoing`: through the pipeline if the gateway serves its URL, or else to the server.
     /// Returns the response head, and a future that discards the body.
     pub async fn exchange(
         self,
@@ -411,6 +412,7 @@ fn connect(
     else {
         return Err(Fault::NoRoute);
     };
+    // A client certificate only counts for the host that it was presented to.
     let certificate = match parent.client_certificate() {
         Some(certificate) if request.host() == Some(host.as_str()) => Some(certificate.clone()),
         _ => None,

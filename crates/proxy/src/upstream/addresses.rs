@@ -88,8 +88,10 @@ impl Upstream {
         .await
     }
 
-    /// The addresses of a tenant's `host` that the gateway may connect to for itself. `None` outside a cluster, where
-    /// the author of a URL owns the machine.
+    /// Resolves a tenant's `host` for a request of the gateway itself, and omits the addresses that
+    /// mesh policies may protect. The caller applies the timeout.
+    ///
+    /// Returns `None` outside a cluster, where the author of a URL owns the machine.
     pub async fn permitted_addresses(
         &self,
         host: &str,
@@ -97,7 +99,10 @@ impl Upstream {
         namespace: &Arc<str>,
     ) -> Option<Result<Vec<SocketAddr>, UpstreamError>> {
         let resolver = &self.connector.resolver;
-        resolver.api_server.as_ref()?;
+        let is_in_cluster = resolver.api_server.is_some();
+        if !is_in_cluster {
+            return None;
+        }
 
         let owner = ObjectName::new(namespace.clone(), host);
         let endpoint = Endpoint::Name {

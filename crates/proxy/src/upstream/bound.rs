@@ -59,7 +59,8 @@ struct SelectedEndpoints<'a> {
 }
 
 impl<'a> Binding<'a> {
-    /// `None` if the request uses the shared pools.
+    /// The binding of a request that has credentials for a connection, or follows such a login.
+    /// Returns `None` if the request uses the shared pools.
     #[inline]
     pub fn of(
         head: OutgoingHead<'_>,

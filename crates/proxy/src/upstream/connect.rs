@@ -44,7 +44,8 @@ impl Connector {
         }
     }
 
-    /// All errors are safe to retry, because no request was sent.
+    /// Opens the connection that `key` describes: an HBONE tunnel, a Unix socket, TCP or TLS. All
+    /// errors are safe to retry, because no request was sent.
     pub async fn connect(&self, key: &PoolKey) -> Result<BackendStream, UpstreamError> {
         if let (Endpoint::Address(address), Some(via)) = (&key.endpoint, &key.via) {
             let tunnel = self.tunnels.open(*address, via).await;

@@ -303,6 +303,7 @@ impl FailureReason {
         self.name_and_phase().1
     }
 
+    /// The reason in the access log, and the phase of the exchange that it belongs to.
     fn name_and_phase(self) -> (&'static str, Phase) {
         match self {
             Self::NoEndpoint(_) => ("upstream_no_endpoint", Phase::Connect),

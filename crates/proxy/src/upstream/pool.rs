@@ -256,6 +256,8 @@ impl Stack {
         });
     }
 
+    /// Closes the idle connections that exceed the limit, have timed out or are no longer usable.
+    /// The limit spares the newest one, unless it is 0.
     fn sweep(&self) {
         let shared = &self.shared;
         let limits = self.shared.limits.get();

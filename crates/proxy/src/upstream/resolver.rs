@@ -177,6 +177,7 @@ impl NameResolver {
             return;
         };
 
+        // Only the names of tenants are checked for reserved addresses.
         let api_server = if host.is_of_tenant() {
             self.api_server.clone()
         } else {
@@ -354,7 +355,8 @@ impl NameRecord<'_> {
     }
 }
 
-/// Blocks. Omits the addresses that the rule refuses; the inner error means that none is left.
+/// Omits the reserved addresses, such as those of the gateway and the API server. The inner error
+/// means that none is left. This blocks the thread.
 fn permitted(found: Vec<SocketAddr>, api_server: &ApiServerAddresses) -> io::Result<Judged> {
     let ApiServerAddresses { configured, listed } = api_server;
     // Other ports cannot match, so their names need no lookup.

@@ -44,7 +44,8 @@ enum Found {
 }
 
 impl Substitution {
-    /// Texts ignore the case of ASCII letters. Empty ones are skipped.
+    /// `pairs` are texts and their replacements. Texts ignore the case of ASCII letters, and empty
+    /// ones are skipped.
     pub fn new(mut pairs: Vec<(Vec<u8>, Vec<u8>)>, is_once: bool) -> Self {
         pairs.retain(|(text, _)| !text.is_empty());
         for (text, _) in &mut pairs {
@@ -81,6 +82,8 @@ impl Substitution {
         self.is_ended && self.input.is_empty() && self.trailers.is_none()
     }
 
+    /// Returns the next frame of `body` with the texts replaced. Yields after each [`TURN`] of work,
+    /// so that a large body does not hold up the other tasks of the worker.
     #[inline(never)]
     pub fn poll_frame<B: Body<Data = Bytes> + Unpin>(
         &mut self,

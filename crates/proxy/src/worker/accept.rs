@@ -78,6 +78,8 @@ impl AcceptLoop {
     }
 }
 
+/// Starts a task for each connection. At the limit, an idle connection is closed only if a new one
+/// is waiting for its place.
 async fn accept_all(worker: Rc<Worker>, listener: Rc<TcpListener>, kind: ListenerKind) {
     for number in (1..=BATCH).cycle() {
         if number == BATCH && kind.may_use_tls() {

@@ -32,6 +32,7 @@ pub struct Datagrams {
 }
 
 impl Datagrams {
+    /// Starts the task that receives the datagrams of `socket` and counts those the kernel drops.
     pub fn start(
         worker: &Rc<Worker>,
         budget: &Rc<QueueBudget>,

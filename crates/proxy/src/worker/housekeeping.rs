@@ -30,7 +30,7 @@ impl Housekeeping {
         }
     }
 
-    /// Returns when the next call is due if there are no requests.
+    /// Runs the tasks that are due. Returns the time until the next call if there are no requests.
     pub fn tick(&self) -> Option<Duration> {
         let state = &self.worker.state;
         let upstream = &self.worker.pipeline.upstream;

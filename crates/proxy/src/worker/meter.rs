@@ -142,6 +142,7 @@ impl Meter {
         }
     }
 
+    /// Updates the statistics, and returns the reading by which the workers shed load.
     fn measure(&mut self) -> Reading {
         let started = Instant::now();
         if started >= self.limit_due {

@@ -80,6 +80,8 @@ fn decide(snapshot: &Snapshot, hello: &Hello<'_>) -> Result<HandshakeParameters,
     )
 }
 
+/// Receives the packets of `endpoint`. Once `is_accepting` is off, new connections are refused, and
+/// open ones still get their packets.
 async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_accepting: Rc<Cell<bool>>) {
     let stats = worker.stats();
     loop {
@@ -107,7 +109,8 @@ async fn receive_all(worker: Rc<Worker>, mut endpoint: QuicEndpoint, is_acceptin
     }
 }
 
-/// Returns whether the handshake starts.
+/// Starts the handshake of `attempt` if there is room. A busy worker first has the client prove its
+/// address with a Retry packet (RFC 9000, section 8.1.2). Returns whether the handshake starts.
 fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) -> bool {
     let stats = worker.stats();
     let settings = worker.state.settings();
@@ -134,6 +137,7 @@ fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) -> bool {
     true
 }
 
+/// Completes the handshake, and serves HTTP/3 until the connection ends.
 async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
     // It stays the client address if the client migrates, because a new address is in use before it is validated.
     let peer = attempt.peer();

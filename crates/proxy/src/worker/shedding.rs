@@ -57,6 +57,8 @@ pub async fn follow(worker: &Worker, mut readings: watch::Receiver<Reading>) -> 
 }
 
 impl Shedder<'_> {
+    /// Sets the pressure on this worker. As it rises, idle connections are closed, and finally
+    /// those that hold the most memory.
     fn apply(&mut self, reading: Reading) {
         let budgets = &self.worker.state.budgets;
         let mut pressure = reading.pressure();
@@ -67,7 +69,8 @@ impl Shedder<'_> {
             self.closing = Vec::new();
             self.held = 0;
         } else {
-            self.close_idle(kept / OPEN);
+            let max_idle = kept / OPEN;
+            self.close_idle(max_idle);
             self.survey(&reading);
             let held_by_others = reading.of_connections.saturating_sub(self.last_reported());
             // A worker that does not cause the shortage only makes its buffers smaller.

@@ -86,6 +86,7 @@ impl LocalPorts<'_> {
 }
 
 impl TunnelTarget {
+    /// Resolves `authority` to the port of a Service, or else to a pod.
     pub fn find(
         authority: &str,
         snapshot: &Snapshot,
@@ -173,6 +174,8 @@ fn check_endpoints(
 }
 
 impl PodTarget {
+    /// Accepts only the address of a known pod, so that a tunnel reaches neither a node, nor a
+    /// node proxy, nor the gateway itself.
     fn find(
         authority: &str,
         workloads: &Workloads,

@@ -155,6 +155,7 @@ impl<B: Backend> Tunnel<B> {
 }
 
 impl Upload {
+    /// Copies from the client to `backend`, and passes the end of the stream on as a shutdown.
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -166,6 +167,7 @@ impl Upload {
                 let written = written.map_err(|_| TunnelError::Backend)?;
                 self.data.advance(written);
                 self.bytes += written as u64;
+                // The client gets credit only for what the backend has taken.
                 if let Some(stream) = &mut self.stream {
                     stream.release(written);
                 }
@@ -193,6 +195,7 @@ impl Upload {
 }
 
 impl Download {
+    /// Copies from `backend` to the client, and ends the stream when the backend stops sending.
     fn poll(
         &mut self,
         cx: &mut Context<'_>,

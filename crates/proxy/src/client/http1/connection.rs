@@ -307,6 +307,8 @@ impl Http1Connection {
         frame
     }
 
+    /// Reads until the next frame of the request body is decoded. The timeout limits each pause of
+    /// the client, not the whole body.
     fn poll_body_frame(
         &self,
         cx: &mut Context<'_>,

@@ -181,6 +181,7 @@ fn find_end(input: &[u8], scanned: &mut usize) -> Result<Option<usize>, HeadErro
     Ok(None)
 }
 
+/// Parses a complete head. One with a malformed field is left to [`parse_sloppy`].
 fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
     let mut fields = [const { std::mem::MaybeUninit::uninit() }; MAX_FIELDS];
     let mut request = httparse::Request::new(&mut []);

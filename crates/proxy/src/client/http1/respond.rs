@@ -126,6 +126,8 @@ fn set_connection<B>(response: &mut Response<B>, version: Version, keep_alive: b
         .insert(CONNECTION, HeaderValue::from_static(options));
 }
 
+/// Encodes the status line and the fields. The framing fields come from `framing` and not from
+/// `response`, so that they agree with the body as it is sent.
 fn encode_head<B>(response: &Response<B>, framing: Framing, is_head: bool) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
     out.extend_from_slice(b"HTTP/1.1 ");

@@ -133,6 +133,7 @@ enum End {
 }
 
 impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
+    /// Processes frames, starts new streams and checks for abuse. Ready when the connection ends.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         if let Some(end) = self.check_end(cx) {
             return Poll::Ready(end);

@@ -174,6 +174,7 @@ impl<S: RequestStream> StreamBody<S> {
         }
     }
 
+    /// Returns the next frame of the body, or an error if the client pauses for too long.
     pub fn poll_frame(
         &mut self,
         cx: &mut Context<'_>,

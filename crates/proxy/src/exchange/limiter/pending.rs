@@ -56,6 +56,8 @@ pub struct Batch {
 }
 
 impl Digest {
+    /// Identifies the counter of one client for one limit at the shared server.
+    ///
     /// Replicas of different releases must get the same result. The rate is part of it, because the arrival time of a
     /// slow rate would block clients long after the rate was raised.
     pub fn new(
@@ -95,6 +97,8 @@ impl Pending {
         self.is_enabled.store(is_enabled, Ordering::Relaxed);
     }
 
+    /// Adds an allowed request to the next batch for the server. If there is no room for another
+    /// client, the request is only counted as overflow.
     pub(super) fn add(&self, namespace: &Arc<str>, digest: Digest, rate: Rate, now: Instant) {
         if !self.is_enabled.load(Ordering::Relaxed) {
             return;
@@ -106,6 +110,7 @@ impl Pending {
             Some(clients) => clients,
             None => shard.namespaces.entry(namespace.clone()).or_default(),
         };
+        // Even in a full shard, each namespace has some room, so that none crowds out the others.
         let room = if shard.clients < MAX_CLIENTS {
             MAX_PER_NAMESPACE
         } else {

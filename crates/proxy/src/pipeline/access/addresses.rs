@@ -43,6 +43,8 @@ pub fn requirement(
     }
 }
 
+/// Looks the client up in the address lists of `route` and in `allow` and `deny` of the snippet
+/// that applies. A denial by either takes precedence.
 #[inline]
 fn listing(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> Listing {
     if route.policy.sources.is_none() && scripted.is_none() {

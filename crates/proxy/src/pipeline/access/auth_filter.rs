@@ -70,7 +70,9 @@ pub async fn check_rule(
     run(request, services, &scope, identity, context).await
 }
 
-/// Removes the client's values of the fields that the Services set or remove, and adds theirs to `identity`.
+/// Calls `services` in order, and stops at the first that does not allow the request.
+///
+/// Removes the client's values of the fields that they set or remove, and adds theirs to `identity`.
 pub async fn run(
     request: &mut ClientRequest<'_>,
     services: &[AuthService<RoutePolicy>],

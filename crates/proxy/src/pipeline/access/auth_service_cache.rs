@@ -38,8 +38,11 @@ pub struct CacheKey {
 }
 
 impl CacheKey {
-    /// `None` if the request has none of the credentials that the key consists of: the client may have authenticated
-    /// otherwise, and every stranger has the same key. `client` is what other rules have identified it by.
+    /// Derives the key from `auth-cache-key`, within one route, host and `url`. `client` is what
+    /// other rules have identified the client by.
+    ///
+    /// Returns `None` if the request has none of the credentials that the key consists of: the
+    /// client may have authenticated otherwise, and every stranger has the same key.
     pub fn new(
         rules: &AuthCache,
         route: &Arc<Route>,

@@ -22,7 +22,8 @@ use crate::pipeline::receive::request::ClientRequest;
 /// The seconds for which a nonce is accepted.
 const NONCE_LIFETIME: u64 = 300;
 
-/// The error is the value of `WWW-Authenticate`.
+/// Accepts credentials that are correct for this method and target, and have a current nonce. The
+/// error is the value of `WWW-Authenticate`, with a new nonce.
 pub fn check(
     request: &ClientRequest<'_>,
     auth: &PasswordAuth,

@@ -347,6 +347,7 @@ fn url_for(
         .ok_or_else(unavailable)
 }
 
+/// Builds the request for the service at `url`, and finds the server or route that receives it.
 fn subrequest_for(
     request: &ClientRequest<'_>,
     matched: &Matched,

@@ -26,6 +26,8 @@ pub fn check_without_credentials(
     }
 }
 
+/// Checks the address and the client certificate, and returns `guards` for [`admit`]. Returns `None`
+/// if they have admitted the request in an earlier pass through the stage `route`.
 #[inline(never)]
 fn check_guards(
     view: &RouteView<'_>,

@@ -40,6 +40,7 @@ pub fn check(
     Ok(None)
 }
 
+/// Returns `filters` as pending, unless the request has already passed the same ones.
 #[inline(never)]
 fn check_pass(
     view: &RouteView<'_>,
@@ -85,7 +86,8 @@ fn check_pass(
 }
 
 impl PendingFilters {
-    /// The fields of the Services become part of the request, so that routes can match on them.
+    /// Calls the Services, and records that the request has passed them. Their fields become part
+    /// of the request, so that routes can match on them.
     pub async fn run(
         &self,
         request: &mut ClientRequest<'_>,

@@ -20,7 +20,7 @@ use crate::pipeline::shared::Pipeline;
 /// Rules with the issuer and the audience of a token whose keys are tried.
 const MAX_ATTEMPTS: usize = 4;
 
-/// Sets `claims` if the request has a valid token.
+/// Verifies the token of the request, if it has one, and sets `claims` for the policies.
 pub async fn check(
     request: &ClientRequest<'_>,
     tokens: &Arc<MeshTokens>,
@@ -57,8 +57,8 @@ pub async fn check(
         *claims = Some(valid.claims.clone());
     }
 
-    // `prepare` removes all fields that can have a token. The others among them can have different
-    // credentials, so they are passed on as part of the identity.
+    // `prepare` removes all fields that can have a token. Those that the backend should still get,
+    // with a forwarded token or with other credentials, are passed on as part of the identity.
     let kept = tokens
         .consumed
         .iter()
@@ -76,7 +76,8 @@ struct Found<'a> {
 }
 
 impl<'a> Found<'a> {
-    /// Fails if the backend would get a token that is not verified.
+    /// Searches all places that the rules name. Fails for several tokens, because the backend would
+    /// get one that is not verified.
     fn in_request(
         request: &'a ClientRequest<'_>,
         tokens: &'a MeshTokens,

@@ -115,6 +115,7 @@ impl Passwords {
             return Some(true);
         }
 
+        // Checks queue within their namespace first, so that no namespace fills the common queue.
         let _waiting = self.waiting.take(namespace, 1, MAX_WAITING)?;
         let _turn = self.turn_of(namespace).acquire_owned().await.ok()?;
         let permit = self.permit.clone().acquire_owned().await.ok()?;

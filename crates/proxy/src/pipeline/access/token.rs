@@ -207,6 +207,8 @@ fn parameters<'a>(query: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
 #[error("the header, cookie or parameter with the token is repeated")]
 pub(super) struct Repeated;
 
+/// Extracts the token from `source`. Other spellings of the field or cookie count as repetitions,
+/// because a backend could read them in place of the verified one.
 #[inline]
 pub(super) fn find<'a>(
     headers: &'a Fields,

@@ -58,6 +58,8 @@ struct InForce<'a> {
     is_dry_run: bool,
 }
 
+/// Collects the `limit_req` rules that apply to the request.
+///
 /// As in nginx, the rules of a block replace those around it; but no Ingress lifts those of the settings, and no guest
 /// those of the owner. These come first.
 fn in_force<'a>(

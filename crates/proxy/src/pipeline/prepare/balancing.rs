@@ -36,6 +36,7 @@ impl ByLoad {
         Some(request)
     }
 
+    /// The eligible endpoint with the fewest open requests, or the faster of two random ones.
     fn best(&self, cluster: &Cluster, is_eligible: &dyn Fn(usize) -> bool) -> Option<usize> {
         let count = cluster.endpoints.len();
         // A random start keeps workers from all choosing the same endpoint at equal load.

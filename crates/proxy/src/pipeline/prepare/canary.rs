@@ -12,7 +12,8 @@ use super::affinity::nginx;
 use crate::pipeline::cookies;
 use crate::pipeline::weighted::cluster_of;
 
-/// The canary gets no requests while it has no usable endpoint.
+/// Selects by the session cookie, or else by the rules of the canary. The canary gets no requests
+/// while it has no usable endpoint.
 pub fn choose<'a>(
     main: &'a Arc<Route>,
     canary: &'a Canary,

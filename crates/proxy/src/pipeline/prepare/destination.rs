@@ -133,6 +133,8 @@ impl Destination {
         self.by_load = ByLoad::new(algorithm);
     }
 
+    /// Hashes the value of `key` (`upstream-hash-by`). Routes of ingress-nginx use its ring, unless
+    /// they have subsets.
     #[inline]
     fn hash_request(
         &self,

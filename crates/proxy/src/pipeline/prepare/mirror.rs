@@ -74,7 +74,8 @@ fn to_service(
     })
 }
 
-/// As in ingress-nginx, the URL gets the request of the client, without what is meant for the backend.
+/// Builds the copy for the URL of `mirror`, or `None` if that has no receiver. As in ingress-nginx,
+/// it is the request of the client, without what is meant for the backend.
 fn to_url(
     request: &ClientRequest<'_>,
     route: &Route,

@@ -41,7 +41,9 @@ pub enum ProviderError {
     Keys(#[from] KeySetError),
 }
 
-/// `request` has an absolute URL. Returns a response with any status.
+/// Sends `request`, which has an absolute URL, and returns the response whatever its status is.
+///
+/// A tenant can choose that URL, so in a cluster only the checked addresses of its host are used.
 pub async fn send(
     upstream: &Upstream,
     provider: &Provider,

@@ -42,6 +42,8 @@ impl ClientAddress {
         }
     }
 
+    /// Reads the forwarding headers as far as `peer` is trusted. Without `proxy-real-ip-cidr`, the
+    /// addresses in them are only claims, and the client address stays that of `peer`.
     fn behind_proxy(
         peer: IpAddr,
         headers: &Fields,

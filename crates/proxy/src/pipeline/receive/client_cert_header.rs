@@ -9,19 +9,19 @@ use portcullis_tls::spiffe::SpiffeId;
 
 use crate::exchange::headers::{X_FORWARDED_CLIENT_CERT, joined};
 
-/// `client` is the verified client certificate, `by` the identity of the gateway, and `trusted` allows the received
-/// header.
+/// Replaces the header as `mode` says: with the received value, an element for `client`, both or
+/// nothing. `client` is the verified client certificate, and `by` the identity of the gateway.
 pub fn set(
     headers: &mut Fields,
     mode: ForwardClientCert,
     client: Option<&MeshClient>,
     by: Option<&SpiffeId>,
-    trusted: bool,
+    trusts_received: bool,
 ) {
     use ForwardClientCert::{AlwaysForwardOnly, AppendForward, ForwardOnly, Sanitize, SanitizeSet};
 
-    let kept = match (mode, client) {
-        _ if !trusted => None,
+    let received = match (mode, client) {
+        _ if !trusts_received => None,
         (AlwaysForwardOnly, _) | (ForwardOnly | AppendForward, Some(_)) => {
             joined(headers, &X_FORWARDED_CLIENT_CERT, b",")
         }
@@ -36,11 +36,11 @@ pub fn set(
     if headers.contains(&X_FORWARDED_CLIENT_CERT) {
         headers.remove(X_FORWARDED_CLIENT_CERT);
     }
-    let value = match (kept, own) {
-        (Some(kept), Some(own)) => {
-            HeaderValue::from_bytes(&[kept.as_bytes(), b",", own.as_bytes()].concat()).ok()
+    let value = match (received, own) {
+        (Some(received), Some(own)) => {
+            HeaderValue::from_bytes(&[received.as_bytes(), b",", own.as_bytes()].concat()).ok()
         }
-        (kept, own) => kept.or(own),
+        (received, own) => received.or(own),
     };
     if let Some(value) = value {
         headers.insert(X_FORWARDED_CLIENT_CERT, value);

@@ -49,7 +49,8 @@ pub struct UpgradeTunnel {
 }
 
 impl RecordedBody {
-    /// For a tunnel, the record ends with the response head.
+    /// Ties `record` to `body`. After an upgrade, the record ends with the response head, and the
+    /// tunnel takes over what must last as long as it is open.
     pub fn new(
         body: ResponseBody<RequestBody>,
         encoder: Option<Box<BodyEncoder>>,
@@ -81,6 +82,7 @@ impl RecordedBody {
 }
 
 impl Recorded {
+    /// Returns the next frame for the client and counts it, unless a new policy denies the exchange.
     fn poll_frame(
         &mut self,
         cx: &mut Context<'_>,

@@ -197,6 +197,7 @@ impl Compression {
         length: Option<u64>,
         reserve: impl Fn(usize, EncoderFallback) -> Option<Share>,
     ) -> Option<Box<BodyEncoder>> {
+        // nginx compresses responses with these statuses only.
         if !matches!(
             response.status(),
             StatusCode::OK | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND
@@ -205,13 +206,13 @@ impl Compression {
         }
 
         let headers = response.headers_mut();
-        let is_fixed = headers.contains(CONTENT_ENCODING) || is_no_transform(headers);
+        let must_stay = headers.contains(CONTENT_ENCODING) || is_no_transform(headers);
         let media_type = media_type(headers)?;
         let suits = |enabled: &&EnabledCoding| {
             length.is_none_or(|length| length >= enabled.min_length)
                 && covers(&enabled.types, &media_type)
         };
-        if is_fixed || !self.codings.iter().any(|enabled| suits(&enabled)) {
+        if must_stay || !self.codings.iter().any(|enabled| suits(&enabled)) {
             return None;
         }
         add_vary(headers);
@@ -236,6 +237,7 @@ impl Compression {
             None => start(best, EncoderFallback::Uncompressed)?,
         };
 
+        // The length, ranges and a strong ETag refer to the uncompressed bytes.
         headers.remove(CONTENT_LENGTH);
         headers.remove(ACCEPT_RANGES);
         weaken_tag(headers);

@@ -57,7 +57,8 @@ pub struct ErrorPage {
 }
 
 impl ErrorPage {
-    /// `None` if the route replaces no errors.
+    /// Keeps what the request for a page needs, because `request` may be gone when the error
+    /// occurs. Returns `None` if the route replaces no errors.
     pub fn new(
         request: &ClientRequest<'_>,
         route: &Arc<Route>,
@@ -136,6 +137,7 @@ impl ErrorPage {
         *request.uri_mut() = root_with_query(&target).unwrap_or(Uri::from_static("/"));
         *request.headers_mut() = fields.headers;
 
+        // The protocol and the mesh identity of the route are meant for its own backend.
         let policy = RoutePolicy {
             protocol: BackendProtocol::Http1,
             backend_mtls: false,

@@ -10,8 +10,10 @@ use portcullis_snippets::facts::ResponseValues;
 use super::plan::ResponsePlan;
 use crate::pipeline::context::RequestContext;
 
-/// `sent` are the final fields for the client, and the length of the body if it is known. `None` if the request is
-/// redirected.
+/// Adds the log variables that depend on the response to the record.
+///
+/// `sent` has the final fields for the client, and the length of the body if it is known. It is
+/// `None` if the request is redirected.
 #[cold]
 pub fn record(sent: Option<(&Fields, Option<u64>)>, context: &mut RequestContext<'_>) {
     let RequestContext {

@@ -29,6 +29,8 @@ impl RequestContext<'_> {
         }
     }
 
+    /// Evaluates the header rules, error pages and log variables, which all read the request.
+    /// `forwarding` is the selected route if the request goes to a backend.
     #[inline(never)]
     fn plan_configured_response(
         &mut self,

@@ -68,7 +68,8 @@ impl Value {
 }
 
 impl ResponseRules {
-    /// `of_route` are the rules of `route`, or else those of the settings. `None` if there are no rules.
+    /// Collects the rules of all layers, and fills in the variables of the request. `of_route` are
+    /// the rules of `route`, or else those of the settings. Returns `None` if there are no rules.
     pub fn new(
         of_route: Option<&HeaderRules>,
         scripted: Option<&Scripted>,

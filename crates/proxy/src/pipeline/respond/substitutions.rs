@@ -55,7 +55,7 @@ fn charged(text: Vec<u8>) -> Vec<u8> {
 }
 
 impl Substitutions {
-    /// `blocks` start with the outermost one. `None` if they replace nothing.
+    /// Combines the directives of `blocks`, the outermost first. `None` if they replace nothing.
     pub fn new<'a>(
         blocks: impl Iterator<Item = &'a BodyRules> + Clone,
         values: &RequestValues<'_>,
@@ -97,7 +97,8 @@ impl Substitutions {
             .any(|pair| matches!(pair, (Text::Late(_), _) | (_, Text::Late(_))))
     }
 
-    /// A part, a compressed body and gRPC messages stay as they are, because a replacement would corrupt them.
+    /// Makes the body of `response` replace the texts as it is sent, and removes the fields that
+    /// describe the original bytes.
     pub fn apply(
         self,
         response: &mut Response<ResponseBody<RequestBody>>,
@@ -106,7 +107,8 @@ impl Substitutions {
         let status = response.status();
         let headers = response.headers_mut();
         let media_type = media_type(headers).unwrap_or_default();
-        let is_fixed = status == StatusCode::PARTIAL_CONTENT
+        // A replacement would corrupt a byte range, gRPC messages or a compressed body.
+        let must_stay = status == StatusCode::PARTIAL_CONTENT
             || status.is_informational()
             || media_type.starts_with("application/grpc")
             || headers
@@ -115,7 +117,7 @@ impl Substitutions {
             || headers
                 .get(CONTENT_LENGTH)
                 .is_some_and(|length| length == "0");
-        if is_fixed || !covers(&self.types, &media_type) {
+        if must_stay || !covers(&self.types, &media_type) {
             return;
         }
 

@@ -7,6 +7,8 @@ use super::matching::is_on_listener;
 use super::view::RouteView;
 use crate::pipeline::refusal::Refusal;
 
+/// Responds with 421 unless the TLS connection fits the host of the request.
+///
 /// The certificate of the connection must cover the host, and the handshake must have required the client certificate
 /// that the host requires now. If only the CA of the host has changed since, the client certificate is verified
 /// again.

@@ -39,6 +39,8 @@ pub fn check(
     check_all(view, host, route, scripted)
 }
 
+/// Refuses the request if a reading or variant of its path has a guard that `route` lacks. If a
+/// snippet has selected the route by a rewrite, that path is checked too.
 #[inline(never)]
 fn check_all(
     view: &RouteView<'_>,
@@ -229,6 +231,8 @@ impl<'a> Served<'a> {
         }
     }
 
+    /// Matches `path`, and runs the snippets of its host and route as the stage `route` would. They
+    /// get a state of their own, so that neither the request nor its log record changes.
     fn run_snippets(&self, path: &str) -> Rehearsal<'a> {
         let (view, route) = matching::find_path(self.request, self.snapshot, path);
         let Some(host) = view.rules else {
@@ -247,7 +251,8 @@ impl<'a> Served<'a> {
         if let Some(scripted) = &mut scripted {
             guests::enter(&view, host, route, scripted);
         }
-        match snippets::run_for_route(&view, host, route, &mut scripted, &mut None) {
+        let mut unlogged_route = None;
+        match snippets::run_for_route(&view, host, route, &mut scripted, &mut unlogged_route) {
             Ok(route) => {
                 let requirement = addresses::requirement(self.request, &route, scripted.as_deref());
                 Rehearsal::Routed(host, route, requirement)

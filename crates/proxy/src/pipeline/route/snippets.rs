@@ -145,6 +145,7 @@ pub fn run_for_route(
     )
 }
 
+/// Follows `rewrite … last` from route to route, until one keeps the request or responds.
 #[inline(never)]
 fn run_until_stable<'a>(
     view: &RouteView<'_>,

@@ -12,7 +12,8 @@ use super::view::RouteView;
 use crate::exchange::trace::{Recording, TRACEPARENT, TRACESTATE, Trace};
 use crate::pipeline::scripted;
 
-/// Returns `None` if the route is not traced. An unsampled request still gets a trace context.
+/// Starts a trace, or continues the client's if that is trusted. Returns `None` if the route is not
+/// traced. An unsampled request still gets a trace context.
 #[cold]
 pub fn start(view: &RouteView<'_>, route: Option<&Route>) -> Option<Box<Trace>> {
     let settings = view.settings();

@@ -42,6 +42,7 @@ pub fn destination(
         ));
     };
 
+    // The backend gets the client's version of HTTP, but a WebSocket is forwarded as an upgrade.
     let keeps_http2 = request.version() == Version::HTTP_2 && !ExtendedConnect::marks(request);
     let is_http2 = port.protocol == AppProtocol::Http2 || keeps_http2;
     let route = if is_http2 {

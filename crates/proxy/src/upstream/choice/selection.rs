@@ -27,6 +27,8 @@ impl Attempts {
         self.next_by(&Moment::now, cluster, session)
     }
 
+    /// Selects the endpoint for the next attempt, and records it as tried.
+    ///
     /// `clock` is read only if an endpoint needs more than [`EndpointHealth::is_ordinary`].
     #[inline]
     pub(super) fn next_by<'a>(
@@ -128,7 +130,8 @@ impl Selection<'_> {
             .or(Some(turn))
     }
 
-    /// `None` if all endpoints are candidates. Pinned requests ignore zones, so that all replicas agree on them.
+    /// Proposes one of the `local` endpoints, or returns `None` if all zones are candidates. Pinned
+    /// requests ignore zones, so that all replicas agree on them.
     #[inline(never)]
     fn propose_in_zone(&self, local: &[usize]) -> Option<usize> {
         let is_usable = |at| {

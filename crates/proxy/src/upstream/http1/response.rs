@@ -142,6 +142,7 @@ impl HeadReader {
         self.parse(input, method)
     }
 
+    /// Takes a response head from `input`. Returns `None` if it is not complete yet.
     fn parse(
         &mut self,
         input: &mut BytesMut,
@@ -211,7 +212,7 @@ struct HopByHop {
 }
 
 impl HopByHop {
-    /// Leaves only the fields that are forwarded.
+    /// Reads the fields about framing and the connection, and leaves only those that are forwarded.
     fn take(headers: &mut Fields, status: StatusCode) -> Result<Self, FailureReason> {
         let mut all = Self::default();
         all.read_framing(headers)?;

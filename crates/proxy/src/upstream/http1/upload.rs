@@ -104,6 +104,7 @@ impl<B: UploadBody> Http1Upload<B> {
         sent
     }
 
+    /// Writes the head and the body. While this is pending, `self.state` says what it waits for.
     fn poll_send(
         &mut self,
         output: &mut Output,

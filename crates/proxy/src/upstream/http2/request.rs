@@ -43,6 +43,7 @@ impl<'a> Http2Request<'a> {
         })
     }
 
+    /// Appends the header block to `output`, without the fields that HTTP/2 forbids.
     pub fn encode(&self, encoder: &mut Encoder, output: &mut Vec<u8>) {
         let OutgoingHead {
             parts,

@@ -20,6 +20,7 @@ use crate::upstream::multiplexed::response::ResponseHead;
 use crate::upstream::replay::AttemptBody;
 use crate::upstream::timer::{ExchangeTimer, ResponseWait};
 
+/// Opens the stream of `lease`, and waits for the response head while the body is sent.
 pub async fn send<B: UploadBody>(
     mut lease: Lease,
     head: OutgoingHead<'_>,

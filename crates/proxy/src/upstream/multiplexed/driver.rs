@@ -104,6 +104,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         let flushed = self.poll_flush(cx);
         let state = &mut *self.activity.state.borrow_mut();
         let was_blocked = self.activity.is_blocked.replace(flushed.is_pending());
+        // Output that moves after the socket was full shows that the peer is reading.
         if was_blocked && state.output.len() < before {
             self.activity.has_moved.set(true);
         }
@@ -125,6 +126,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Driver<S> {
         Poll::Pending
     }
 
+    /// Reads and processes frames, about [`READ`] bytes in one turn. An idle connection gives its
+    /// buffer back. Ready when the connection has ended.
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<Http2Error> {
         let mut budget = READ;
         while budget > 0 {

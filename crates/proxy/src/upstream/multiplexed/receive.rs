@@ -58,11 +58,11 @@ impl Receiver {
             if head.kind == frame::DATA && head.length >= Pieces::SHARED && self.is_between_blocks()
             {
                 let payload = input.split_to(HEAD + head.length).freeze().split_off(HEAD);
-                self.data(head, &payload, state, |to, data| {
+                self.receive_data(head, &payload, state, |to, data| {
                     to.push(&payload.slice_ref(data))
                 })?;
             } else {
-                self.frame(head, payload, state)?;
+                self.receive_frame(head, payload, state)?;
                 input.advance(HEAD + head.length);
             }
         }
@@ -73,21 +73,22 @@ impl Receiver {
         self.has_settings && self.block.is_none()
     }
 
-    fn frame(
+    /// Processes one complete frame. A violation ends the connection.
+    fn receive_frame(
         &mut self,
         head: FrameHeader,
         payload: &[u8],
         state: &mut ClientState,
     ) -> Result<(), Violation> {
         match head.kind {
-            frame::SETTINGS if self.block.is_none() => self.settings(head, payload, state),
-            frame::CONTINUATION => self.continuation(head, payload, state),
+            frame::SETTINGS if self.block.is_none() => self.receive_settings(head, payload, state),
+            frame::CONTINUATION => self.receive_continuation(head, payload, state),
             // A server starts with SETTINGS, and nothing interrupts a header block (RFC 9113,
             // sections 3.4 and 4.3).
             _ if !self.is_between_blocks() => {
                 Err(Violation::protocol("expected SETTINGS or CONTINUATION"))
             }
-            frame::DATA => self.data(head, payload, state, Pieces::copy),
+            frame::DATA => self.receive_data(head, payload, state, Pieces::copy),
             frame::HEADERS => {
                 let (fragment, _) = frame::header_fragment(head, payload)?;
                 if head.has(frame::END_HEADERS) {
@@ -115,7 +116,8 @@ impl Receiver {
         }
     }
 
-    fn settings(
+    /// Applies and acknowledges the SETTINGS of the peer.
+    fn receive_settings(
         &mut self,
         head: FrameHeader,
         payload: &[u8],
@@ -162,7 +164,7 @@ impl Receiver {
         Ok(())
     }
 
-    fn continuation(
+    fn receive_continuation(
         &mut self,
         head: FrameHeader,
         payload: &[u8],
@@ -187,7 +189,8 @@ impl Receiver {
         Ok(())
     }
 
-    /// A block is always decoded, because it can change the dynamic table (RFC 9113, section 4.3).
+    /// Passes a complete header block to its stream. It is decoded even if the stream is gone,
+    /// because it can change the dynamic table (RFC 9113, section 4.3).
     fn finish_block(
         &mut self,
         head: FrameHeader,
@@ -214,8 +217,9 @@ impl Receiver {
         Ok(())
     }
 
-    /// `keep` adds a part of `payload` to the data of the stream.
-    fn data(
+    /// Checks a DATA frame against the window and the stated length of its stream. `keep` then adds
+    /// the payload, without its padding, to the data of the stream.
+    fn receive_data(
         &mut self,
         head: FrameHeader,
         payload: &[u8],

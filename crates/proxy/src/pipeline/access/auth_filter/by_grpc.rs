@@ -23,6 +23,7 @@ use super::messages::{
 use super::verdict::{Approval, Denial, Failure, MAX_PAGE, Verdict};
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{GRPC_STATUS, X_REQUEST_ID, joined};
+use crate::pipeline::context::FilterField;
 use crate::pipeline::fields::OutgoingFields;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::subrequest::Outgoing;
@@ -54,6 +55,7 @@ pub(super) fn request(
     let mut check = describe(request, target, &headers, &service.filter.request_fields);
     let body = body.encoded(|bytes| {
         let http = &mut check.attributes.request.http;
+        // `body` is a protobuf string, which must be UTF-8.
         let field = if str::from_utf8(&bytes).is_ok() {
             &mut http.body
         } else {
@@ -110,6 +112,8 @@ fn describe(
     }
 }
 
+/// The HTTP attributes of the request. If `allowed` is empty, the Service gets all fields in the
+/// form of HTTP/2, with pseudo-headers in place of `Host`.
 #[inline]
 fn describe_http(
     request: &ClientRequest<'_>,
@@ -230,7 +234,8 @@ pub(super) async fn message(
     }
 }
 
-/// `body` must be exactly one message. `headers` are those of the request, to which a Service can append.
+/// Reads the decision from `body`, which must be exactly one uncompressed message. `headers` are
+/// those of the request, to which a Service can append.
 pub(super) fn verdict(mut body: &[u8], headers: &Fields) -> Result<Verdict, Failure> {
     let is_framed = body
         .try_get_u8()
@@ -258,7 +263,8 @@ pub(super) fn verdict(mut body: &[u8], headers: &Fields) -> Result<Verdict, Fail
     }
 }
 
-/// Fails if the backend would not get the request that the Service has allowed.
+/// Collects the header changes in `ok`. Fails if one of its changes cannot be made, because the
+/// backend would not get the request that the Service has allowed.
 fn approval(ok: OkResponse, headers: &Fields) -> Result<Approval, Failure> {
     if !ok.parameters_to_set.is_empty() || !ok.parameters_to_remove.is_empty() {
         return Err(Failure::Invalid(
@@ -267,7 +273,12 @@ fn approval(ok: OkResponse, headers: &Fields) -> Result<Approval, Failure> {
     }
 
     let mut approval = Approval::default();
-    for (name, value, appends) in fields(&ok.headers)? {
+    for FilterField {
+        name,
+        value,
+        appends,
+    } in parse_fields(&ok.headers)?
+    {
         if !appends {
             approval.fields.remove(&name);
         } else if !approval.fields.contains(&name) {
@@ -292,7 +303,7 @@ fn approval(ok: OkResponse, headers: &Fields) -> Result<Approval, Failure> {
             approval.replaced.push(name.clone());
         }
     }
-    approval.for_client = fields(&ok.response_headers)?;
+    approval.for_client = parse_fields(&ok.response_headers)?;
     Ok(approval)
 }
 
@@ -307,9 +318,9 @@ fn denial(denied: DeniedResponse) -> Result<Denial, Failure> {
         status: status
             .and_then(|code| code.try_into().ok())
             .unwrap_or(StatusCode::FORBIDDEN),
-        fields: fields(&denied.headers)?
+        fields: parse_fields(&denied.headers)?
             .into_iter()
-            .map(|(name, value, _)| (name, value))
+            .map(|FilterField { name, value, .. }| (name, value))
             .collect(),
         page: if denied.body.len() <= MAX_PAGE {
             denied.body
@@ -319,8 +330,8 @@ fn denial(denied: DeniedResponse) -> Result<Denial, Failure> {
     })
 }
 
-/// Parses the fields, each with whether it is appended. Those that no Service may set are omitted.
-fn fields(options: &[HeaderOption]) -> Result<Vec<(HeaderName, HeaderValue, bool)>, Failure> {
+/// Parses the fields that a Service has sent. Those that no Service may set are omitted.
+fn parse_fields(options: &[HeaderOption]) -> Result<Vec<FilterField>, Failure> {
     let mut fields = Vec::new();
     for HeaderOption { header, append } in bounded(options)? {
         if header.key == ":authority" {
@@ -341,7 +352,11 @@ fn fields(options: &[HeaderOption]) -> Result<Vec<(HeaderName, HeaderValue, bool
 
         if !is_control_field(&name) {
             let appends = append.as_ref().is_some_and(|append| append.value);
-            fields.push((name, value, appends));
+            fields.push(FilterField {
+                name,
+                value,
+                appends,
+            });
         }
     }
     Ok(fields)

@@ -19,6 +19,7 @@ use super::body::ForwardedBody;
 use super::verdict::{Approval, Denial, Failure, MAX_PAGE, Verdict, resembles_success};
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{X_FORWARDED_HOST, X_REQUEST_ID};
+use crate::pipeline::context::FilterField;
 use crate::pipeline::fields::OutgoingFields;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::subrequest::{self, Outgoing};
@@ -45,7 +46,8 @@ const FOR_CLIENT: [HeaderName; 11] = [
 /// Time for the body of a denial, after its head.
 const PAGE_TIME: Duration = Duration::from_secs(5);
 
-/// The path of `target` is canonical, so it cannot leave `prefix`.
+/// Builds the request for the Service, with the `allowed` fields and those that it always gets. The
+/// path of `target` is canonical, so it cannot leave `prefix`.
 pub fn request(
     request: &ClientRequest<'_>,
     prefix: &str,
@@ -127,7 +129,11 @@ pub async fn verdict(
             // The Service may have refreshed a session.
             for_client: only(&[SET_COOKIE])
                 .into_iter()
-                .map(|(name, line)| (name, line, true))
+                .map(|(name, value)| FilterField {
+                    name,
+                    value,
+                    appends: true,
+                })
                 .collect(),
         })),
         _ if status.is_server_error() => Err(Failure::Status(status)),

@@ -6,6 +6,7 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use portcullis_base::fields::Fields;
 use portcullis_telemetry::reasons::Reason;
 
+use crate::pipeline::context::FilterField;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::responses;
 use crate::upstream::error::UpstreamError;
@@ -26,8 +27,8 @@ pub struct Approval {
     pub replaced: Vec<HeaderName>,
     /// The fields for the backend.
     pub fields: Fields,
-    /// The fields for the response, each with whether it is appended.
-    pub for_client: Vec<(HeaderName, HeaderValue, bool)>,
+    /// The fields for the response.
+    pub for_client: Vec<FilterField>,
 }
 
 /// The response with which a Service denies a request.
@@ -60,7 +61,8 @@ pub fn resembles_success(status: StatusCode) -> bool {
 }
 
 impl Denial {
-    /// `grpc` is the same as in [`responses::failure`].
+    /// Builds the response for the client, which never looks like a success. `grpc` is the same as
+    /// in [`responses::failure`].
     pub fn into_refusal(self, grpc: Option<&HeaderValue>) -> Box<Refusal> {
         const MESSAGE: &str = "access denied by the authentication service";
         let Self {
@@ -83,6 +85,7 @@ impl Denial {
 
         let mut response = responses::plain(status, MESSAGE);
         if page.is_empty() {
+            // These describe the page of the Service, not the text that replaces it.
             fields.remove(CONTENT_ENCODING);
             fields.remove(CONTENT_TYPE);
         } else {

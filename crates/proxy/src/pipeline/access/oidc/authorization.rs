@@ -13,6 +13,7 @@ const OFFLINE_ACCESS: &str = "offline_access";
 /// Google issues a refresh token for these parameters, in place of the scope `offline_access`.
 const GOOGLE_OFFLINE: [(&str, &str); 2] = [("access_type", "offline"), ("prompt", "consent")];
 
+/// The URL that starts `flow` at the provider, with the configured parameters after the gateway's.
 pub fn page(
     request: &ClientRequest<'_>,
     client: &OidcClient,

@@ -68,6 +68,7 @@ impl SessionCache {
         self.open_sealed(&session::sealed(cookies, client)?, client, host)
     }
 
+    /// Returns the cached session, or else decrypts and caches it.
     #[inline]
     pub(super) fn open_sealed(
         &self,
@@ -76,6 +77,7 @@ impl SessionCache {
         host: &str,
     ) -> Option<Rc<OpenSession>> {
         let mut entries = self.entries.borrow_mut();
+        // A hit skips the decryption, which is what binds a cookie to its key and host.
         if let Some(known) = entries.get(sealed)
             && known.seal == client.sessions
             && *known.host == *host

@@ -14,7 +14,7 @@ use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::discovery::Metadata;
 use portcullis_tokens::vendors;
 
-use super::exchange::{Exchange, TokenResponse, error_code, invalid, unavailable};
+use super::exchange::{Exchange, TokenResponse, UserClaims, error_code, invalid, unavailable};
 use super::flow::Flow;
 use super::session::{self, Session, Tokens};
 use super::{form, logout, sharing, user};
@@ -182,7 +182,10 @@ impl Callback {
         let response = exchange
             .redeem(&self.code, &format!("{origin}{CALLBACK_PATH}"), flow)
             .await?;
-        let (claims, needs_user_info) = exchange
+        let UserClaims {
+            claims,
+            needs_user_info,
+        } = exchange
             .claims(&response, Some(&flow.nonce()), logins)
             .await?;
 

@@ -50,6 +50,13 @@ impl TokenResponse {
     }
 }
 
+/// What the provider has stated about a user.
+pub struct UserClaims {
+    pub claims: Claims,
+    /// The ID token alone lacks a claim that a login requires.
+    pub needs_user_info: bool,
+}
+
 /// Why the token endpoint has issued no tokens.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenFailure {
@@ -166,41 +173,44 @@ impl Exchange<'_> {
 
     /// Verifies the ID token, and completes its claims from the UserInfo endpoint if necessary.
     ///
-    /// `logins` determine which claims are needed. A renewal has no `nonce`. Also returns whether the ID token lacks
-    /// some of them.
+    /// `logins` determine which claims are needed. A renewal has no `nonce`.
     pub async fn claims(
         &self,
         tokens: &TokenResponse,
         nonce: Option<&str>,
         logins: &[Arc<OidcLogin>],
-    ) -> Result<(Claims, bool), Box<Refusal>> {
+    ) -> Result<UserClaims, Box<Refusal>> {
         let token = tokens
             .id_token
             .as_ref()
             .ok_or_else(|| self.failed("the provider sent no ID token"))?;
         let claims = self.verify(token, nonce).await?;
 
-        let lacks_required = user::lacks_required(&claims, self.client, logins);
-        if !lacks_required && !user::lacks_address(&claims) {
-            return Ok((claims, lacks_required));
+        let needs_user_info = user::lacks_required(&claims, self.client, logins);
+        let with_claims = |claims| UserClaims {
+            claims,
+            needs_user_info,
+        };
+        if !needs_user_info && !user::lacks_address(&claims) {
+            return Ok(with_claims(claims));
         }
         let (Some(endpoint), Some(token)) =
             (&self.metadata.userinfo_endpoint, &tokens.access_token)
         else {
-            return Ok((claims, lacks_required));
+            return Ok(with_claims(claims));
         };
 
         let error = match self.complete(&claims, endpoint, token).await {
-            Ok(completed) => return Ok((completed, lacks_required)),
+            Ok(completed) => return Ok(with_claims(completed)),
             Err(error) => error,
         };
         let issuer = &*self.client.provider.issuer;
         tracing::warn!(issuer, %error, "cannot read the UserInfo of a login");
         match error {
             // The session would deny the user for longer than the outage lasts.
-            UserInfoError::Outage(_) if lacks_required => Err(unavailable()),
+            UserInfoError::Outage(_) if needs_user_info => Err(unavailable()),
             // Rules only allow, so a missing claim admits no other user.
-            _ => Ok((claims, lacks_required)),
+            _ => Ok(with_claims(claims)),
         }
     }
 
@@ -266,6 +276,7 @@ impl Exchange<'_> {
         }
     }
 
+    /// Posts a form once, with the credentials of the client where `secret_in` says.
     async fn post_as(
         &self,
         endpoint: &str,

@@ -32,13 +32,17 @@ pub struct Flow {
 }
 
 impl Flow {
-    /// Starts a login that returns to `page`. Adds the cookie of the browser to `new_cookies`.
+    /// Starts a login that returns to `page`. Returns `None` if there are no random numbers.
+    ///
+    /// A random cookie, added to `new_cookies`, binds the flow to this browser, so that no other
+    /// one can complete it.
     pub fn start(
         page: &Uri,
         cookies: Option<&HeaderValue>,
         new_cookies: &mut SetCookies,
         now: u64,
     ) -> Option<Self> {
+        // The flows of a browser share a cookie that it already has, whose lifetime starts again.
         let (name, value) = match browser_cookies(cookies).next() {
             Some((name, value)) => (name.to_owned(), value.to_owned()),
             None => (

@@ -26,7 +26,7 @@ pub fn keep_hint(token: String, client: &OidcClient, host: &str, cookies: &mut S
     let sealed = client.hints.close(host, token.into());
     match sealed.filter(|sealed| sealed.len() <= PART_SIZE) {
         Some(sealed) => cookies.add_for(LOGOUT_PATH, &hint_name(client), &sealed, HINT_LIFETIME),
-        None => cookies.add_for(LOGOUT_PATH, &hint_name(client), "", 0),
+        None => cookies.delete_for(LOGOUT_PATH, &hint_name(client)),
     }
 }
 
@@ -34,7 +34,8 @@ fn hint_name(client: &OidcClient) -> String {
     format!("hint-{}", client.id)
 }
 
-fn hint(cookies: &HeaderValue, client: &OidcClient, host: &str) -> Option<String> {
+/// Decrypts the ID token that [`keep_hint`] has stored for the parameter `id_token_hint`.
+fn open_hint(cookies: &HeaderValue, client: &OidcClient, host: &str) -> Option<String> {
     let name = hint_name(client);
     let mut all = own_cookies::with_prefix(cookies.as_value(), PATH_PREFIX);
     let (_, sealed) = all.find(|(other, _)| *other == name.as_bytes())?;
@@ -46,7 +47,8 @@ pub fn is_for(cookies: Option<&HeaderValue>, client: &OidcClient) -> bool {
     cookies.is_some_and(|cookies| session::sealed(cookies, client).is_some())
 }
 
-/// Answers a logout. `routes` are those of the host with a login, the oldest first.
+/// Deletes the session cookies, revokes the refresh token, and redirects to the provider's logout
+/// page. `routes` are those of the host with a login, the oldest first.
 #[cold]
 pub fn answer(
     request: &ClientRequest<'_>,
@@ -61,26 +63,27 @@ pub fn answer(
         .iter()
         .filter_map(|route| route.policy.authentication.oidc());
     let in_use = logins.clone().find(|login| is_for(cookies, &login.client));
-    // The session at the provider can outlast the cookie.
+    // Without a cookie, the first login is used: the session at its provider may still exist.
     let Some(login) = in_use.or_else(|| logins.next()).cloned() else {
         return respond(None, deletion);
     };
 
     let pipeline = request.visitor().connection.pipeline.clone();
-    let hint = cookies.and_then(|cookies| hint(cookies, &login.client, host));
-    if hint.is_some() {
-        deletion.add_for(LOGOUT_PATH, &hint_name(&login.client), "", 0);
+    let id_token = cookies.and_then(|cookies| open_hint(cookies, &login.client, host));
+    if id_token.is_some() {
+        deletion.delete_for(LOGOUT_PATH, &hint_name(&login.client));
     }
 
+    // A copy of the cookie must not be renewed after the logout.
     let open = cookies.and_then(|cookies| pipeline.sessions.open(cookies, &login.client, host));
     if let Some(open) = &open {
         renewal::end(&pipeline, &login, host, &open.session);
     }
-    let refresh = open.and_then(|open| open.session.tokens.as_ref()?.refresh.clone());
+    let refresh_token = open.and_then(|open| open.session.tokens.as_ref()?.refresh.clone());
 
     Refusal::deferred(Reason::Logout, async move {
         let metadata = providers::metadata(&pipeline, &login.client.provider).await;
-        if let (Some(token), Some(metadata)) = (&refresh, &metadata) {
+        if let (Some(token), Some(metadata)) = (&refresh_token, &metadata) {
             let exchange = Exchange {
                 pipeline: &pipeline,
                 client: &login.client,
@@ -91,7 +94,7 @@ pub fn answer(
         let endpoint = metadata
             .as_ref()
             .and_then(|metadata| metadata.end_session_endpoint.as_deref());
-        respond(next_page(&login, endpoint, hint.as_deref()), deletion)
+        respond(next_page(&login, endpoint, id_token.as_deref()), deletion)
     })
 }
 

@@ -91,6 +91,7 @@ pub async fn renew(
     let routes = pipeline
         .worker
         .with_snapshot(|snapshot| sharing::on_all_ports(snapshot, Some(host)));
+    // `attempt` takes the client from the last of these.
     let logins = [sharing::logins_of(client, &routes), vec![login.clone()]].concat();
     Refusal::check_work()?;
 
@@ -155,6 +156,7 @@ pub async fn renew(
         let Some(next) = sessions.open_sealed(sealed.as_bytes(), client, host) else {
             break;
         };
+        // Halfway through their validity, the new tokens can be renewed in turn.
         let until = next.session.tokens.as_ref().map_or(0, |tokens| {
             tokens.issued + tokens.validity(client).div_ceil(2)
         });
@@ -263,7 +265,7 @@ async fn attempt(
     // Only a new ID token extends the lifetime of the session. UserInfo just updates its claims.
     let stated = match response.id_token {
         Some(_) => match exchange.claims(&response, None, &logins).await {
-            Ok((claims, _)) => Some((claims, clock::seconds())),
+            Ok(user) => Some((user.claims, clock::seconds())),
             Err(refusal) if refusal.reason == Reason::ProviderUnavailable => None,
             Err(_) => return Some(Renewal::Refused),
         },

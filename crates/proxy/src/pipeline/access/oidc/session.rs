@@ -101,6 +101,7 @@ impl Session {
         &self.user[1]
     }
 
+    /// Checks the age of the session, and then its claims against the conditions of `login`.
     pub fn verdict(&self, login: &OidcLogin, now: u64) -> Verdict {
         let age = now.saturating_sub(self.started);
         if age >= login.lifetime.as_secs() {
@@ -244,7 +245,7 @@ pub fn deletion(cookies: Option<&HeaderValue>) -> SetCookies {
         .filter(|name| name.starts_with(COOKIE))
         .take(MAX_COOKIES)
     {
-        deletion.add(name, "", 0);
+        deletion.delete_for("/", name);
     }
     deletion
 }

@@ -124,6 +124,7 @@ fn enter_locations(
         policy.authentication.remove_service();
     }
 
+    // As in nginx, `allow` and `deny` of a location replace the address rules around it.
     if let Some(rules) = scripted.innermost_rules() {
         policy.snippet = Some(rules.clone());
         if parent == Parent::Route {
