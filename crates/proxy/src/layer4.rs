@@ -30,7 +30,7 @@ use super::client::stream::ClientStream;
 use super::exchange::guards::{ExchangeGuard, Peer};
 use super::exchange::record::Record;
 use super::pipeline::shared::Pipeline;
-use super::upstream::admission::admit;
+use super::upstream::admission::admit_relayed;
 use super::upstream::error::FailureReason;
 use super::upstream::stream::BackendStream;
 
@@ -128,7 +128,7 @@ async fn relay(
     });
 
     // The guard ends the connection, or the attempt to open it, if a new policy denies it.
-    let admit = |endpoint: &Endpoint| admit(worker, &guard, target.cluster, false, endpoint);
+    let admit = |endpoint: &Endpoint| admit_relayed(worker, &guard, target.cluster, endpoint);
     let retries = pipeline.settings().retries;
     let connected = {
         let opening = pipeline.upstream.open_stream(

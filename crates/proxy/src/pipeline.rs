@@ -158,7 +158,7 @@ async fn decide(
         other => Box::pin(route::finish_selection(other, request, context)).await?,
     };
 
-    if access::zones::apply_to(request, &matched.route, context.scripted.as_deref()) {
+    if access::zones::any_applies(request, &matched.route, context.scripted.as_deref()) {
         Box::pin(access::zones::admit(request, &matched.route, context)).await?;
     }
     let admitted = access::decide(request, &matched, context).await?;

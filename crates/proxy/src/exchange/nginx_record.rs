@@ -15,7 +15,7 @@ use portcullis_telemetry::route_stats::{Observation, micros};
 pub(super) struct NginxRecord {
     pub request_head: u64,
     pub response_head: u64,
-    /// From the request head until the request went to the backend.
+    /// The time from the request head until the request went to the backend.
     pub before_upstream: Duration,
     /// Set if a canary has taken the request.
     pub main: Option<Arc<Route>>,

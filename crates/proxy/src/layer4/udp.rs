@@ -32,7 +32,7 @@ use super::{passthrough, refuse};
 use crate::exchange::guards::{ExchangeGuard, Peer};
 use crate::exchange::record::Record;
 use crate::pipeline::shared::Pipeline;
-use crate::upstream::admission::admit;
+use crate::upstream::admission::admit_relayed;
 use crate::upstream::choice::Choice;
 use crate::upstream::error::FailureReason;
 
@@ -75,7 +75,7 @@ pub async fn serve_udp(
         client: None,
         connection: None,
     });
-    let admit = |endpoint: &Endpoint| admit(worker, &guard, &cluster, false, endpoint);
+    let admit = |endpoint: &Endpoint| admit_relayed(worker, &guard, &cluster, endpoint);
     let live;
     let opened = match pipeline
         .upstream

@@ -32,7 +32,7 @@ pub struct Routing {
     pub route: Option<Arc<Route>>,
     /// Set if the request gets past the redirects, the address rules and the closures.
     pub admission: Option<Admission>,
-    /// For a client that authentication and the filters allow.
+    /// The result for a client that authentication and the filters allow.
     pub outcome: Result<Forwarding, LocalResponse>,
 }
 

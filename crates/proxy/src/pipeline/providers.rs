@@ -216,7 +216,7 @@ async fn download(
     match body.and_then(|body| Ok(KeySet::from_json(&body)?)) {
         Ok(keys) => Some(Documents::new(keys, metadata)),
         Err(error) => {
-            // A set without a usable key is no outage: it replaces the known keys.
+            // Unlike other failures, a set without a usable key replaces the known keys.
             let is_withdrawal = matches!(error, ProviderError::Keys(KeySetError::NoUsableKey));
             *failure = Some(("jwks", error));
             is_withdrawal.then(|| Documents::new(KeySet::default(), metadata))

@@ -11,6 +11,18 @@ use super::error::{FailureReason, UpstreamError};
 use crate::exchange::guards::{Denial, ExchangeGuard};
 use crate::exchange::worker_state::WorkerState;
 
+/// [`admit`] for bytes or datagrams that are relayed. Only HTTP routes can require `mtls`.
+#[inline]
+pub fn admit_relayed(
+    worker: &WorkerState,
+    guard: &ExchangeGuard,
+    cluster: &Cluster,
+    endpoint: &Endpoint,
+) -> Result<Transport, UpstreamError> {
+    let mtls = false;
+    admit(worker, guard, cluster, mtls, endpoint)
+}
+
 /// Applies the mesh policies of `endpoint` to the client, and takes a slot at the backend.
 ///
 /// ExternalName endpoints are authorized by the policies of the Service's namespace, as addresses without a pod; if

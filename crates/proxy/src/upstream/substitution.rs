@@ -16,6 +16,8 @@ const TURN: usize = 1 << 20;
 /// Bytes that can be compared for a body, and for each of its bytes. Only texts that repeat themselves need more.
 const COMPARISONS: usize = 1 << 20;
 const COMPARISONS_PER_BYTE: usize = 32;
+/// What each step through the input counts towards a [`TURN`], besides its bytes.
+const STEP_COST: usize = 8;
 
 /// The state of `sub_filter` for one response body.
 pub struct Substitution {
@@ -172,7 +174,7 @@ impl Substitution {
             };
 
             self.input.advance(length);
-            self.work += 8 + length;
+            self.work += STEP_COST + length;
             // Progress earns further comparisons, unless they have run out.
             if self.comparisons_left > 0 {
                 self.comparisons_left = self

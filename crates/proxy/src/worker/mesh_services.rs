@@ -12,7 +12,7 @@ use crate::client::stream::ClientStream;
 use crate::client::{http1, http2};
 use crate::exchange::guards::{ExchangeGuard, ServiceTunnel};
 use crate::pipeline::connection::ClientConnection;
-use crate::upstream::admission::{self, admit};
+use crate::upstream::admission::{self, admit_relayed};
 use crate::upstream::error::FailureReason;
 use crate::upstream::stream::BackendStream;
 
@@ -59,7 +59,7 @@ impl Services for Worker {
             TunnelRefusal::unavailable("the port of the Service no longer exists")
         })?;
 
-        let admit = |endpoint: &Endpoint| admit(&self.state, guard, &cluster, false, endpoint);
+        let admit = |endpoint: &Endpoint| admit_relayed(&self.state, guard, &cluster, endpoint);
         let settings = self.pipeline.waypoint_settings();
         let timeout = settings.settings.proxy_connect_timeout;
         let opened = self

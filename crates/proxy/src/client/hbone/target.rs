@@ -20,7 +20,7 @@ pub enum TunnelTarget {
 /// A port of a Service.
 pub struct ServiceTarget {
     pub name: ObjectName,
-    /// With the unspecified address if the Service is headless.
+    /// The IP address is unspecified if the Service is headless.
     pub address: SocketAddr,
     /// Always TCP unless the gateway is the waypoint of the Service.
     pub protocol: AppProtocol,

@@ -16,7 +16,7 @@ use crate::exchange::sloppy;
 
 /// Upper bound for `client-max-header-count`.
 const MAX_FIELDS: usize = 256;
-/// In bytes. HTTP defines no limit.
+/// The longest request target, in bytes. HTTP defines no limit.
 const MAX_TARGET: usize = 32 * 1024;
 
 /// A valid request head, with what it says about its body and its connection.

@@ -55,7 +55,7 @@ struct Entry<R, T> {
     token: Box<[u8]>,
     /// The keys that verified the token. The entry is invalid once they are replaced.
     documents: Option<Weak<Documents>>,
-    /// In Unix seconds.
+    /// When the result may be used, in Unix seconds.
     valid: std::ops::Range<i64>,
     result: T,
 }

@@ -17,7 +17,11 @@ use crate::pipeline::scripted::{self, Scripted};
 
 /// Whether a `limit_req` applies. Subrequests and the targets of `X-Accel-Redirect` do not count.
 #[inline]
-pub fn apply_to(request: &ClientRequest<'_>, route: &Route, scripted: Option<&Scripted>) -> bool {
+pub fn any_applies(
+    request: &ClientRequest<'_>,
+    route: &Route,
+    scripted: Option<&Scripted>,
+) -> bool {
     scripted.is_some_and(|scripted| {
         blocks(route, scripted).any(|block| !block.rates.rules.is_empty())
             && request.sender().has_chosen_url()

@@ -192,7 +192,7 @@ mod tests {
     use crate::client::http1::head::{HeadLimits, take_head};
 
     /// Returns the canonical path and the target that the backend gets.
-    fn resolve(target: &str) -> Option<(String, String)> {
+    fn normalized(target: &str) -> Option<(String, String)> {
         let mut input = BytesMut::from(&*format!("GET {target} HTTP/1.1\r\nHost: a\r\n\r\n"));
         let head = take_head(
             &mut input,
@@ -226,7 +226,7 @@ mod tests {
             ("/a/../<b>?c", "/%3Cb%3E", "/%3Cb%3E?c"),
         ] {
             assert_eq!(
-                resolve(target),
+                normalized(target),
                 Some((path.into(), forwarded.into())),
                 "{target}"
             );
@@ -252,7 +252,7 @@ mod tests {
         fn backends_get_the_matched_path(
             target in "/{1,3}([a./]|%2[eEfF]|%6[1-3]|[|\"<>`;]|\u{e9}){0,16}(\\?[a\"/.]{0,4})?",
         ) {
-            if let Some((path, forwarded)) = resolve(&target) {
+            if let Some((path, forwarded)) = normalized(&target) {
                 let forwarded = forwarded.split('?').next().unwrap_or_default();
                 let canonical = canonical_path(forwarded);
                 prop_assert_eq!(canonical.as_deref(), Ok(&*path), "{} from {}", forwarded, target);

@@ -149,7 +149,7 @@ impl<'a> Visitor<'a> {
     fn set_client_cert_header(&self, fields: &mut Fields) {
         let connection = self.connection;
         let settings = &self.settings.settings;
-        let trusted = is_trusted(connection.peer.ip(), &settings.forward_client_cert_cidr)
+        let trusts_received = is_trusted(connection.peer.ip(), &settings.forward_client_cert_cidr)
             && self.sender.is_peer();
 
         let client = connection.mesh_client().map(|client| &**client);
@@ -160,7 +160,7 @@ impl<'a> Visitor<'a> {
         };
 
         let mode = settings.forward_client_cert;
-        client_cert_header::set(fields, mode, client, by.as_ref(), trusted);
+        client_cert_header::set(fields, mode, client, by.as_ref(), trusts_received);
     }
 }
 

@@ -348,6 +348,7 @@ impl<'a> Served<'a> {
         let written = format!("/{}", written.trim_start_matches('/'));
         let intended = self.rehearse(&canonical_path(&written).unwrap_or("/".into()));
 
+        // A rule with credentials of its own is another entrance to the whole Service.
         let intends_other_rule = !intended.is_of(self.rule);
         let intended_guards = intended.guards().filter(|_| intends_other_rule);
         if self

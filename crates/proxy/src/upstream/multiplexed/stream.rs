@@ -39,7 +39,7 @@ pub struct Stream {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Head(Content),
-    /// With the bytes that Content-Length still announces.
+    /// Holds the bytes that Content-Length still announces.
     Body(Option<u64>),
     Ended,
 }

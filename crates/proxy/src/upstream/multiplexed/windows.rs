@@ -28,7 +28,7 @@ pub struct SendWindows {
     initial: i64,
     /// Limit for the fields of a request (RFC 9113, section 6.5.2).
     pub max_header_list: u32,
-    /// By stream ID.
+    /// The open uploads, by stream ID.
     uploads: AHashMap<u32, Upload>,
     /// When DATA of any stream was last sent.
     last_sent: Tick,

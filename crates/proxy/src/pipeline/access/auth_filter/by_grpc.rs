@@ -258,14 +258,16 @@ pub(super) fn verdict(mut body: &[u8], headers: &Fields) -> Result<Verdict, Fail
     match (status.map(|status| status.code), denied, ok) {
         _ if error.is_some() => Err(Failure::Invalid("it sent an error_response")),
         (None, None, None) => Err(Failure::Invalid("its response has no decision")),
-        (None | Some(0), None, ok) => approval(ok.unwrap_or_default(), headers).map(Verdict::Allow),
-        (_, denied, _) => denial(denied.unwrap_or_default()).map(Verdict::Deny),
+        (None | Some(0), None, ok) => {
+            parse_approval(ok.unwrap_or_default(), headers).map(Verdict::Allow)
+        }
+        (_, denied, _) => parse_denial(denied.unwrap_or_default()).map(Verdict::Deny),
     }
 }
 
 /// Collects the header changes in `ok`. Fails if one of its changes cannot be made, because the
 /// backend would not get the request that the Service has allowed.
-fn approval(ok: OkResponse, headers: &Fields) -> Result<Approval, Failure> {
+fn parse_approval(ok: OkResponse, headers: &Fields) -> Result<Approval, Failure> {
     if !ok.parameters_to_set.is_empty() || !ok.parameters_to_remove.is_empty() {
         return Err(Failure::Invalid(
             "it changes query parameters, which is not supported",
@@ -307,7 +309,7 @@ fn approval(ok: OkResponse, headers: &Fields) -> Result<Approval, Failure> {
     Ok(approval)
 }
 
-fn denial(denied: DeniedResponse) -> Result<Denial, Failure> {
+fn parse_denial(denied: DeniedResponse) -> Result<Denial, Failure> {
     let status = denied
         .status
         .and_then(|status| u16::try_from(status.code).ok())

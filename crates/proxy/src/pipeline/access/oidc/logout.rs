@@ -18,7 +18,8 @@ use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::{providers, responses};
 
-/// In seconds. The session at the provider can outlast that of the gateway, and renewals extend that one.
+/// The seconds for which the ID token is kept. The session at the provider can outlast that of the
+/// gateway, and renewals extend that one.
 const HINT_LIFETIME: u64 = 365 * 86_400;
 
 /// Keeps the ID token in a cookie that no other request carries. One that is too large is left out.

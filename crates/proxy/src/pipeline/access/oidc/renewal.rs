@@ -91,7 +91,7 @@ pub async fn renew(
     let routes = pipeline
         .worker
         .with_snapshot(|snapshot| sharing::on_all_ports(snapshot, Some(host)));
-    // `attempt` takes the client from the last of these.
+    // `refresh_session` takes the client from the last of these.
     let logins = [sharing::logins_of(client, &routes), vec![login.clone()]].concat();
     Refusal::check_work()?;
 
@@ -120,7 +120,7 @@ pub async fn renew(
                 }
                 return Ok(Renewed::valid(open, cookies));
             };
-            let attempt = attempt(
+            let attempt = refresh_session(
                 pipeline.clone(),
                 logins.clone(),
                 host.into(),
@@ -156,17 +156,20 @@ pub async fn renew(
         let Some(next) = sessions.open_sealed(sealed.as_bytes(), client, host) else {
             break;
         };
-        // Halfway through their validity, the new tokens can be renewed in turn.
-        let until = next.session.tokens.as_ref().map_or(0, |tokens| {
-            tokens.issued + tokens.validity(client).div_ceil(2)
-        });
         cookies = Some(RenewedCookies {
             cookies: session::cookies(&sealed, client, sharing::lifetime(&logins)),
-            until,
+            until: earliest_renewal(&next.session, login),
         });
         open = next;
     }
     Ok(Renewed::ended())
+}
+
+/// The time from which `session` can be renewed: halfway through the validity of its tokens.
+fn earliest_renewal(session: &Session, login: &OidcLogin) -> u64 {
+    session.tokens.as_ref().map_or(0, |tokens| {
+        tokens.issued + tokens.validity(&login.client).div_ceil(2)
+    })
 }
 
 /// Estimates the bytes of a sealed session, which is its JSON in base64.
@@ -232,7 +235,7 @@ fn key_of(text: &str) -> Key {
 }
 
 /// Sends the refresh token, and seals the new session. `None` if the provider gives no decision.
-async fn attempt(
+async fn refresh_session(
     pipeline: Rc<Pipeline>,
     logins: Vec<Arc<OidcLogin>>,
     host: String,

@@ -87,7 +87,7 @@ pub fn route_for(
                 .assigned
                 .set(RouteFact::ProxyHost.name(), authority.as_bytes().to_vec());
         }
-        scripted.passed_target = target(request, base, pass, scripted)?;
+        scripted.passed_target = fill_target(request, base, pass, scripted)?;
     }
 
     scripted.base = Some(base.clone());
@@ -228,7 +228,7 @@ fn check_operator_rules(
 
 /// The target that `proxy_pass` writes, and its text without the parts from the request. Returns
 /// `None` if the backend gets the current target.
-fn target(
+fn fill_target(
     request: &ClientRequest<'_>,
     route: &Route,
     pass: &ProxyPass,
