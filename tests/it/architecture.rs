@@ -257,32 +257,58 @@ fn only_the_modules_for_output_print() {
     check(rule, &[|it| it.add("cli::check", "eprintln!(\"{name}\");")]);
 }
 
+/// Returns the names that `code` reads from one of `receivers`: `workers` for `settings.workers`.
+fn fields_read(code: &str, receivers: &[&str]) -> Vec<String> {
+    let parts: Vec<_> = code
+        .split('.')
+        .map(str::trim)
+        .filter(|part| *part != "borrow()")
+        .collect();
+
+    let mut fields = Vec::new();
+    for pair in parts.windows(2) {
+        if receivers.iter().any(|receiver| pair[0].ends_with(receiver)) {
+            let is_in_name = |c: &char| c.is_alphanumeric() || *c == '_';
+            fields.push(pair[1].chars().take_while(is_in_name).collect());
+        }
+    }
+    fields
+}
+
+/// Other types have fields with the same names, so only a value that is called `settings` counts.
 #[test]
 fn every_setting_is_used() {
+    // The rest of that crate only loads and validates the settings.
+    const DERIVING_VALUES: [&str; 3] = [
+        "settings::dialect",
+        "settings::http_snippet",
+        "settings::replacements",
+    ];
+
     let rule = |workspace: &Workspace| {
-        let users = workspace.modules.iter().filter(|(module, _)| {
-            !is_within(module, "settings")
-                || matches!(
-                    module.as_str(),
-                    "settings::dialect" | "settings::http_snippet" | "settings::replacements"
-                )
-        });
-        let after_dots = users.flat_map(|(_, code)| code.split('.').skip(1));
-        let fields: BTreeSet<_> = after_dots
-            .filter_map(|rest| {
-                rest.split(|c: char| !c.is_alphanumeric() && c != '_')
-                    .next()
-            })
-            .collect();
-        let unread = FIELDS
+        let mut used = BTreeSet::new();
+        for (module, code) in &workspace.modules {
+            if DERIVING_VALUES.contains(&module.as_str()) {
+                used.extend(fields_read(code, &["self"]));
+            } else if !is_within(module, "settings") {
+                used.extend(fields_read(code, &["settings", "settings()"]));
+            }
+        }
+
+        let unused = FIELDS
             .iter()
-            .filter(|field| !fields.contains(&*field.key.replace('-', "_")));
-        unread
+            .filter(|field| !used.contains(&field.key.replace('-', "_")));
+        unused
             .map(|field| format!("{} has no effect", field.key))
             .collect()
     };
+
     check(
         rule,
-        &[|it| it.modules.retain(|_, code| !code.contains(".ocsp_timeout"))],
+        &[|workspace| {
+            for code in workspace.modules.values_mut() {
+                *code = code.replace("settings.workers", "control.workers");
+            }
+        }],
     );
 }
