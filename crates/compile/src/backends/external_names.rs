@@ -2,7 +2,7 @@
 //!
 //! In a cluster, a tenant who can write Services must not reach services that only the gateway can reach: names and
 //! addresses of the local machine, of metadata services and of the API server are rejected. Other names can still
-//! resolve to such addresses, which `snapshot::address_rule` judges. With the directory source, all targets are
+//! resolve to such addresses, which `snapshot::backends::address_rule` judges. With the directory source, all targets are
 //! allowed, because the author of the manifests owns the machine.
 
 use std::net::{IpAddr, SocketAddr};

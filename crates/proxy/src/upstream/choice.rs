@@ -1,6 +1,6 @@
 //! Selects endpoints and tracks which ones are unreachable or fail.
 //!
-//! All workers share the health of endpoints (`snapshot::endpoint_health`). For a healthy endpoint, checking it costs
+//! All workers share the health of endpoints (`snapshot::backends::endpoint_health`). For a healthy endpoint, checking it costs
 //! a few relaxed loads.
 
 pub mod outcome;

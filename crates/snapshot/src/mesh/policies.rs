@@ -1,6 +1,6 @@
 //! Authorization policies of workloads, ready to be evaluated.
 //!
-//! `compile::policies` builds them; the data plane calls [`WorkloadPolicies::decide`] for each connection. Each
+//! `compile::mesh::policies` builds them; the data plane calls [`WorkloadPolicies::decide`] for each connection. Each
 //! workload has its resolved policies, DENY and ALLOW separate, so that a decision needs no lookup, does not allocate
 //! and cannot fail. Undecidable connections are denied.
 

@@ -106,7 +106,7 @@ options! {
         /// Requests are in the access log.
         is_logged: bool = true,
     }
-    // Objects that `compile::contents` reads into derived options.
+    // Objects that `compile::routing::contents` reads into derived options.
     references {
         /// ConfigMap with response headers.
         response_fields,

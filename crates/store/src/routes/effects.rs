@@ -265,7 +265,7 @@ pub struct ErrorEffects {
     pub is_own_backend: bool,
 }
 
-/// Options for whole hosts, including the rules of other objects. `compile::ownership` limits them if another namespace
+/// Options for whole hosts, including the rules of other objects. `compile::routing::ownership` limits them if another namespace
 /// owns the host.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostEffects {
