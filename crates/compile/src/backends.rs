@@ -1,5 +1,6 @@
-//! The endpoints of Services, and TLS to them.
+//! The endpoints of Services, and TLS to them. Start reading at `clusters`.
 
 pub(crate) mod backend_tls;
 pub(crate) mod clusters;
 pub(crate) mod external_names;
+pub(crate) mod update;

@@ -38,11 +38,11 @@ impl Hash for Identity {
 #[derive(PartialEq, Eq, Hash)]
 pub(crate) enum Change {
     RedirectToHttps,
-    /// For a path in `no-tls-redirect-locations`.
+    /// The path is in `no-tls-redirect-locations`.
     Unredirected {
         is_challenge: bool,
     },
-    /// For a guest on a host that its owner closes.
+    /// The route is of a guest, on a host that its owner closes.
     Closed,
     /// The snippet of a guest, and that of the host.
     GuestSnippet(Identity, Option<Identity>),
@@ -63,6 +63,7 @@ pub(crate) enum Change {
     SessionShare(WeightedShare),
 }
 
+/// Caches of derived values, keyed by the addresses of their inputs.
 #[derive(Default)]
 pub(crate) struct Derived {
     policies: RefCell<HashMap<(Identity, Change), Arc<RoutePolicy>>>,
@@ -100,12 +101,15 @@ impl Derived {
         if rest.is_empty() {
             return Some(first.clone());
         }
+
         let mut known = self.snippets.borrow_mut();
         let joined = known
             .entry(snippets.iter().map(Identity::of).collect())
             .or_insert_with(|| {
                 let mut all = Snippet::clone(first);
-                rest.iter().for_each(|next| all.extend(next));
+                for next in rest {
+                    all.extend(next);
+                }
                 finish(&mut all);
                 all.into()
             });
@@ -113,12 +117,12 @@ impl Derived {
     }
 
     pub fn equal<T: Any + PartialEq>(&self, one: &Arc<T>, other: &Arc<T>) -> bool {
-        Arc::ptr_eq(one, other)
-            || *self
-                .equal
-                .borrow_mut()
-                .entry([one, other].map(Identity::of))
-                .or_insert_with(|| one == other)
+        if Arc::ptr_eq(one, other) {
+            return true;
+        }
+        let key = [one, other].map(Identity::of);
+        let mut known = self.equal.borrow_mut();
+        *known.entry(key).or_insert_with(|| one == other)
     }
 
     pub fn equal_if_set<T: Any + PartialEq>(
@@ -126,9 +130,10 @@ impl Derived {
         one: Option<&Arc<T>>,
         other: Option<&Arc<T>>,
     ) -> bool {
-        one.zip(other)
-            .map_or(one.is_none() == other.is_none(), |(one, other)| {
-                self.equal(one, other)
-            })
+        match (one, other) {
+            (Some(one), Some(other)) => self.equal(one, other),
+            (None, None) => true,
+            _ => false,
+        }
     }
 }

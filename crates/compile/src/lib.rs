@@ -3,11 +3,15 @@
 //! It does no I/O, reads no clock and never panics. An invalid object causes a diagnostic in the [`Report`] and does
 //! not affect other objects. Only changed hosts, backends and Ingresses are recompiled; everything else keeps its
 //! `Arc`, so the cost depends on the size of the change. The result does not depend on the order of events.
+//!
+//! Start reading at [`compile`], which lists the phases. The folders have the same subjects as
+//! those of the snapshot. A Secret reaches the SNI map through [`tls`].
 
 pub mod access;
 pub mod backends;
 mod derived;
 pub mod mesh;
+mod phase;
 mod problem;
 mod rechecks;
 pub mod report;
@@ -17,49 +21,46 @@ mod scope;
 mod tests;
 pub mod tls;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::{GenerateError, KeyPair};
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::{Binding, Certificate};
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::access::limit_server::ConfiguredServer;
-use portcullis_snapshot::access::reserved_fields::ReservedFields;
-use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::routing::gateways::SiteKey;
-use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::routes::RouteSet;
-use portcullis_store::routes::effects::RouteDefaults;
 use portcullis_store::{Changes, Store};
-use portcullis_tls::hbone::HboneTls;
 use portcullis_tls::policy::{TlsPolicy, TlsPolicyError};
 use portcullis_tls::tickets::{SharedKeys, Tickets};
-use rechecks::Rechecks;
-use report::{Report, Subject};
-use scope::Scope;
 
-use self::access::{outranked, reserved_fields};
-use self::backends::clusters;
+use self::access::limit_server;
 pub use self::backends::clusters::not_ready::not_ready_endpoints;
 pub use self::backends::clusters::of_settings as backends_of_settings;
 use self::mesh::policies::Policies;
-use self::mesh::{closed_hosts, trust, waypoints, workloads};
+use self::mesh::state::MeshState;
+use self::mesh::workloads;
+use self::phase::{Input, Output};
+use self::rechecks::Rechecks;
+use self::report::{Report, Subject};
 use self::routing::classes::Classes;
 pub use self::routing::header_fields::MAX_FIELDS as MAX_HEADER_FIELDS;
-use self::routing::hosts::Hosts;
-use self::routing::hosts::policies::PolicyDefaults;
-use self::routing::{contents, gateways, hosts, streams, subrequests, traces};
-use self::tls::certificates::Gate;
+use self::routing::state::RoutingState;
+use self::routing::{gateways, streams};
+use self::scope::Scope;
+use self::tls::certificates::RenewalGate;
 use self::tls::certificates::doubts::Doubts;
-use self::tls::inherited_certificates::InheritedCertificates;
-use self::tls::staples::{Demand, Leaves, StapleChanges};
-use self::tls::{bundles, certificates, expiries, ticket_keys};
+use self::tls::expiries::ExpiryIndex;
+use self::tls::host_certificates::{self, CertificateCompiler, CertificateState};
+use self::tls::staples::{Demand, LeafChanges};
+use self::tls::{bundles, certificates, inherited_certificates, ticket_keys};
 
-/// A snapshot with its diagnostics and recheck times. Clones share structure.
+/// The result of a compile. Clones share structure.
+///
+/// The public fields are for the control loop. The private ones are the state that the next
+/// compile continues from.
 #[derive(Clone)]
 pub struct Compiled {
     pub snapshot: Snapshot,
@@ -78,32 +79,18 @@ pub struct Compiled {
     pub wanted_lists: bundles::WantedLists,
     /// Session ticket keys shared between replicas.
     pub ticket_keys: Option<SharedKeys>,
+    /// The server for rate limits that replicas share.
     pub limit_server: ConfiguredServer,
-    /// Before the first compile, those of the previous generation.
+    /// The gate's warnings about certificates in use. Before the first compile, the caller sets
+    /// this to the warnings of the previous generation.
     pub doubts: Doubts,
-    expiry_users: expiries::Users,
-    /// Certificates of the previous generation, until the first compile.
-    inherited_certificates: InheritedCertificates,
-    /// Hosts whose certificate depends on that of their wildcard or on the default one.
-    heirs: imbl::OrdSet<HostPattern>,
-    leaves: Leaves,
+
+    certificates: CertificateState,
+    routing: RoutingState,
+    mesh: MeshState,
+    expiries: ExpiryIndex,
     rechecks: Rechecks,
-    subrequests: subrequests::SubrequestIndex,
-    displaced: outranked::Displaced,
-    ingress_defaults: Arc<PolicyDefaults>,
     tickets: Arc<Tickets>,
-    /// The default certificate if no Secret provides one.
-    generated: Arc<KeyPair>,
-    closed_backends: closed_hosts::ClosedBackends,
-    waypoints: waypoints::Waypoints,
-    authentications: waypoints::Authentications,
-    /// The Services that policies name, whether they exist or not.
-    targeted_services: Arc<BTreeSet<ObjectName>>,
-    assessments: waypoints::AllAssessments,
-    policies: workloads::WorkloadTable,
-    gateways: gateways::GatewayState,
-    /// The last usable mesh certificate of the gateway.
-    own: Option<Arc<KeyPair>>,
 }
 
 /// Failure to create the initial snapshot.
@@ -125,13 +112,12 @@ impl Compiled {
     ) -> Result<Self, EmptyError> {
         let generated = Arc::new(KeyPair::generate_default()?);
         let store = Store::new();
-        let gate = Gate::new(&store, settings, Doubts::new(), now);
+        let gate = RenewalGate::new(&store, settings, Doubts::new(), now);
         let default = certificates::compile_default_certificate(&gate, &generated, None);
         let tls = Arc::new(TlsPolicy::new(settings, tickets)?);
-        let snapshot = Snapshot::empty(settings.clone(), tls, default.certificates);
-        let policies = workloads::WorkloadTable::new(settings);
+
         Ok(Self {
-            snapshot,
+            snapshot: Snapshot::empty(settings.clone(), tls, default.certificates),
             report: Report::default(),
             recertified: Vec::new(),
             hosts_of_listeners: Arc::default(),
@@ -141,29 +127,13 @@ impl Compiled {
             wanted_lists: bundles::WantedLists::new(),
             ticket_keys: None,
             limit_server: ConfiguredServer::None,
-            inherited_certificates: InheritedCertificates::default(),
-            heirs: imbl::OrdSet::new(),
             doubts: Doubts::new(),
-            expiry_users: expiries::Users::default(),
-            leaves: Leaves::default(),
+            certificates: CertificateState::new(generated),
+            routing: RoutingState::new(&store, settings),
+            mesh: MeshState::new(settings),
+            expiries: ExpiryIndex::default(),
             rechecks: Rechecks::default(),
-            subrequests: subrequests::SubrequestIndex::default(),
-            displaced: outranked::Displaced::new(),
-            ingress_defaults: PolicyDefaults::new(
-                &store,
-                settings,
-                RouteDefaults::of_settings(settings),
-            ),
             tickets: tickets.clone(),
-            generated,
-            closed_backends: closed_hosts::ClosedBackends::default(),
-            waypoints: waypoints::Waypoints::default(),
-            authentications: waypoints::Authentications::default(),
-            targeted_services: Arc::default(),
-            assessments: waypoints::AllAssessments::default(),
-            policies,
-            gateways: gateways::GatewayState::default(),
-            own: None,
         })
     }
 
@@ -172,7 +142,7 @@ impl Compiled {
     pub fn is_current(&self, changes: &Changes, settings: &Arc<Settings>, now: i64) -> bool {
         self.snapshot.revision > 0
             && changes.is_empty()
-            && !mesh::has_changes(changes, settings)
+            && !mesh::state::has_changes(changes, settings)
             && Arc::ptr_eq(settings, &self.snapshot.settings)
             && self.recheck_at().is_none_or(|at| at > now)
     }
@@ -183,134 +153,50 @@ impl Compiled {
     }
 
     pub fn policies(&self) -> &Arc<Policies> {
-        self.policies.policies()
+        self.mesh.workloads.policies()
     }
 
     /// Results about the objects of the Gateway API.
     pub fn gateway_assessments(&self) -> &Arc<gateways::assessments::Assessments> {
-        &self.assessments.merged
+        &self.mesh.waypoints.assessments.merged
     }
 
     /// The certificates that need a staple, one per leaf.
     pub fn wanted_staples(&self) -> impl Iterator<Item = &Arc<Certificate>> {
-        self.leaves
+        self.certificates
+            .leaves
             .wanted()
             .filter(|certificate| certificate.pair.ocsp_responder.is_some())
     }
-}
 
-/// Compiles the next revision. `changes` are the changes to `store` since `previous`. `now` is Unix time in
-/// seconds.
-pub fn compile(
-    store: &Store,
-    changes: &Changes,
-    settings: &Arc<Settings>,
-    previous: &Compiled,
-    now: i64,
-) -> Compiled {
-    let scope = Scope::new(store, changes, settings, previous, now);
-    let classes = Classes::new(store, settings);
-    let gate = Gate::new(store, settings, previous.doubts.clone(), now).after(&previous.snapshot);
-    let mut staples = StapleChanges::new(previous, store, changes, &scope, now);
-    let mut next = previous.clone();
-    next.snapshot.revision += 1;
-    next.hosts_of_listeners = Arc::default();
-    next.replaced_listeners = Arc::default();
-    next.set_settings(settings);
+    /// Certificates that `host` uses and that the objects in `store` do not provide. `Any` is the
+    /// default certificate.
+    pub fn last_good(&self, store: &Store, host: &HostPattern) -> Vec<Binding> {
+        inherited_certificates::last_good(&self.snapshot, store, host)
+    }
 
-    for name in &scope.ingresses {
-        let _mark = mark(Kind::Ingress, name, Blame::Full);
-        next.diagnose_routes(store, &classes, name);
-        next.compile_trace_options(store, name);
+    /// Certificates in use that the Secrets of listeners and Gateways no longer provide, each with
+    /// its listener.
+    pub fn last_good_of_gateways(&self) -> impl Iterator<Item = &(String, Binding)> {
+        self.routing.gateways.last_good_certificates()
     }
-    for key in &changes.refusals {
-        let removed = store
-            .removed_guard(key)
-            .filter(|_| previous.gateways.has_parent(key));
-        let found = store.refusal(key).into_iter().chain(removed);
-        next.report.set(
-            Subject::Refusal(ObjectRef::new(key.0, &key.1)),
-            found.collect(),
-        );
-    }
-    next.report_misplaced(store, changes, &scope);
-    // Before hosts and TCP services, which share the keys of clusters.
-    for key in &scope.clusters {
-        for by_service in [false, true] {
-            next.compile_cluster(store, &classes, &key.reached(by_service));
-        }
-    }
-    if scope.route_defaults {
-        next.ingress_defaults =
-            PolicyDefaults::new(store, settings, RouteDefaults::of_settings(settings));
-        next.snapshot.hosts.default_headers = next.ingress_defaults.headers();
-        next.report.set(
-            Subject::RouteDefaults,
-            contents::diagnose_defaults(store, settings),
-        );
-    }
-    if scope.route_defaults || !scope.hosts.is_empty() {
-        let defaults = next.ingress_defaults.clone();
-        let tls = next.snapshot.tls.clone();
-        let mut hosts = Hosts::new(store, &classes, settings, defaults, tls, now);
-        for pattern in &scope.hosts {
-            next.compile_host(&mut hosts, pattern);
-        }
-        if scope.route_defaults {
-            next.snapshot.hosts.unmatched = hosts.compile_unmatched(&next.snapshot.clusters);
-        }
-    }
-    let mut entries = certificates::TlsEntries::default();
-    for pattern in &scope.certificates {
-        next.compile_host_certificates(&gate, &classes, pattern, &mut entries, &mut staples);
-    }
-    let gateway_hosts = next.compile_gateways(&gate, &classes, changes, &scope, &mut staples);
-    next.check_subrequests(store, scope.hosts.iter().chain(&gateway_hosts));
-    next.check_guards(store, scope.hosts.iter().chain(&gateway_hosts));
-    next.snapshot.has_logins = store.has_logins();
-    next.snapshot.published = subrequests::published_addresses(store, settings);
-    if scope.streams || streams::is_about_datagrams(store, &scope.clusters) {
-        next.compile_streams(store);
-    }
-    for name in &changes.secrets {
-        next.compile_secret(store, name);
-    }
-    let lost = if scope.default_certificate {
-        next.compile_default_certificate(&gate, &mut staples)
-    } else {
-        Vec::new()
-    };
-    let heirs = next.heirs_of(
-        next.recertified
-            .get(previous.recertified.len()..)
-            .unwrap_or_default(),
-    );
-    for pattern in lost.iter().chain(&heirs) {
-        next.compile_host_certificates(&gate, &classes, pattern, &mut entries, &mut staples);
-    }
-    next.compile_staples(&gate, staples);
-    next.compile_workloads(store, changes, &scope);
-    if scope.trust {
-        next.compile_trust(store, now);
-    }
-    next.compile_expiries(store, &classes, changes, &scope, now);
-    if scope.ticket_keys {
-        next.compile_ticket_keys(store);
-    }
-    if scope.limit_server {
-        next.compile_limit_server(store);
-    }
-    next.compile_mesh(store, changes, &previous.snapshot);
-    next.inherited_certificates.clear();
-    next
-}
 
-impl Compiled {
+    /// Adds certificates of the previous generation, as the host's fallback in the first compile.
+    pub fn hand_on(&mut self, host: HostPattern, bindings: Vec<Binding>) {
+        self.certificates.inherited.insert(host, bindings);
+    }
+
+    /// Like [`Self::hand_on`], for a listener.
+    pub fn hand_on_to_gateways(&mut self, listener: String, binding: Binding) {
+        self.routing.gateways.inherit_certificate(listener, binding);
+    }
+
     /// Keeps the previous TLS policy if the TLS settings are unsupported.
     fn set_settings(&mut self, settings: &Arc<Settings>) {
         if Arc::ptr_eq(settings, &self.snapshot.settings) {
             return;
         }
+
         let mut found = Vec::new();
         match TlsPolicy::new(settings, &self.tickets) {
             Ok(policy) => self.snapshot.tls = Arc::new(policy),
@@ -327,156 +213,103 @@ impl Compiled {
         self.report.set(Subject::Settings, found);
         self.snapshot.settings = settings.clone();
     }
-
-    /// Reports problems within one object. Paths and conflicts between objects are reported by `hosts`, missing
-    /// Services by `clusters`.
-    fn diagnose_routes(&mut self, store: &Store, classes: &Classes, name: &ObjectName) {
-        let found = match store.routes_of(name) {
-            None => Vec::new(),
-            Some(set) if !classes.serves(set) => classes.diagnose(set).into_iter().collect(),
-            Some(set) => {
-                let settings = &self.snapshot.settings;
-                let contents = if set.is_canary() {
-                    Vec::new()
-                } else {
-                    contents::diagnose(set, store, settings)
-                };
-                let passthrough = hosts::passthrough::diagnose(set, settings);
-                let traces = traces::diagnose(set, settings);
-                let key = (Kind::Ingress, name.clone());
-                let refusal = store.refusal(&key).or_else(|| store.removed_guard(&key));
-                set.diagnostics
-                    .iter()
-                    .cloned()
-                    .chain(refusal)
-                    .chain(contents)
-                    .chain(passthrough)
-                    .chain(traces)
-                    .collect()
-            }
-        };
-        self.report
-            .set(Subject::Object(ObjectRef::new(Kind::Ingress, name)), found);
-    }
-
-    fn compile_cluster(&mut self, store: &Store, classes: &Classes, key: &ClusterKey) {
-        let clusters = &mut self.snapshot.clusters.0;
-        let before = clusters.get(key).cloned();
-        // Saves a search through all Ingresses of the Service.
-        let may_be_used = || {
-            self.snapshot.settings.service_upstream
-                || store.has_service_upstream()
-                || store.gateways().uses(key)
-        };
-        if key.by_service && before.is_none() && !may_be_used() {
-            return;
-        }
-        let (after, found) = clusters::compile_cluster(
-            store,
-            classes,
-            &self.snapshot.settings,
-            key,
-            before.as_ref(),
-        );
-        match after {
-            _ if same(&before, &after) => {}
-            Some(after) => _ = clusters.insert(after.key.clone(), after),
-            None => _ = clusters.remove(key),
-        }
-        self.report.set(Subject::Cluster(key.clone().into()), found);
-    }
-
-    fn compile_host(&mut self, hosts: &mut Hosts, pattern: &HostPattern) {
-        let before = self.snapshot.hosts.get(pattern).cloned();
-        let after = hosts.compile_host(pattern, &self.snapshot.clusters, before.as_ref());
-        if !same(&before, &after.host) {
-            self.snapshot.hosts.set(pattern, after.host);
-        }
-        let ReservedFields {
-            of_ingresses,
-            hosts,
-            ..
-        } = &mut self.snapshot.reserved_fields;
-        reserved_fields::set(of_ingresses, hosts, pattern, after.reserved);
-        let subject = Subject::Host(pattern.clone());
-        self.report.set(subject.clone(), after.found);
-        self.rechecks.set(subject, after.recheck_at);
-    }
-
-    /// Compiles policies first, because workloads depend on them.
-    fn compile_workloads(&mut self, store: &Store, changes: &Changes, scope: &Scope) {
-        let workloads = &mut self.snapshot.workloads;
-        if scope.policies {
-            let found = self.policies.recompile(store, &self.snapshot.settings);
-            self.policies.compile_all(store, workloads);
-            self.report.set(Subject::Policies, found);
-        }
-        for address in &changes.pods {
-            self.policies.compile_address(store, workloads, *address);
-        }
-        for address in &changes.services {
-            workloads::compile_service_address(store, workloads, *address);
-        }
-    }
-
-    /// Keeps the previous roots and mesh certificate if the new ones are unusable.
-    fn compile_trust(&mut self, store: &Store, now: i64) {
-        let snapshot = &mut self.snapshot;
-        let settings = &snapshot.settings;
-        let (trust, mut found) = trust::compile_trust(store, settings, snapshot.trust.take(), now);
-        let (own, about_own) = trust::compile_own_certificate(store, settings, self.own.take());
-        found.extend(about_own);
-        let (about_validity, next_change) = trust::validity_of_own(settings, own.as_deref(), now);
-        found.extend(about_validity);
-        // Expired roots that stay in use for lack of a replacement need no recheck.
-        let next_end = trust
-            .as_ref()
-            .map(|trust| trust.next_expiry())
-            .filter(|end| now < *end && *end < i64::MAX);
-        let policy = trust.clone().map(|trust| TlsPolicy::mesh(settings, trust));
-        // The other ports use the same TLS settings, so the error is already reported.
-        if let Ok(policy) = policy.transpose() {
-            snapshot.mesh = policy.map(Arc::new);
-        }
-        let hbone = trust
-            .clone()
-            .zip(own.as_ref())
-            .map(|(trust, own)| HboneTls::new(settings, trust, own));
-        if let Ok(hbone) = hbone.transpose() {
-            snapshot.hbone = hbone.map(Arc::new);
-        }
-        snapshot.hbone_client = trust::compile_client(&trust, &own, snapshot.hbone_client.take());
-        snapshot.trust = trust;
-        self.own = own;
-        self.report.set(Subject::Trust, found);
-        self.rechecks.set(
-            Subject::Trust,
-            next_end.into_iter().chain(next_change).min(),
-        );
-    }
-
-    /// Keeps the previous keys if the new ones are unusable.
-    fn compile_ticket_keys(&mut self, store: &Store) {
-        let previous = self.ticket_keys.take();
-        let (keys, found) =
-            ticket_keys::compile_ticket_keys(store, &self.snapshot.settings, previous);
-        self.ticket_keys = keys;
-        self.report.set(Subject::TicketKeys, found);
-    }
-
-    fn compile_secret(&mut self, store: &Store, name: &ObjectName) {
-        let found = store.secret(name).map(|secret| secret.diagnostics());
-        self.report.set(
-            Subject::Object(ObjectRef::new(Kind::Secret, name)),
-            found.unwrap_or_default(),
-        );
-    }
 }
 
+/// Compiles the next revision. `changes` are the changes to `store` since `previous`. `now` is Unix time in
+/// seconds.
+pub fn compile(
+    store: &Store,
+    changes: &Changes,
+    settings: &Arc<Settings>,
+    previous: &Compiled,
+    now: i64,
+) -> Compiled {
+    let scope = &Scope::new(store, changes, settings, previous, now);
+    let classes = &Classes::new(store, settings);
+    let gate =
+        &RenewalGate::new(store, settings, previous.doubts.clone(), now).after(&previous.snapshot);
+    let input = Input {
+        store,
+        changes,
+        settings,
+        scope,
+        classes,
+        now,
+    };
+
+    let mut next = previous.clone();
+    next.snapshot.revision += 1;
+    next.set_settings(settings);
+    let out = &mut Output {
+        snapshot: &mut next.snapshot,
+        report: &mut next.report,
+        rechecks: &mut next.rechecks,
+    };
+    let routing = &mut next.routing;
+    let mesh = &mut next.mesh;
+    let mut certificates = CertificateCompiler::new(&mut next.certificates, gate, classes);
+    let mut leaves = LeafChanges::new(previous, input);
+
+    // Single objects come first, while `routing` still knows which Gateways were served before.
+    routing.compile_objects(input, out);
+
+    // Clusters precede hosts and TCP services, which share their keys.
+    backends::update::compile_clusters(input, out);
+    routing.compile_ingress_hosts(input, out);
+
+    // Certificates follow their hosts, whose cipher suites they must fit.
+    certificates.compile_hosts(&scope.certificates, &mut leaves, out);
+
+    // Gateways follow Ingresses, because listeners serve their HTTP-01 challenges.
+    let listeners = gateways::compile(&mut routing.gateways, input, gate, &mut leaves, out);
+    next.hosts_of_listeners = listeners.requesting_hosts;
+    next.replaced_listeners = listeners.replaced_listeners;
+
+    // These checks route example requests, so they need the hosts of both kinds.
+    routing.check_hosts(input, &listeners.hosts, out);
+
+    // No later phase reads these results.
+    routing::state::compile_globals(input, out);
+    streams::compile(input, out);
+    host_certificates::report_secrets(input, out);
+
+    // Fallbacks follow the hosts, because only then is it known which wildcards have changed.
+    certificates.compile_fallbacks(scope, &mut leaves, out);
+    next.recertified.extend(certificates.finish());
+
+    // Staples follow the last change to the set of certificates in use.
+    let staples = leaves.compile_staples(gate, &mut next.doubts, out);
+    next.certificates.leaves = staples.leaves;
+    next.staple_demand = staples.staple_demand;
+    next.revocation_demand = staples.revocation_demand;
+
+    // Workloads and roots depend on no host or Gateway.
+    mesh.compile_workloads(input, out);
+    mesh.compile_trust(input, out);
+
+    // The Gateways and the trust of the mesh determine which CA bundles are in use.
+    next.expiries
+        .compile(input, &routing.gateways, mesh, &mut next.wanted_lists, out);
+
+    // Each of these depends only on the settings and one Secret.
+    ticket_keys::compile(input, &mut next.ticket_keys, out);
+    limit_server::compile(input, &mut next.limit_server, out);
+
+    // The Services of the mesh come last: they need policies, clusters and hosts together.
+    mesh.compile_services(input, &routing.gateways, out);
+    if workloads::affects_authorization(&previous.snapshot, out.snapshot) {
+        out.snapshot.workloads.change_count += 1;
+    }
+
+    next
+}
+
+/// Compares by address, which is enough because an unchanged part keeps its `Arc`.
 fn same<T>(before: &Option<Arc<T>>, after: &Option<Arc<T>>) -> bool {
     before.as_ref().map(Arc::as_ptr) == after.as_ref().map(Arc::as_ptr)
 }
 
+/// Whether the class of an Ingress assigns it to this gateway.
 pub fn is_served(store: &Store, settings: &Settings, set: &RouteSet) -> bool {
     Classes::new(store, settings).serves(set)
 }

@@ -7,7 +7,12 @@ use imbl::{OrdMap, OrdSet};
 
 use super::report::Subject;
 
-/// In seconds since the Unix epoch.
+/// The earlier of two recheck times. `None` means that no recheck is needed.
+pub(crate) fn earliest(one: Option<i64>, other: Option<i64>) -> Option<i64> {
+    one.into_iter().chain(other).min()
+}
+
+/// The time at which each subject must be compiled again, in seconds since the Unix epoch.
 #[derive(Clone, Default)]
 pub(super) struct Rechecks {
     // Subjects are large, and most slots of these collections are empty.
@@ -36,6 +41,7 @@ impl Rechecks {
         if self.time_of(&subject) == time {
             return;
         }
+
         let subject = Arc::new(subject);
         if let Some(old) = self.by_subject.remove(&subject) {
             self.in_order.remove(&(old, subject.clone()));

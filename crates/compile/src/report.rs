@@ -56,6 +56,40 @@ pub enum Subject {
     Misplaced(ObjectRef),
 }
 
+/// A diagnostic that still lacks its object and field.
+pub(crate) struct Finding {
+    pub severity: Severity,
+    pub reason: Reason,
+    pub message: String,
+}
+
+impl Finding {
+    pub fn new(severity: Severity, reason: Reason, message: impl Into<String>) -> Self {
+        Self {
+            severity,
+            reason,
+            message: message.into(),
+        }
+    }
+
+    pub fn error(reason: Reason, message: impl Into<String>) -> Self {
+        Self::new(Severity::Error, reason, message)
+    }
+
+    pub fn warning(reason: Reason, message: impl Into<String>) -> Self {
+        Self::new(Severity::Warning, reason, message)
+    }
+
+    pub fn info(reason: Reason, message: impl Into<String>) -> Self {
+        Self::new(Severity::Info, reason, message)
+    }
+
+    pub fn at(self, object: ObjectRef, field: impl Into<String>) -> Diagnostic {
+        Diagnostic::new(self.severity, object, field, self.reason, self.message)
+    }
+}
+
+/// All current diagnostics, by the subject that they were found for.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     by_subject: OrdMap<Subject, Arc<[Diagnostic]>>,
@@ -87,7 +121,7 @@ impl Report {
             .changes_since(before)
             .map(|(subject, found)| (before.about(subject), found));
         changed
-            .flat_map(|(old, found)| found.iter().filter(|it| !old.contains(it)))
+            .flat_map(|(old, found)| found.iter().filter(|new| !old.contains(new)))
             .collect()
     }
 
@@ -122,24 +156,17 @@ impl Report {
             }
             return;
         }
+
         found.sort_by(|a, b| display_order(a).cmp(&display_order(b)));
-        if let Some(more) = found
-            .len()
-            .checked_sub(MAX_PER_SUBJECT)
-            .filter(|more| *more > 0)
-        {
+        if found.len() > MAX_PER_SUBJECT {
+            let more = found.len() - MAX_PER_SUBJECT;
             found.truncate(MAX_PER_SUBJECT);
             if let Some(object) = found.first().and_then(|first| first.object.clone()) {
                 let message = format!("{more} more problems are not shown.");
-                found.push(Diagnostic::new(
-                    Severity::Info,
-                    object,
-                    "",
-                    Reason::MoreFindings,
-                    message,
-                ));
+                found.push(Finding::info(Reason::MoreFindings, message).at(object, ""));
             }
         }
+
         if self.about(&subject) != found {
             self.by_subject.insert(subject, found.into());
         }

@@ -15,7 +15,10 @@ use super::report::Subject;
 use crate::backends::clusters;
 use crate::mesh::trust;
 
+/// The work of one compile: all that changed objects, changed settings or due rechecks affect.
 pub(super) struct Scope {
+    /// This is the first compile, or the settings were replaced, even by equivalent ones.
+    pub new_settings: bool,
     /// Hosts whose routes changed.
     pub hosts: BTreeSet<HostPattern>,
     /// Hosts whose certificates changed.
@@ -51,54 +54,22 @@ impl Scope {
         if changes.all_hosts || !same_settings {
             return Self::everything(store, changes, settings, previous);
         }
-        let mut due: BTreeSet<_> = previous.rechecks.due(now).collect();
-        // The revocation of a certificate ends its hold, and each hold has a diagnostic.
-        if changes.staples.iter().any(|leaf| store.is_revoked(leaf)) {
-            due.extend(previous.report.subjects().filter(|subject| {
-                matches!(
-                    subject,
-                    Subject::Certificates(_)
-                        | Subject::DefaultCertificate
-                        | Subject::Object(_)
-                        | Subject::Listeners(_)
-                )
-            }));
-        }
-        let parents_due = due.iter().filter_map(|subject| match subject {
-            Subject::Object(it) | Subject::Listeners(it)
-                if matches!(it.kind, Kind::Gateway | Kind::ListenerSet) =>
-            {
-                Some((it.kind, it.id.clone()))
-            }
-            _ => None,
-        });
-        let certificates_due = due.iter().filter_map(|subject| match subject {
-            Subject::Certificates(pattern) => Some(pattern),
-            _ => None,
-        });
-        let hosts_due = due.iter().filter_map(|subject| match subject {
-            Subject::Host(pattern) => Some(pattern),
-            _ => None,
-        });
+
         let is_first = previous.snapshot.revision == 0;
         let changed = |secret: &Option<ObjectName>| {
             secret
                 .as_ref()
                 .is_some_and(|secret| changes.secrets.contains(secret))
         };
-        Self {
-            hosts: changes.hosts.iter().chain(hosts_due).cloned().collect(),
+
+        let mut scope = Self {
+            new_settings: has_new_settings(settings, previous),
+            hosts: changes.hosts.iter().cloned().collect(),
             certificates: changes
                 .hosts
                 .iter()
                 .chain(&changes.certificates)
-                .chain(certificates_due)
-                .chain(
-                    previous
-                        .inherited_certificates
-                        .keys()
-                        .filter(|host| **host != HostPattern::Any),
-                )
+                .chain(previous.certificates.inherited.hosts())
                 .cloned()
                 .collect(),
             clusters: changes
@@ -108,24 +79,46 @@ impl Scope {
                 .chain(clusters::of_settings(settings).map(|(_, key)| key))
                 .collect(),
             ingresses: changes.ingresses.iter().cloned().collect(),
-            route_defaults: is_first || !Arc::ptr_eq(settings, &previous.snapshot.settings),
+            route_defaults: has_new_settings(settings, previous),
             // The first compile must report referenced objects that are missing.
             policies: changes.policies || is_first,
             trust: changes.trust
                 || is_first
-                || due.contains(&Subject::Trust)
                 || changes
                     .secrets
                     .iter()
                     .any(|secret| trust::is_about(settings, secret)),
-            default_certificate: is_first
-                || due.contains(&Subject::DefaultCertificate)
-                || changed(&settings.default_ssl_certificate),
+            default_certificate: is_first || changed(&settings.default_ssl_certificate),
             ticket_keys: is_first || changed(&settings.ssl_session_ticket_secret),
             limit_server: is_first || changed(&settings.rate_limit_server_secret),
             gateways: false,
-            parents: parents_due.collect(),
+            parents: Vec::new(),
             streams: changes.streams || is_first,
+        };
+
+        for subject in due_subjects(store, changes, previous, now) {
+            scope.add_due(subject);
+        }
+        scope
+    }
+
+    /// The phases of staples, expiries and Gateway hosts look up their own due subjects.
+    fn add_due(&mut self, subject: &Subject) {
+        match subject {
+            Subject::Host(pattern) => {
+                self.hosts.insert(pattern.clone());
+            }
+            Subject::Certificates(pattern) => {
+                self.certificates.insert(pattern.clone());
+            }
+            Subject::DefaultCertificate => self.default_certificate = true,
+            Subject::Trust => self.trust = true,
+            Subject::Object(object) | Subject::Listeners(object)
+                if matches!(object.kind, Kind::Gateway | Kind::ListenerSet) =>
+            {
+                self.parents.push((object.kind, object.id.clone()));
+            }
+            _ => {}
         }
     }
 
@@ -133,11 +126,12 @@ impl Scope {
     fn everything(
         store: &Store,
         changes: &Changes,
-        settings: &Settings,
+        settings: &Arc<Settings>,
         previous: &Compiled,
     ) -> Self {
         let snapshot = &previous.snapshot;
         let mut scope = Self {
+            new_settings: has_new_settings(settings, previous),
             hosts: store.hosts(),
             certificates: BTreeSet::new(),
             clusters: store.clusters().cloned().collect(),
@@ -146,7 +140,7 @@ impl Scope {
             default_certificate: true,
             policies: changes.policies
                 || previous.snapshot.revision == 0
-                || previous.policies.differs(settings),
+                || previous.mesh.workloads.differs(settings),
             trust: true,
             ticket_keys: true,
             limit_server: true,
@@ -154,21 +148,21 @@ impl Scope {
             parents: Vec::new(),
             streams: true,
         };
+
+        // What the store no longer has must be compiled too, so that it leaves the snapshot.
         scope.hosts.extend(snapshot.hosts.patterns());
         scope.hosts.extend(snapshot.certificates.patterns());
-        scope.hosts.extend(
-            previous
-                .inherited_certificates
-                .keys()
-                .filter(|host| **host != HostPattern::Any)
-                .cloned(),
-        );
+        scope
+            .hosts
+            .extend(previous.certificates.inherited.hosts().cloned());
         scope
             .clusters
             .extend(clusters::of_settings(settings).map(|(_, key)| key));
         scope
             .clusters
             .extend(snapshot.clusters.0.keys().map(|key| key.reached(false)));
+
+        // The same holds for subjects that have left nothing but diagnostics.
         for subject in previous.report.subjects() {
             match subject {
                 Subject::Host(pattern) | Subject::Certificates(pattern) => {
@@ -201,7 +195,36 @@ impl Scope {
                 | Subject::GatewayHost(_) => {}
             }
         }
+
         scope.certificates.clone_from(&scope.hosts);
         scope
     }
+}
+
+fn has_new_settings(settings: &Arc<Settings>, previous: &Compiled) -> bool {
+    previous.snapshot.revision == 0 || !Arc::ptr_eq(settings, &previous.snapshot.settings)
+}
+
+/// The subjects to compile again although none of their objects has changed.
+fn due_subjects<'a>(
+    store: &Store,
+    changes: &Changes,
+    previous: &'a Compiled,
+    now: i64,
+) -> BTreeSet<&'a Subject> {
+    let mut due: BTreeSet<_> = previous.rechecks.due(now).collect();
+
+    // The revocation of a certificate ends its hold, and each hold has a diagnostic.
+    if changes.staples.iter().any(|leaf| store.is_revoked(leaf)) {
+        due.extend(previous.report.subjects().filter(|subject| {
+            matches!(
+                subject,
+                Subject::Certificates(_)
+                    | Subject::DefaultCertificate
+                    | Subject::Object(_)
+                    | Subject::Listeners(_)
+            )
+        }));
+    }
+    due
 }

@@ -1,5 +1,13 @@
-//! The certificate of each host, with its staple and the TLS options. Start reading at
-//! `host_certificates`.
+//! The certificate of each host, with its staple and the TLS options.
+//!
+//! A changed Secret takes this way to the SNI map:
+//!
+//! 1. `host_certificates` finds the Ingresses that may provide a certificate for an affected host.
+//! 2. `certificates::claims` resolves each of their references to a Secret. It asks
+//!    `certificates::gate` whether the new certificate may replace the one in use.
+//! 3. [`certificates`] chooses among the results, and `host_certificates` writes the choice to the
+//!    snapshot.
+//! 4. [`staples`] adds the OCSP staple and the revocation status of each leaf in use.
 
 pub mod bundles;
 pub mod certificates;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{ObjectRef, Reason};
 use portcullis_certs::keys::KeyPairError;
 use portcullis_settings::Settings;
 use portcullis_settings::server_url::ServerUrl;
@@ -13,10 +13,10 @@ use portcullis_tls::client::{BackendTlsOptions, BackendTrust, ClientTls};
 use portcullis_tls::client_auth::AuthoritiesError;
 use portcullis_tls::policy::TlsPolicyError;
 
-use crate::Compiled;
-use crate::report::Subject;
+use crate::phase::{Input, Output};
+use crate::report::{Finding, Subject};
 
-/// Between the certificate of the server and the CA in the Secret.
+/// Limit for the certificates between that of the server and the CA in the Secret.
 const MAX_INTERMEDIATES: usize = 4;
 
 #[derive(Debug, thiserror::Error)]
@@ -35,43 +35,38 @@ enum SecretError {
     Tls(#[from] TlsPolicyError),
 }
 
-impl Compiled {
-    pub(crate) fn compile_limit_server(&mut self, store: &Store) {
-        let settings = &self.snapshot.settings;
-        let mut server = ConfiguredServer::None;
-        let mut found = Vec::new();
-        match (
-            settings
-                .rate_limit_server
-                .as_ref()
-                .map(|url| resolve(url, store, settings)),
-            &settings.rate_limit_server_secret,
-        ) {
-            (Some(Ok(usable)), _) => server = ConfiguredServer::Usable(Arc::new(usable)),
-            (Some(Err(error)), Some(name)) => {
-                let reason = if matches!(error, SecretError::NotFound) {
-                    Reason::SecretNotFound
-                } else {
-                    Reason::InvalidServerSecret
-                };
-                let message = format!(
-                    "Secret {name} of rate-limit-server-secret {error}. Each replica counts alone."
-                );
-                found.push(Diagnostic::new(
-                    Severity::Error,
-                    ObjectRef::new(Kind::Secret, name),
-                    "",
-                    reason,
-                    message,
-                ));
-                server = ConfiguredServer::UnusableSecret(name.clone());
-            }
-            // Only a Secret can cause an error.
-            (None | Some(Err(_)), _) => {}
+impl SecretError {
+    fn reason(&self) -> Reason {
+        match self {
+            Self::NotFound => Reason::SecretNotFound,
+            _ => Reason::InvalidServerSecret,
         }
-        self.limit_server = server;
-        self.report.set(Subject::LimitServer, found);
     }
+}
+
+pub(crate) fn compile(input: Input<'_>, server: &mut ConfiguredServer, out: &mut Output<'_>) {
+    if !input.scope.limit_server {
+        return;
+    }
+    let settings = input.settings;
+    let url = settings.rate_limit_server.as_ref();
+    let resolved = url.map(|url| resolve(url, input.store, settings));
+
+    let mut found = Vec::new();
+    *server = match (resolved, &settings.rate_limit_server_secret) {
+        (Some(Ok(usable)), _) => ConfiguredServer::Usable(Arc::new(usable)),
+        (Some(Err(error)), Some(name)) => {
+            let message = format!(
+                "Secret {name} of rate-limit-server-secret {error}. Each replica counts alone."
+            );
+            let object = ObjectRef::new(Kind::Secret, name);
+            found.push(Finding::error(error.reason(), message).at(object, ""));
+            ConfiguredServer::UnusableSecret(name.clone())
+        }
+        // Only a Secret can cause an error.
+        (None | Some(Err(_)), _) => ConfiguredServer::None,
+    };
+    out.report.set(Subject::LimitServer, found);
 }
 
 fn resolve(
@@ -84,6 +79,7 @@ fn resolve(
         Some(name) => Some(store.secret(name).ok_or(SecretError::NotFound)?),
         None => None,
     };
+
     let account = secret.and_then(|secret| secret.account.clone());
     let has_certificates =
         secret.is_some_and(|secret| secret.pair.is_some() || secret.client_ca.is_some());
@@ -93,6 +89,7 @@ fn resolve(
     if secret.is_some() && account.is_none() && !has_certificates {
         return Err(SecretError::Empty);
     }
+
     let tls = url.is_tls.then(|| client(secret)).transpose()?;
     Ok(LimitServer {
         url: url.clone(),
@@ -116,6 +113,7 @@ fn client(secret: Option<&Secret>) -> Result<ClientTls, SecretError> {
         }
         None => BackendTrust::Public,
     };
+
     let options = BackendTlsOptions {
         own: own.as_deref(),
         accepted,

@@ -2,42 +2,44 @@
 
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_settings::Settings;
+use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
-use portcullis_store::{Changes, Store};
 
+use crate::phase::{Input, Output};
 use crate::report::Subject;
-use crate::{Compiled, Scope};
 
-impl Compiled {
-    pub(crate) fn report_misplaced(&mut self, store: &Store, changes: &Changes, scope: &Scope) {
-        // A Gateway, its class or the settings can move objects to another controller.
-        let moved = (scope.gateways || changes.gateways).then(|| store.misplaced().keys());
-        let settings = &self.snapshot.settings;
-        for key @ (kind, name) in changes.misplaced.iter().chain(moved.into_iter().flatten()) {
-            let is_reported =
-                !settings.source.capabilities().shared || is_ours(store, settings, *kind, name);
-            let mut found = store
-                .misplaced()
-                .get(key)
-                .filter(|_| is_reported)
-                .cloned()
-                .unwrap_or_default();
-            if *kind == Kind::Gateway && applies_annotations(store, settings, name) {
-                found.retain(|it| !it.field.starts_with("metadata"));
-            }
-            self.report
-                .set(Subject::Misplaced(ObjectRef::new(*kind, name)), found);
+pub(crate) fn report(input: Input<'_>, out: &mut Output<'_>) {
+    let Input {
+        store, settings, ..
+    } = input;
+    let mut objects: Vec<_> = input.changes.misplaced.iter().collect();
+    // A Gateway, its class or the settings can move objects to another controller.
+    if input.scope.gateways || input.changes.gateways {
+        objects.extend(store.misplaced().keys());
+    }
+
+    for key @ (kind, name) in objects {
+        let is_reported =
+            !settings.source.capabilities().shared || is_ours(store, settings, *kind, name);
+        let mut found = match store.misplaced().get(key) {
+            Some(found) if is_reported => found.clone(),
+            _ => Vec::new(),
+        };
+        if *kind == Kind::Gateway && applies_annotations(store, settings, name) {
+            found.retain(|diagnostic| !diagnostic.field.starts_with("metadata"));
         }
+        out.report
+            .set(Subject::Misplaced(ObjectRef::new(*kind, name)), found);
     }
 }
 
-/// Those of a waypoint never apply.
+/// Whether the annotations of a Gateway apply to its routes. Those of a waypoint never do.
 fn applies_annotations(store: &Store, settings: &Settings, gateway: &ObjectName) -> bool {
     let gateway = store
         .gateways()
         .gateway(gateway)
-        .filter(|it| it.for_routes.is_some());
-    let class = gateway.and_then(|it| store.gateways().class(&it.class));
+        .filter(|gateway| gateway.for_routes.is_some());
+    let class = gateway.and_then(|gateway| store.gateways().class(&gateway.class));
     class.is_some_and(|class| class.controller == settings.gateway_controller)
 }
 
@@ -46,8 +48,8 @@ fn is_ours(store: &Store, settings: &Settings, kind: Kind, name: &ObjectName) ->
     let objects = store.gateways();
     let has_class = |name: &str| {
         let controller = objects.class(name).map(|class| &class.controller);
-        controller.is_some_and(|it| {
-            *it == settings.gateway_controller || *it == settings.waypoint_controller
+        controller.is_some_and(|name| {
+            *name == settings.gateway_controller || *name == settings.waypoint_controller
         })
     };
     let has_gateway = |name| {
@@ -55,6 +57,7 @@ fn is_ours(store: &Store, settings: &Settings, kind: Kind, name: &ObjectName) ->
             .gateway(name)
             .is_some_and(|gateway| has_class(&gateway.class))
     };
+
     match kind {
         Kind::GatewayClass => has_class(&name.name),
         Kind::Gateway => has_gateway(name),

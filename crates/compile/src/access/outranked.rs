@@ -28,26 +28,32 @@ use portcullis_snippets::Snippet;
 use portcullis_store::Store;
 use winner::{Via, Winner};
 
-use crate::Compiled;
+use crate::phase::Output;
 use crate::report::Subject;
 use crate::routing::gateways::GatewayState;
 use crate::routing::subrequests::example_name;
 
-/// For one host.
+/// Limit for the diagnostics about one host.
 const MAX_REPORTED: usize = 50;
 
 /// Work units to compare the guards of two routes.
 const COMPARISON_COST: usize = 2000;
 
-/// The hosts with guards whose requests go to another listener, where routes for wider hosts can serve them.
-pub(crate) type Displaced = OrdSet<HostPattern>;
+/// On a Gateway's own address, only lower ports count as another way to the same site.
+const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
-impl Compiled {
-    /// Must be called after the hosts of Ingresses and Gateways are compiled. `changed` are those that were.
-    pub(crate) fn check_guards<'a>(
+/// The hosts with guards whose requests go to another listener, where routes for wider hosts can serve them.
+#[derive(Clone, Default)]
+pub(crate) struct DisplacedHosts(OrdSet<HostPattern>);
+
+impl DisplacedHosts {
+    /// Checks the guards of the `changed` hosts, and of the displaced hosts that they cover.
+    pub fn check_guards<'a>(
         &mut self,
         store: &Store,
+        gateways: &GatewayState,
         changed: impl Iterator<Item = &'a HostPattern>,
+        out: &mut Output<'_>,
     ) {
         let mut affected: BTreeSet<_> = changed.cloned().collect();
         let wide = affected
@@ -57,75 +63,92 @@ impl Compiled {
         if !wide.is_empty() {
             let is_covered =
                 |host: &&HostPattern| wide.covering(Some(&example_name(host))).next().is_some();
-            affected.extend(self.displaced.iter().filter(is_covered).cloned());
+            affected.extend(self.0.iter().filter(is_covered).cloned());
         }
-        for pattern in affected {
-            let (found, is_displaced) = self.outranked(store, &pattern);
-            if is_displaced {
-                self.displaced.insert(pattern.clone());
-            } else if self.displaced.contains(&pattern) {
-                self.displaced.remove(&pattern);
-            }
-            self.report.set(Subject::Guards(pattern), found);
-        }
-    }
 
-    /// Also returns whether the host is [`Displaced`].
-    fn outranked(&self, store: &Store, pattern: &HostPattern) -> (Vec<Diagnostic>, bool) {
-        let Self {
-            snapshot, gateways, ..
-        } = self;
-        let of_ingresses = snapshot
-            .hosts
-            .get(pattern)
-            .filter(|host| has_guards(host))
-            .map(|host| {
-                // Without listeners and passthrough, both ports route alike.
-                let differ = gateways.has_host(pattern) || host.passthrough.is_some();
-                let sites = [SiteKey::Https]
-                    .into_iter()
-                    .chain(differ.then_some(SiteKey::Http))
-                    .collect();
-                GuardedHost {
-                    host: host.clone(),
-                    sites,
-                    hidden: Vec::new(),
-                }
-            });
-        let mut all = of_ingresses
-            .iter()
-            .chain(gateways.guarded(pattern))
-            .peekable();
-        if all.peek().is_none() {
-            return (Vec::new(), false);
-        }
-        let name = &example_name(pattern);
-        let mut check = Check {
-            store,
-            snapshot,
-            gateways,
-            pattern,
-            name,
-            found: BTreeSet::new(),
-            is_displaced: false,
-        };
-        Allowance::default().meter(|| {
-            for guarded in all {
-                guarded
-                    .sites
-                    .iter()
-                    .for_each(|site| check.host(*site, guarded));
-                check.rewrites(&guarded.host);
+        for pattern in affected {
+            let outcome = check_pattern(store, out.snapshot, gateways, &pattern);
+            if outcome.is_displaced {
+                self.0.insert(pattern.clone());
+            } else if self.0.contains(&pattern) {
+                self.0.remove(&pattern);
             }
-            gateways
-                .guarded(pattern)
-                .iter()
-                .for_each(|guarded| check.other_ports(guarded));
-        });
-        (check.found.into_iter().collect(), check.is_displaced)
+            out.report.set(Subject::Guards(pattern), outcome.found);
+        }
     }
 }
 
+#[derive(Default)]
+struct Outcome {
+    found: Vec<Diagnostic>,
+    /// The host belongs in [`DisplacedHosts`].
+    is_displaced: bool,
+}
+
+/// Checks the guards that Ingresses and the routes of Gateways have for `pattern`.
+fn check_pattern(
+    store: &Store,
+    snapshot: &Snapshot,
+    gateways: &GatewayState,
+    pattern: &HostPattern,
+) -> Outcome {
+    let of_ingresses = guarded_by_ingresses(snapshot, gateways, pattern);
+    let of_gateways = gateways.guarded(pattern);
+    if of_ingresses.is_none() && of_gateways.is_empty() {
+        return Outcome::default();
+    }
+
+    let name = &example_name(pattern);
+    let mut check = Check {
+        store,
+        snapshot,
+        gateways,
+        pattern,
+        name,
+        found: BTreeSet::new(),
+        is_displaced: false,
+    };
+    Allowance::default().meter(|| {
+        for guarded in of_ingresses.iter().chain(of_gateways) {
+            for site in &guarded.sites {
+                check.check_site(*site, guarded);
+            }
+            check.check_rewrites(&guarded.host);
+        }
+        for guarded in of_gateways {
+            check.check_other_ports(guarded);
+        }
+    });
+
+    Outcome {
+        found: check.found.into_iter().collect(),
+        is_displaced: check.is_displaced,
+    }
+}
+
+fn guarded_by_ingresses(
+    snapshot: &Snapshot,
+    gateways: &GatewayState,
+    pattern: &HostPattern,
+) -> Option<GuardedHost> {
+    let host = snapshot
+        .hosts
+        .get(pattern)
+        .filter(|host| has_guards(host))?;
+
+    // Without listeners and passthrough, both ports route alike.
+    let mut sites = vec![SiteKey::Https];
+    if gateways.has_host(pattern) || host.passthrough.is_some() {
+        sites.push(SiteKey::Http);
+    }
+    Some(GuardedHost {
+        host: host.clone(),
+        sites,
+        hidden: Vec::new(),
+    })
+}
+
+/// The check of one host.
 struct Check<'a> {
     store: &'a Store,
     snapshot: &'a Snapshot,
@@ -142,43 +165,45 @@ impl Check<'_> {
         work::is_exhausted() || self.found.len() >= MAX_REPORTED
     }
 
-    fn host(&mut self, site: SiteKey, GuardedHost { host, hidden, .. }: &GuardedHost) {
+    /// Sends example requests to `site`, and reports each route whose guards they bypass.
+    fn check_site(&mut self, site: SiteKey, GuardedHost { host, hidden, .. }: &GuardedHost) {
         let serving = winner::hosts(self.snapshot, site, self.name);
-        let is_displaced = !serving.iter().any(|it| Arc::ptr_eq(it, host));
+        let is_displaced = !serving.iter().any(|other| Arc::ptr_eq(other, host));
         self.is_displaced |= is_displaced;
+
         let mut reported = BTreeSet::new();
         let hidden = hidden.iter().map(|(kind, route)| (*kind, route));
         for (kind, route) in hidden
             .chain(matches(host))
-            .filter(|(_, it)| guards(host, it).next().is_some())
+            .filter(|(_, route)| guards(host, route).next().is_some())
         {
             if self.is_done() {
                 return;
             }
             let mut all = examples::of_route(host, kind, route);
-            all.extend(
-                all.first()
-                    .map(|first| first.scripts(host))
-                    .unwrap_or_default(),
-            );
-            if all.iter().any(|it| self.request(site, host, route, it)) {
-                reported.insert(Arc::as_ptr(route));
+            if let Some(first) = all.first() {
+                all.extend(first.scripts(host));
+            }
+            for example in &all {
+                if self.report_bypass(site, host, route, example) {
+                    reported.insert(Arc::as_ptr(route));
+                    break;
+                }
             }
         }
+
         // Neither locations nor the routes of another listener are exceptions that the host makes.
-        let rivals = serving
-            .into_iter()
-            .filter(|_| is_displaced)
-            .flat_map(|rival| {
-                matches(rival).flat_map(|(kind, route)| examples::of_route(rival, kind, route))
-            });
+        let rivals = if is_displaced { serving } else { Vec::new() };
+        let rivals = rivals.into_iter().flat_map(|rival| {
+            matches(rival).flat_map(|(kind, route)| examples::of_route(rival, kind, route))
+        });
         for example in examples::of_locations(host).into_iter().chain(rivals) {
             if self.is_done() {
                 return;
             }
             if let Some(route) = host.route_for(&example.path, &example.request)
                 && !reported.contains(&Arc::as_ptr(route))
-                && self.request(site, host, route, &example)
+                && self.report_bypass(site, host, route, &example)
             {
                 reported.insert(Arc::as_ptr(route));
             }
@@ -186,79 +211,72 @@ impl Check<'_> {
     }
 
     /// A guard that is only attached to the HTTPS listener leaves its path to the routes for HTTP, and the reverse.
-    fn other_ports(&mut self, GuardedHost { host, sites, .. }: &GuardedHost) {
-        let is_beside = |other: &SiteKey| {
-            sites.iter().any(|own| match (own, other) {
-                (SiteKey::Own(own), SiteKey::Own(other)) => {
-                    own.ip() == other.ip() && other.port() < 1024
-                }
-                (own, other) => {
-                    !matches!(own, SiteKey::Own(_)) && !matches!(other, SiteKey::Own(_))
-                }
-            })
-        };
-        let others = self
-            .snapshot
-            .gateways
-            .0
-            .keys()
-            .filter(|site| !sites.contains(site) && is_beside(site));
-        for (site, (kind, route)) in
-            others.flat_map(|site| matches(host).map(move |it| (*site, it)))
-        {
-            if self.is_done() {
-                return;
+    fn check_other_ports(&mut self, GuardedHost { host, sites, .. }: &GuardedHost) {
+        for other in self.snapshot.gateways.0.keys() {
+            if sites.contains(other) || !sites.iter().any(|own| is_neighbour(own, other)) {
+                continue;
             }
-            let examples = route
-                .restricts_access()
-                .then(|| examples::of_route(host, kind, route));
-            let Some(example) = examples.into_iter().flatten().next() else {
-                continue;
-            };
-            let Some(winner) = Winner::of(self.snapshot, site, self.name, &example) else {
-                continue;
-            };
-            let is_redirected =
-                site == SiteKey::Http && winner.route.policy.redirect == HttpsRedirect::Always;
-            let shares_service = route
-                .backends()
-                .iter()
-                .any(|key| winner.route.is_in_front_of(&key.service));
-            let guard = route
-                .guards()
-                .find(|guard| guard.requires_identity() && !winner.has_guard(*guard));
-            if let Some(guard) =
-                guard.filter(|_| shares_service && !is_redirected && !winner.is_rule_of(route))
-            {
-                let winner = format!("on another listener, {}", self.rule(winner.route));
-                let advice = "Attach this route to that listener too, or redirect it to HTTPS";
-                self.found.insert(warning(
-                    (object(route), self.field(route)),
-                    guard,
-                    self.requests(route),
-                    winner,
-                    advice,
-                ));
+            for (kind, route) in matches(host) {
+                if self.is_done() {
+                    return;
+                }
+                self.found.extend(self.bypass_on(*other, host, kind, route));
             }
         }
     }
 
-    fn rewrites(&mut self, host: &Host) {
+    /// The warning if another rule on `site` reaches the Service of `route` without authentication.
+    fn bypass_on(
+        &self,
+        site: SiteKey,
+        host: &Host,
+        kind: PathMatch,
+        route: &Route,
+    ) -> Option<Diagnostic> {
+        if !route.restricts_access() {
+            return None;
+        }
+        let example = examples::of_route(host, kind, route).into_iter().next()?;
+        let winner = Winner::of(self.snapshot, site, self.name, &example)?;
+        let guard = route
+            .guards()
+            .find(|guard| guard.requires_identity() && !winner.has_guard(*guard))?;
+
+        let is_redirected =
+            site == SiteKey::Http && winner.route.policy.redirect == HttpsRedirect::Always;
+        let shares_service = route
+            .backends()
+            .iter()
+            .any(|key| winner.route.is_in_front_of(&key.service));
+        if !shares_service || is_redirected || winner.is_rule_of(route) {
+            return None;
+        }
+
+        let winner = format!("on another listener, {}", self.rule(winner.route));
+        let advice = "Attach this route to that listener too, or redirect it to HTTPS";
+        let place = (object(route), self.field(route));
+        Some(warning(place, guard, self.requests(route), winner, advice))
+    }
+
+    /// Reports guarded paths that the rewrite of another rule also leads to.
+    fn check_rewrites(&mut self, host: &Host) {
         let Some(rules) = detours::Rules::of(host) else {
             return;
         };
         for (kind, route) in
-            matches(host).filter(|(_, it)| it.action.forwards() && it.restricts_access())
+            matches(host).filter(|(_, route)| route.action.forwards() && route.restricts_access())
         {
             if self.is_done() {
                 return;
             }
             // The start of a prefix is one page, which another rule may publish on purpose.
             let example = examples::of_route(host, kind, route).into_iter().next();
-            let Some(Detour { guard, via }) = example.and_then(|it| rules.detour(route, &it))
+            let Some(Detour { guard, via }) =
+                example.and_then(|example| rules.detour(route, &example))
             else {
                 continue;
             };
+
             let message = format!(
                 "The {} for {} is bypassed: with the rewrites of the two rules, {} gives the Service the same paths. \
                  Give that the same rule, or rewrite to a prefix that only has public paths.",
@@ -279,13 +297,21 @@ impl Check<'_> {
     }
 
     /// Reports a guard of `route` that the example does not pass. Returns whether there is one.
-    fn request(&mut self, site: SiteKey, host: &Host, route: &Route, example: &Example) -> bool {
-        let winner = Winner::of(self.snapshot, site, self.name, example);
-        let Some(winner) =
-            winner.filter(|it| !it.is_rule_of(route) && work::spend(COMPARISON_COST))
-        else {
+    fn report_bypass(
+        &mut self,
+        site: SiteKey,
+        host: &Host,
+        route: &Route,
+        example: &Example,
+    ) -> bool {
+        let Some(winner) = Winner::of(self.snapshot, site, self.name, example) else {
             return false;
         };
+        if winner.is_rule_of(route) || !work::spend(COMPARISON_COST) {
+            return false;
+        }
+
+        // A host may exempt some of its own paths on purpose.
         if matches!(winner.via, Via::Route(other) if std::ptr::eq(other, host))
             && example.is_exception(
                 host.routes.stem(&winner.route.path),
@@ -294,6 +320,7 @@ impl Check<'_> {
         {
             return false;
         }
+
         let Some(guard) = guards(host, route).find(|guard| !winner.has_guard(*guard)) else {
             return false;
         };
@@ -322,9 +349,10 @@ impl Check<'_> {
         )
     }
 
-    /// The winner, and the next step for `host`.
+    /// Names the winner, and says what the author of `host` can do.
     fn describe(&self, Winner { route, via }: &Winner<'_>, host: &Host) -> (String, &'static str) {
         let rule = || self.rule(route);
+
         match via {
             Via::Route(other) if std::ptr::eq(*other, host) => (rule(), SAME_RULES),
             Via::Route(_) => (
@@ -378,10 +406,22 @@ impl Check<'_> {
     }
 }
 
+/// Whether both are shared ports, or `other` is a well-known port on the address of `own`.
+fn is_neighbour(own: &SiteKey, other: &SiteKey) -> bool {
+    match (own, other) {
+        (SiteKey::Own(own), SiteKey::Own(other)) => {
+            own.ip() == other.ip() && other.port() < FIRST_UNPRIVILEGED_PORT
+        }
+        (SiteKey::Own(_), _) | (_, SiteKey::Own(_)) => false,
+        _ => true,
+    }
+}
+
 fn object(route: &Route) -> ObjectRef {
     ObjectRef::new(route.kind, &route.owner)
 }
 
+/// All routes of a host, including the alternatives for other headers or methods.
 fn matches(host: &Host) -> impl Iterator<Item = (PathMatch, &Arc<Route>)> {
     let entries = host.routes.entries();
     entries.flat_map(|(kind, _, first)| {

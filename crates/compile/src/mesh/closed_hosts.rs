@@ -13,10 +13,11 @@ use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
 use portcullis_snapshot::routing::hosts::{Route, RouteAction};
+use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
-use portcullis_store::{Changes, Store};
 
 use super::policies::Policies;
+use crate::phase::Input;
 
 const MAX_NAMED_HOSTS: usize = 20;
 
@@ -25,27 +26,26 @@ const MAX_NAMED_HOSTS: usize = 20;
 pub(crate) struct ClosedBackends(OrdSet<Arc<ClusterKey>>);
 
 impl ClosedBackends {
-    /// Returns the diagnostics if they may have changed. `all` is set for the first snapshot and after a change of
-    /// the settings.
+    /// Returns the diagnostics if they may have changed.
     pub fn update(
         &mut self,
-        store: &Store,
-        changes: &Changes,
-        all: bool,
+        input: Input<'_>,
         policies: &Policies,
         snapshot: &Snapshot,
     ) -> Option<Vec<Diagnostic>> {
+        let Input { store, changes, .. } = input;
         let transport =
             policies.transport(&snapshot.settings.mesh_root_namespace, &BTreeMap::new());
-        let Some(strict) = transport
-            .base
-            .filter(|_| transport.strict())
-            .map(|it| &it.metadata.name)
-        else {
-            *self = Self::default();
-            return Some(Vec::new());
+        let strict = match transport.base {
+            Some(base) if transport.strict() => &base.metadata.name,
+            _ => {
+                *self = Self::default();
+                return Some(Vec::new());
+            }
         };
-        let all = all || changes.all_hosts || changes.policies;
+
+        // A backend is checked again if it has changed, or if one of its pods has.
+        let all = input.scope.new_settings || changes.all_hosts || changes.policies;
         let mut keys: Vec<_> = changes
             .clusters
             .iter()
@@ -56,18 +56,14 @@ impl ClosedBackends {
             *self = Self::default();
         }
         if all || !changes.pods.is_empty() {
-            let is_affected = |cluster: &&Arc<Cluster>| {
-                all || addresses(cluster).any(|at| changes.pods.contains(&at.ip()))
-            };
-            keys.extend(
-                snapshot
-                    .clusters
-                    .0
-                    .values()
-                    .filter(is_affected)
-                    .map(|cluster| cluster.key.clone()),
-            );
+            for cluster in snapshot.clusters.0.values() {
+                if all || addresses(cluster).any(|address| changes.pods.contains(&address.ip())) {
+                    keys.push(cluster.key.clone());
+                }
+            }
         }
+
+        // The diagnostic names hosts, so it also changes with the routes to closed backends.
         let has_new_routes = changes.gateways
             || !changes.listener_sets.is_empty()
             || !changes.gateway_objects.is_empty()
@@ -77,7 +73,7 @@ impl ClosedBackends {
             let is_closed = snapshot
                 .clusters
                 .get(&key)
-                .is_some_and(|it| is_closed(store, policies, strict, it));
+                .is_some_and(|cluster| is_closed(store, policies, strict, cluster));
             changed |= if is_closed {
                 self.0.insert(key).is_none()
             } else {
@@ -97,6 +93,10 @@ impl ClosedBackends {
             .chain(snapshot.gateways.hosts());
         let closed = all.filter(|host| host.routes.iter().any(|route| self.closes(route)));
         let closed: BTreeSet<_> = closed.map(|host| &host.pattern).collect();
+        if closed.is_empty() {
+            return None;
+        }
+
         let name = |host: &&HostPattern| match host {
             HostPattern::Any => "rules without a host".to_owned(),
             host => host.to_string(),
@@ -111,20 +111,19 @@ impl ClosedBackends {
             0 => String::new(),
             more => format!(" and {more} more hosts"),
         };
+
         let message = format!(
             "STRICT also applies to clients of the public ports, which get 403 for {named}{more}; to serve them, set \
              PERMISSIVE for the namespace or the port (portLevelMtls) of their backends"
         );
         let object = ObjectRef::new(Kind::PeerAuthentication, strict);
-        (!closed.is_empty()).then(|| {
-            Diagnostic::new(
-                Severity::Warning,
-                object,
-                "spec.mtls.mode",
-                Reason::PublicHostsClosed,
-                message,
-            )
-        })
+        Some(Diagnostic::new(
+            Severity::Warning,
+            object,
+            "spec.mtls.mode",
+            Reason::PublicHostsClosed,
+            message,
+        ))
     }
 
     fn closes(&self, route: &Route) -> bool {
@@ -133,8 +132,8 @@ impl ClosedBackends {
             RouteAction::Split(split) => split.routes().any(|leg| self.closes(leg)),
             _ => false,
         };
-        let alternatives = std::iter::successors(Some(route), |it| {
-            it.conditional.as_ref()?.otherwise.as_deref()
+        let alternatives = std::iter::successors(Some(route), |route| {
+            route.conditional.as_ref()?.otherwise.as_deref()
         });
         alternatives
             .chain(route.canary.as_ref().map(|canary| &*canary.route))

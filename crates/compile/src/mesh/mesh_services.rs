@@ -11,13 +11,14 @@ use portcullis_snapshot::mesh::mesh_services::{
     AppProtocol, MeshPort, MeshService, MeshServices, WaypointRoutes,
 };
 use portcullis_snapshot::routing::hosts::{BackendProtocol, Route, RouteAction, RoutePolicy};
+use portcullis_store::Store;
 use portcullis_store::objects::{
     Kind, ObjectName, PortProtocol, ServiceKind, ServicePort, ServicePortRef,
 };
 use portcullis_store::routes::effects::{Effects, RouteDefaults};
-use portcullis_store::{Changes, Store};
 
 use crate::backends::clusters::compile_mesh_cluster;
+use crate::phase::Input;
 
 /// Limit for the TCP ports of one Service. Tunnels to later ones are refused.
 const MAX_PORTS: usize = 1000;
@@ -25,29 +26,31 @@ const MAX_PORTS: usize = 1000;
 /// SMTP, DNS, MySQL and MongoDB, which Istio exempts from detection.
 const TCP_PORTS: [u16; 4] = [25, 53, 3306, 27017];
 
-/// `all` is set for the first snapshot and after a change of the settings or the zone.
-pub(crate) fn compile(
-    store: &Store,
-    changes: &Changes,
-    settings: &Settings,
-    all: bool,
-    services: &mut MeshServices,
-) {
+pub(crate) fn compile(input: Input<'_>, services: &mut MeshServices) {
+    let Input {
+        store,
+        changes,
+        settings,
+        ..
+    } = input;
     let mut names: BTreeSet<_> = changes.mesh_services.iter().collect();
     let mut addresses: BTreeSet<_> = changes.services.iter().collect();
-    if all {
+
+    if input.scope.new_settings || changes.zone {
         names.extend(store.services());
         addresses.extend(
             store
                 .services()
                 .filter_map(|name| store.service(name))
-                .flat_map(|it| &it.addresses),
+                .flat_map(|service| &service.addresses),
         );
         let settings = settings.for_waypoint();
-        let [http1, http2] =
-            [BackendProtocol::Http1, BackendProtocol::H2c].map(|it| route(&settings, it));
-        services.routes = Some(WaypointRoutes { http1, http2 });
+        services.routes = Some(WaypointRoutes {
+            http1: route(&settings, BackendProtocol::Http1),
+            http2: route(&settings, BackendProtocol::H2c),
+        });
     }
+
     for name in names {
         match compile_service(store, settings, name, services) {
             Some(service) => services.by_name.insert(name.clone(), Arc::new(service)),
@@ -65,7 +68,8 @@ pub(crate) fn compile(
 /// In a folder of manifests, several Services can have the same address.
 fn only_service_at<'a>(store: &'a Store, address: &'a IpAddr) -> Option<&'a ObjectName> {
     let mut names = store.services_at(address);
-    names.next().filter(|_| names.next().is_none())
+    let first = names.next()?;
+    names.next().is_none().then_some(first)
 }
 
 fn compile_service(
@@ -77,6 +81,7 @@ fn compile_service(
     let service = store
         .service(name)
         .filter(|service| service.kind == ServiceKind::Cluster)?;
+
     let compile_port = |port: &ServicePort| {
         let key = ClusterKey {
             service: name.clone(),
@@ -91,6 +96,7 @@ fn compile_service(
             cluster,
         }
     };
+
     let ports = service
         .ports
         .iter()
@@ -136,6 +142,7 @@ fn route(settings: &Settings, protocol: BackendProtocol) -> Arc<Route> {
     ))
 }
 
+/// Reports a Service with more than [`MAX_PORTS`] TCP ports.
 pub(crate) fn diagnose(store: &Store, name: &ObjectName) -> Option<Diagnostic> {
     store
         .service(name)?
@@ -143,6 +150,7 @@ pub(crate) fn diagnose(store: &Store, name: &ObjectName) -> Option<Diagnostic> {
         .iter()
         .filter(|port| port.protocol == PortProtocol::Tcp)
         .nth(MAX_PORTS)?;
+
     let message =
         format!("the HBONE port serves only the first {MAX_PORTS} TCP ports: split the Service");
     let object = ObjectRef::new(Kind::Service, name);

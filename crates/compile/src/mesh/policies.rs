@@ -3,7 +3,7 @@
 //!
 //! [`Transport`] is the effective result of the PeerAuthentications for a workload. Both the policy and its key are
 //! derived from it, so that they always match. The result does not depend on the order of events. `docs/policy.md`
-//! describes the semantics.
+//! describes the semantics. Start reading at [`compile_policies`].
 
 mod authorization;
 mod peer;
@@ -19,10 +19,11 @@ use std::sync::Arc;
 pub use authorization::Acceptance;
 pub use peer::Transport;
 use portcullis_base::crash_marks::{Blame, mark};
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
 use portcullis_snapshot::mesh::policies::{
     Authorization, PolicySet, SharedGraphs, WorkloadPolicies,
 };
+use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::objects::{
     AuthorizationPolicy, Kind, ObjectName, PeerAuthentication, ReadyPolicy,
 };
@@ -30,6 +31,9 @@ use selections::Selections;
 pub(crate) use targeted::unenforced;
 pub use targeted::{Target, TargetedPolicy};
 
+use crate::report::Finding;
+
+/// The settings of the mesh that give its policies their meaning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mesh {
     /// Policies in this namespace apply to the whole mesh.
@@ -49,17 +53,19 @@ impl Default for Mesh {
     }
 }
 
+/// All compiled policies, with the indexes that find those of a workload or a waypoint.
 #[derive(Clone, Debug)]
 pub struct Policies {
     levels: peer::Levels,
     selections: Selections,
     authorizations: BTreeMap<ObjectName, Arc<Authorization>>,
+    /// Invalid AuthorizationPolicies, which deny until they are corrected.
     refused: BTreeSet<ObjectName>,
     set: PolicySet,
     targeted: BTreeMap<Target, Vec<Arc<TargetedPolicy>>>,
-    /// Of the policies with a target.
+    /// Shared by all policies with a target.
     pub targeted_graphs: SharedGraphs,
-    /// For the status of each AuthorizationPolicy.
+    /// The condition in the status of each AuthorizationPolicy.
     pub acceptances: BTreeMap<ObjectName, Acceptance>,
     pub diagnostics: Vec<Diagnostic>,
 }
@@ -73,6 +79,8 @@ pub struct References {
     keys: Vec<ObjectName>,
 }
 
+/// Converts Istio's objects to flat policies.
+///
 /// The order of the policies does not matter; names are unique for each kind.
 pub fn compile_policies(
     mesh: &Mesh,
@@ -94,23 +102,29 @@ pub fn compile_policies(
         acceptances: BTreeMap::new(),
         diagnostics,
     };
+
     for policy in authorization_policies {
         let _mark = mark(
             Kind::AuthorizationPolicy,
             &policy.metadata.name,
             Blame::Full,
         );
-        policies.add(mesh, policy);
+        match &policy.targets {
+            Some(targets) => policies.add_for_waypoints(mesh, policy, targets),
+            None => policies.add_for_workloads(mesh, policy),
+        }
     }
     policies.diagnostics.sort();
+
+    // The indexes come last, because they are built from all policies together.
     policies.set = PolicySet::new(policies.authorizations.values().cloned());
     let selecting = authorization_policies
         .iter()
-        .filter(|it| it.targets.is_none() && !it.selector.is_empty());
-    let compiled = selecting.filter_map(|it| {
+        .filter(|policy| policy.targets.is_none() && !policy.selector.is_empty());
+    let compiled = selecting.filter_map(|policy| {
         Some((
-            &it.selector,
-            policies.authorizations.get(&it.metadata.name)?,
+            &policy.selector,
+            policies.authorizations.get(&policy.metadata.name)?,
         ))
     });
     policies.selections = Selections::new(&mesh.root_namespace, &policies.set, compiled);
@@ -118,38 +132,42 @@ pub fn compile_policies(
 }
 
 impl Policies {
-    fn add(&mut self, mesh: &Mesh, policy: &AuthorizationPolicy) {
+    /// Adds a policy with `targetRefs`, which only waypoints enforce.
+    fn add_for_waypoints(
+        &mut self,
+        mesh: &Mesh,
+        policy: &AuthorizationPolicy,
+        targets: &[Referent],
+    ) {
+        let compiled = Arc::new(TargetedPolicy::new(mesh, policy));
+        self.targeted_graphs.add(&compiled.http);
+        self.targeted_graphs.add(&compiled.tcp);
+
         let name = &policy.metadata.name;
-        if let Some(targets) = &policy.targets {
-            let compiled = Arc::new(TargetedPolicy::new(mesh, policy));
-            [&compiled.http, &compiled.tcp]
-                .into_iter()
-                .for_each(|it| self.targeted_graphs.add(it));
-            let key = (Kind::AuthorizationPolicy, name);
-            for target in Target::all_of(&mesh.root_namespace, key, targets, &mut self.diagnostics)
-            {
-                self.targeted
-                    .entry(target)
-                    .or_default()
-                    .push(compiled.clone());
-            }
-            let object = ObjectRef::new(Kind::AuthorizationPolicy, name);
-            let message =
-                "the policy applies only at a waypoint, not to direct connections or Ingresses";
-            self.diagnostics.push(Diagnostic::new(
-                Severity::Info,
-                object,
-                "spec.targetRefs",
-                Reason::NotTransportPolicy,
-                message,
-            ));
-            return;
+        let key = (Kind::AuthorizationPolicy, name);
+        for target in Target::all_of(&mesh.root_namespace, key, targets, &mut self.diagnostics) {
+            self.targeted
+                .entry(target)
+                .or_default()
+                .push(compiled.clone());
         }
+
+        let object = ObjectRef::new(Kind::AuthorizationPolicy, name);
+        let message =
+            "the policy applies only at a waypoint, not to direct connections or Ingresses";
+        let finding = Finding::info(Reason::NotTransportPolicy, message);
+        self.diagnostics.push(finding.at(object, "spec.targetRefs"));
+    }
+
+    /// Adds a policy that applies to the connections of workloads.
+    fn add_for_workloads(&mut self, mesh: &Mesh, policy: &AuthorizationPolicy) {
+        let name = &policy.metadata.name;
         let acceptance = Acceptance::of(policy);
         if let Some(diagnostic) = acceptance.diagnostic(name) {
             self.diagnostics.push(diagnostic);
         }
         self.acceptances.insert(name.clone(), acceptance);
+
         let Some(compiled) = authorization::compile(mesh, policy) else {
             return;
         };
@@ -170,13 +188,13 @@ impl Policies {
             if self.authorizations.contains_key(&metadata.name) {
                 let object = ObjectRef::new(Kind::Authorization, &metadata.name);
                 let message = "a policy with this name is compiled from other objects, so this document is ignored";
-                let taken =
-                    Diagnostic::new(Severity::Error, object, "name", Reason::NameTaken, message);
+                let taken = Finding::error(Reason::NameTaken, message).at(object, "name");
                 self.diagnostics.push(taken);
             } else {
                 added.push((metadata.name.clone(), policy.clone()));
             }
         }
+
         self.authorizations.extend(added);
         self.set = PolicySet::new(self.authorizations.values().cloned());
     }
@@ -191,6 +209,7 @@ impl Policies {
         self.refused.contains(policy)
     }
 
+    /// The effective PeerAuthentications of a workload.
     pub fn transport(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Transport<'_> {
         self.levels.transport(namespace, labels)
     }
@@ -201,15 +220,15 @@ impl Policies {
         let selecting = self
             .selections
             .matching(namespace, labels)
-            .flat_map(|it| it.group.policies());
+            .flat_map(|selection| selection.group.policies());
         let mut keys: Vec<_> = selecting.map(|policy| policy.name.clone()).collect();
-        // Like istiod.
+        // istiod sorts by the text of the key.
         keys.sort_by_cached_key(ToString::to_string);
         keys.extend(self.transport(namespace, labels).key());
         keys
     }
 
-    /// `listed` are the policies in the annotation of a pod.
+    /// Finds what applies to a workload. `listed` are the policies in the annotation of its pod.
     pub fn references(
         &self,
         namespace: &str,
@@ -219,33 +238,34 @@ impl Policies {
         let mut selections: Vec<_> = self
             .selections
             .matching(namespace, labels)
-            .map(|it| it.first.clone())
+            .map(|selection| selection.first.clone())
             .collect();
         selections.sort();
+
         let selects = |key| {
             self.selections
                 .of(key)
-                .is_some_and(|it| selections.binary_search(&it.first).is_ok())
+                .is_some_and(|selection| selections.binary_search(&selection.first).is_ok())
         };
         let mut keys = Vec::from_iter(self.transport(namespace, labels).key());
-        let mut seen: BTreeSet<_> = keys
-            .iter()
-            .filter(|_| !listed.is_empty())
-            .cloned()
-            .collect();
-        keys.extend(
-            listed
-                .iter()
-                .filter(|key| !selects(key) && seen.insert((*key).clone()))
-                .cloned(),
-        );
+        if !listed.is_empty() {
+            // No policy may appear twice: a listed one is left out if it applies already.
+            let mut seen: BTreeSet<_> = keys.iter().cloned().collect();
+            for key in listed {
+                if !selects(key) && seen.insert(key.clone()) {
+                    keys.push(key.clone());
+                }
+            }
+        }
         References { selections, keys }
     }
 
+    /// The policies of a workload that lists none in its annotation.
     pub fn workload(&self, namespace: &str, labels: &BTreeMap<String, String>) -> WorkloadPolicies {
         self.resolve(namespace, &self.references(namespace, labels, &[]))
     }
 
+    /// The policies for `references`, together with those of the mesh and of the namespace.
     pub fn resolve(&self, namespace: &str, references: &References) -> WorkloadPolicies {
         let selections = references
             .selections

@@ -14,6 +14,7 @@ use portcullis_tls::hbone::identity_of;
 use portcullis_tls::hbone_client::HboneClient;
 use portcullis_tls::mesh::{MeshTrust, MeshTrustError, TrustBundle};
 
+use crate::report::Finding;
 use crate::tls::certificates::validity_at;
 
 /// Whether the settings refer to this Secret for the mesh.
@@ -25,87 +26,91 @@ pub(crate) fn is_about(settings: &Settings, secret: &ObjectName) -> bool {
     own.as_ref() == Some(secret) || settings.mesh_trust_bundle.object() == *secret
 }
 
-/// `now` is in seconds since the Unix epoch.
+/// The roots that verify peers in the mesh. `now` is in seconds since the Unix epoch.
 pub(crate) fn compile_trust(
     store: &Store,
     settings: &Settings,
     previous: Option<Arc<MeshTrust>>,
     now: i64,
 ) -> (Option<Arc<MeshTrust>>, Vec<Diagnostic>) {
-    let (kind, name) = location(settings);
-    let about_roots = |severity, reason, message: String| {
-        let field = format!("data.{ROOT_CERTIFICATES}");
-        vec![Diagnostic::new(
-            severity,
-            ObjectRef::new(kind, &name),
-            field,
-            reason,
-            message,
-        )]
-    };
-    let stays = if previous.is_some() {
-        "; the last valid ones stay in use"
-    } else {
-        ""
-    };
-    let diagnostic =
-        |reason, message: String| about_roots(Severity::Error, reason, format!("{message}{stays}"));
-    let Some(bundle) = find_bundle(store, settings, kind, &name) else {
-        // Without a mesh, no root certificates are needed.
-        let found = match settings.mesh_port.or(settings.hbone_port) {
-            Some(_) => diagnostic(
-                Reason::TrustBundleNotFound,
-                "there are no root certificates, so clients of the mesh ports cannot be verified"
-                    .into(),
-            ),
-            None => Vec::new(),
-        };
-        return (previous, found);
-    };
-    if store
-        .list_urls(&(kind, name.clone()))
-        .map_or(true, |urls| !urls.is_empty())
-    {
-        let message = format!(
-            "the mesh downloads no revocation lists, so these roots are not used: remove {ANNOTATION}, and store the \
-             lists in {REVOCATION_LISTS}"
-        );
-        let found = diagnostic(Reason::InvalidTrustBundle, message);
-        return (previous, found);
-    }
-    let same = previous
-        .as_ref()
-        .filter(|previous| previous.is_made_of(&bundle, now))
-        .cloned();
-    match same.map_or_else(|| MeshTrust::new(bundle, now).map(Arc::new), Ok) {
+    let (trust, finding) = match load_roots(store, settings, previous.as_ref(), now) {
         Ok(trust) => {
-            let found = match trust.expired() {
-                0 => Vec::new(),
-                ended => {
-                    let message =
-                        format!("{ended} of the root certificates are expired and ignored");
-                    about_roots(Severity::Warning, Reason::RootExpired, message)
-                }
-            };
-            (Some(trust), found)
+            let expired = trust.expired();
+            let finding = (expired > 0).then(|| {
+                let message = format!("{expired} of the root certificates are expired and ignored");
+                Finding::warning(Reason::RootExpired, message)
+            });
+            (Some(trust), finding)
+        }
+        // Without a mesh, no root certificates are needed.
+        Err(RootsError::NotFound) if settings.mesh_port.or(settings.hbone_port).is_none() => {
+            (previous, None)
         }
         // Expired roots are no fallback for later.
-        Err(error @ MeshTrustError::Expired) => {
-            let message = format!(
-                "the root certificates are invalid: {error}; clients of the mesh ports cannot be verified"
-            );
-            (
-                None,
-                about_roots(Severity::Error, Reason::InvalidTrustBundle, message),
-            )
+        Err(error @ RootsError::Invalid(MeshTrustError::Expired)) => {
+            let message = format!("{error}; clients of the mesh ports cannot be verified");
+            (None, Some(Finding::error(error.reason(), message)))
         }
         Err(error) => {
-            let found = diagnostic(
-                Reason::InvalidTrustBundle,
-                format!("the root certificates are invalid: {error}"),
-            );
-            (previous, found)
+            let mut message = error.to_string();
+            if previous.is_some() {
+                message.push_str("; the last valid ones stay in use");
+            }
+            (previous, Some(Finding::error(error.reason(), message)))
         }
+    };
+
+    let (kind, name) = location(settings);
+    let field = format!("data.{ROOT_CERTIFICATES}");
+    let found = finding.map(|finding| finding.at(ObjectRef::new(kind, &name), field));
+    (trust, Vec::from_iter(found))
+}
+
+#[derive(Debug, thiserror::Error)]
+enum RootsError {
+    #[error("there are no root certificates, so clients of the mesh ports cannot be verified")]
+    NotFound,
+    #[error(
+        "the mesh downloads no revocation lists, so these roots are not used: remove {ANNOTATION}, \
+         and store the lists in {REVOCATION_LISTS}"
+    )]
+    RequestsDownloads,
+    #[error("the root certificates are invalid: {0}")]
+    Invalid(MeshTrustError),
+}
+
+impl RootsError {
+    fn reason(&self) -> Reason {
+        match self {
+            Self::NotFound => Reason::TrustBundleNotFound,
+            Self::RequestsDownloads | Self::Invalid(_) => Reason::InvalidTrustBundle,
+        }
+    }
+}
+
+/// Returns `previous` if the bundle has not changed.
+fn load_roots(
+    store: &Store,
+    settings: &Settings,
+    previous: Option<&Arc<MeshTrust>>,
+    now: i64,
+) -> Result<Arc<MeshTrust>, RootsError> {
+    let (kind, name) = location(settings);
+    let bundle = find_bundle(store, settings, kind, &name).ok_or(RootsError::NotFound)?;
+
+    // To ignore the annotation would accept certificates that the operator believes revoked.
+    let has_no_urls = store
+        .list_urls(&(kind, name))
+        .is_ok_and(|urls| urls.is_empty());
+    if !has_no_urls {
+        return Err(RootsError::RequestsDownloads);
+    }
+
+    match previous {
+        Some(previous) if previous.is_made_of(&bundle, now) => Ok(previous.clone()),
+        _ => MeshTrust::new(bundle, now)
+            .map(Arc::new)
+            .map_err(RootsError::Invalid),
     }
 }
 
@@ -126,6 +131,7 @@ pub(crate) fn find_bundle(
     let (roots, revocations) = match kind {
         Kind::ConfigMap => {
             let data = &store.config_map(name)?.data;
+            // Revocation lists can be beside the roots, and in a ConfigMap of their own.
             let others = settings
                 .mesh_trust_bundle
                 .lists()
@@ -147,6 +153,7 @@ pub(crate) fn find_bundle(
             (authorities.roots.clone(), authorities.revocations.clone())
         }
     };
+
     let own = std::iter::once(&settings.mesh_trust_domain);
     let trust_domains = own
         .chain(&settings.mesh_trust_domain_aliases)
@@ -176,63 +183,46 @@ pub(crate) fn compile_own_certificate(
         });
         return (None, found.into_iter().collect());
     };
+
     let name = place.object();
     let source = if place.path().is_some() {
         "file or folder"
     } else {
         "Secret"
     };
-    let diagnostic = |severity, reason, message: String| {
-        vec![Diagnostic::new(
-            severity,
-            ObjectRef::new(Kind::Secret, &name),
-            "",
-            reason,
-            message,
-        )]
-    };
-    let stays = if previous.is_some() {
-        "; the last valid one stays in use"
-    } else {
-        ""
-    };
-    let lost = |reason, why: &str| {
-        diagnostic(
-            Severity::Error,
-            reason,
-            format!("the mesh certificate of the gateway {why}{stays}"),
-        )
-    };
-    match store.secret(&name).map(|secret| &secret.pair) {
+    let about_secret = |finding: Finding| finding.at(ObjectRef::new(Kind::Secret, &name), "");
+
+    let (reason, problem) = match store.secret(&name).map(|secret| &secret.pair) {
         Some(Some(Ok(pair))) => {
-            let found = match identity_of(pair) {
-                Some(_) => Vec::new(),
-                None => {
-                    let message = "the certificate has no SPIFFE ID, so node proxies do not open tunnels to the gateway";
-                    diagnostic(Severity::Warning, Reason::NoIdentity, message.into())
-                }
-            };
-            (Some(pair.clone()), found)
+            let found = check_identity(pair).map(about_secret);
+            return (Some(pair.clone()), Vec::from_iter(found));
         }
-        Some(Some(Err(error))) => {
-            let found = lost(error.reason(), &format!("is invalid: {error}"));
-            (previous, found)
-        }
+        Some(Some(Err(error))) => (error.reason(), format!("is invalid: {error}")),
         Some(None) => (
-            previous.clone(),
-            lost(
-                Reason::NoCertificate,
-                &format!("is missing: the {source} has no certificate and key"),
-            ),
+            Reason::NoCertificate,
+            format!("is missing: the {source} has no certificate and key"),
         ),
         None => (
-            previous.clone(),
-            lost(
-                Reason::SecretNotFound,
-                &format!("is missing: the {source} does not exist"),
-            ),
+            Reason::SecretNotFound,
+            format!("is missing: the {source} does not exist"),
         ),
+    };
+
+    let mut message = format!("the mesh certificate of the gateway {problem}");
+    if previous.is_some() {
+        message.push_str("; the last valid one stays in use");
     }
+    let found = about_secret(Finding::error(reason, message));
+    (previous, vec![found])
+}
+
+fn check_identity(pair: &KeyPair) -> Option<Finding> {
+    if identity_of(pair).is_some() {
+        return None;
+    }
+    let message =
+        "the certificate has no SPIFFE ID, so node proxies do not open tunnels to the gateway";
+    Some(Finding::warning(Reason::NoIdentity, message))
 }
 
 /// What to report about the validity period of the mesh certificate, and when that changes.
@@ -241,20 +231,14 @@ pub(crate) fn validity_of_own(
     own: Option<&KeyPair>,
     now: i64,
 ) -> (Option<Diagnostic>, Option<i64>) {
-    let Some((place, pair)) = settings.hbone_certificate.as_ref().zip(own) else {
+    let (Some(place), Some(pair)) = (&settings.hbone_certificate, own) else {
         return (None, None);
     };
+
     let validity = validity_at(pair, now);
-    let found = validity.diagnostic.map(|(severity, reason, what)| {
-        let message =
-            format!("{what}; it is the identity of the gateway in the mesh, so check its issuer");
-        Diagnostic::new(
-            severity,
-            ObjectRef::new(Kind::Secret, &place.object()),
-            "",
-            reason,
-            message,
-        )
+    let found = validity.finding.map(|mut finding| {
+        finding.message += "; it is the identity of the gateway in the mesh, so check its issuer";
+        finding.at(ObjectRef::new(Kind::Secret, &place.object()), "")
     });
     (found, validity.next_change)
 }
@@ -265,8 +249,10 @@ pub(crate) fn compile_client(
     own: &Option<Arc<KeyPair>>,
     previous: Option<Arc<HboneClient>>,
 ) -> Option<Arc<HboneClient>> {
-    let (trust, own) = trust.as_ref().zip(own.as_ref())?;
-    identity_of(own)?;
-    let same = previous.filter(|previous| previous.is_made_of(trust, own));
-    Some(same.unwrap_or_else(|| Arc::new(HboneClient::new(trust.clone(), own.clone()))))
+    let trust = trust.as_ref()?;
+    let own = own.as_ref().filter(|own| identity_of(own).is_some())?;
+    match previous {
+        Some(previous) if previous.is_made_of(trust, own) => Some(previous),
+        _ => Some(Arc::new(HboneClient::new(trust.clone(), own.clone()))),
+    }
 }

@@ -14,15 +14,17 @@ use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
 use portcullis_snapshot::mesh::mesh_services::{Waypoint, WaypointRoutes};
 use portcullis_snapshot::mesh::policies::{SharedGraphs, WorkloadPolicies};
+use portcullis_store::Store;
 use portcullis_store::objects::gateway::{AllowedNamespaces, ListenerSpec};
 use portcullis_store::objects::{Gateway, GatewayClass, Kind, Metadata, ObjectName};
-use portcullis_store::{Changes, Store};
-pub(crate) use status::AllAssessments;
-pub(crate) use tokens::Authentications;
+use status::AllAssessments;
+use tokens::Authentications;
+use unenforced::TargetedObjects;
 
-use super::policies::{Target, TargetedPolicy};
-use crate::Compiled;
+use super::policies::{Policies, Target, TargetedPolicy};
+use crate::phase::{Input, Output};
 use crate::report::Subject;
+use crate::routing::gateways::assessments::Assessments;
 
 const USE_WAYPOINT: &str = "istio.io/use-waypoint";
 const USE_WAYPOINT_NAMESPACE: &str = "istio.io/use-waypoint-namespace";
@@ -32,10 +34,21 @@ const WAYPOINT_FOR: &str = "istio.io/waypoint-for";
 /// Istio sends tunnels to this port of a waypoint, whatever its listeners say.
 const PORT: u16 = 15008;
 
+/// The results about waypoints that the next compile continues from.
+#[derive(Clone, Default)]
+pub(crate) struct WaypointState {
+    waypoints: Waypoints,
+    authentications: Authentications,
+    /// The Services that policies name, whether they exist or not.
+    targeted_services: Arc<BTreeSet<ObjectName>>,
+    pub assessments: AllAssessments,
+}
+
 /// Gateways of the waypoint class.
 #[derive(Clone, Default)]
 pub(crate) struct Waypoints(Arc<BTreeMap<ObjectName, Candidate>>);
 
+/// A Gateway of the waypoint class, accepted or not.
 struct Candidate {
     gateway: Arc<Gateway>,
     /// The namespaces whose Services may use it, if it is accepted.
@@ -54,141 +67,186 @@ enum Binding<'a> {
     Own(&'a Gateway),
     /// A waypoint of this gateway that does not allow the namespace.
     NotAllowed(&'a ObjectName),
+    /// A waypoint that this gateway does not serve.
     Other,
 }
 
-impl Compiled {
-    /// `all` is set for the first snapshot and after a change of the settings.
-    pub(crate) fn compile_waypoints(&mut self, store: &Store, changes: &Changes, all: bool) {
-        let settings = &self.snapshot.settings.clone();
-        let all = all || changes.gateways;
-        // Also those of the last snapshot, whose diagnostics may end.
-        let mut targeted = BTreeSet::new();
-        if all {
+impl WaypointState {
+    /// Compiles the waypoints, and binds the affected Services to them. `of_gateways` are the
+    /// assessments of all other Gateways.
+    pub fn compile(
+        &mut self,
+        input: Input<'_>,
+        policies: &Policies,
+        of_gateways: &Arc<Assessments>,
+        out: &mut Output<'_>,
+    ) {
+        let Input {
+            store,
+            changes,
+            settings,
+            ..
+        } = input;
+        let gateways_changed = input.scope.new_settings || changes.gateways;
+        let all_services = gateways_changed || changes.policies;
+        let previously_targeted = self.targeted_services.clone();
+        if gateways_changed {
             self.waypoints = Waypoints::new(store, settings);
         }
-        if all || changes.policies {
-            let mut found = self.waypoints.diagnose();
-            self.authentications = Authentications::new(store, settings, &mut found);
-            found.extend(self.unenforced_at_gateways(store));
-            if has_mesh_port(settings) {
-                found.extend(self.unenforced_at_missing_gateways(store));
-                targeted = self.targeted_services();
-                let previous =
-                    std::mem::replace(&mut self.targeted_services, targeted.clone().into());
-                targeted.extend(previous.iter().cloned());
-            }
-            self.report.set(Subject::Waypoints, found);
+        if all_services {
+            let found = self.compile_targets(store, settings, policies);
+            out.report.set(Subject::Waypoints, found);
         }
-        let has_moved = settings
-            .waypoint_service
-            .as_ref()
-            .is_some_and(|it| changes.mesh_services.contains(it));
-        let assessments = (all || has_moved).then(|| self.waypoints.assessments(store, settings));
-        self.assessments
-            .update(&self.gateways.assessments, assessments);
+
+        // The status of a waypoint has the addresses of `waypoint-service`.
+        let own_service = settings.waypoint_service.as_ref();
+        let has_moved = own_service.is_some_and(|name| changes.mesh_services.contains(name));
+        let assessments =
+            (gateways_changed || has_moved).then(|| self.waypoints.assessments(store, settings));
+        self.assessments.update(of_gateways, assessments);
         if !has_mesh_port(settings) {
             return;
         }
-        let all = all || changes.policies;
-        let mut services: BTreeSet<_> = changes.mesh_services.iter().chain(&targeted).collect();
-        if all || !changes.namespaces.is_empty() {
+
+        let mut services: BTreeSet<_> = changes.mesh_services.iter().collect();
+        if all_services {
+            services.extend(store.services());
+            // A target that does not exist has a diagnostic, which may start or end now.
+            services.extend(self.targeted_services.union(&previously_targeted));
+        } else if !changes.namespaces.is_empty() {
             services.extend(
                 store
                     .services()
-                    .filter(|it| all || changes.namespaces.contains(&it.namespace)),
+                    .filter(|name| changes.namespaces.contains(&name.namespace)),
             );
         }
-        self.bind_services(store, services);
+        self.bind_services(input, policies, services, out);
     }
 
-    fn bind_services(&mut self, store: &Store, services: BTreeSet<&ObjectName>) {
-        let mut by_policies = BTreeMap::new();
-        for service in services {
-            let (waypoint, mut found) =
-                match self
-                    .waypoints
-                    .binding(store, &self.snapshot.settings, service)
-                {
-                    Binding::None => (None, self.unenforced_at_service(store, service)),
-                    Binding::Other => (Some(Arc::new(Waypoint::Other)), Vec::new()),
-                    Binding::NotAllowed(gateway) => (
-                        Some(Arc::new(Waypoint::Other)),
-                        vec![not_allowed(service, gateway)],
-                    ),
-                    Binding::Own(gateway) => {
-                        let targets = [
-                            Target::Service(service.clone()),
-                            Target::Gateway(gateway.metadata.name.clone()),
-                            Target::GatewayClass(gateway.class.as_str().into()),
-                        ];
-                        let policies = self.policies.policies().targeting(&targets);
-                        let tokens = self.authentications.targeting(&targets);
-                        let names = (policies.keys().copied().collect::<Vec<_>>(), tokens.names());
-                        let graphs = &self.policies.policies().targeted_graphs;
-                        let waypoint = by_policies.entry(names).or_insert_with(|| {
-                            let routes = self.snapshot.mesh_services.routes.as_ref();
-                            enforcing(
-                                &policies,
-                                graphs,
-                                routes.and_then(|usual| tokens.routes(usual)),
-                            )
-                        });
-                        let found = policies.values().flat_map(|it| it.diagnostics.clone());
-                        (
-                            Some(waypoint.clone()),
-                            found.chain(tokens.diagnose(service)).collect(),
-                        )
-                    }
-                };
-            if self.snapshot.settings.hbone_port.is_some() {
-                found.extend(super::mesh_services::diagnose(store, service));
-            }
-            let closed = &mut self.snapshot.workloads.waypoint_only;
-            if waypoint.as_ref().is_some_and(|it| it.may_deny())
-                && ingress_uses_waypoint(store, service)
-            {
-                closed.insert(service.clone(), ());
-                found.push(closed_to_routes(service));
-            } else if closed.get(service).is_some() {
-                closed.remove(service);
-            }
-            self.report
-                .set(Subject::MeshService(service.clone()), found);
-            // Any write to the map makes the workers check all open exchanges again.
-            let bound = &mut self.snapshot.workloads.waypoints;
-            match (bound.get(service), waypoint) {
-                (None, None) => {}
-                (Some(before), Some(after)) if before.is_same(&after) => {}
-                (_, Some(after)) => _ = bound.insert(service.clone(), after),
-                (_, None) => _ = bound.remove(service),
-            }
+    /// Compiles the RequestAuthentications, and reports invalid waypoints and unenforced policies.
+    fn compile_targets(
+        &mut self,
+        store: &Store,
+        settings: &Settings,
+        policies: &Policies,
+    ) -> Vec<Diagnostic> {
+        let mut found = self.waypoints.diagnose();
+        self.authentications = Authentications::new(store, settings, &mut found);
+
+        let targeted = TargetedObjects {
+            policies,
+            authentications: &self.authentications,
+        };
+        found.extend(targeted.unenforced_at_gateways(store, settings, &self.waypoints));
+        if has_mesh_port(settings) {
+            found.extend(targeted.unenforced_at_missing_gateways(store));
+            self.targeted_services = Arc::new(targeted.services());
         }
+        found
+    }
+
+    /// Determines the waypoint of each Service, with the policies that it enforces there.
+    fn bind_services(
+        &self,
+        input: Input<'_>,
+        policies: &Policies,
+        services: BTreeSet<&ObjectName>,
+        out: &mut Output<'_>,
+    ) {
+        let targeted = TargetedObjects {
+            policies,
+            authentications: &self.authentications,
+        };
+        // Services with the same policies and tokens share one compiled waypoint.
+        let mut shared = BTreeMap::new();
+
+        for service in services {
+            let mut found = Vec::new();
+            let waypoint = match self.waypoints.binding(input.store, input.settings, service) {
+                Binding::None => {
+                    found = targeted.unenforced_at_service(input.store, service);
+                    None
+                }
+                Binding::Other => Some(Arc::new(Waypoint::Other)),
+                Binding::NotAllowed(gateway) => {
+                    found.push(not_allowed(service, gateway));
+                    Some(Arc::new(Waypoint::Other))
+                }
+                Binding::Own(gateway) => {
+                    let targets = [
+                        Target::Service(service.clone()),
+                        Target::Gateway(gateway.metadata.name.clone()),
+                        Target::GatewayClass(gateway.class.as_str().into()),
+                    ];
+                    let applicable = policies.targeting(&targets);
+                    let tokens = self.authentications.targeting(&targets);
+                    for policy in applicable.values() {
+                        found.extend_from_slice(&policy.diagnostics);
+                    }
+                    found.extend(tokens.diagnose(service));
+
+                    let names = (Vec::from_iter(applicable.keys().copied()), tokens.names());
+                    let waypoint = shared.entry(names).or_insert_with(|| {
+                        let usual = out.snapshot.mesh_services.routes.as_ref();
+                        let routes = usual.and_then(|usual| tokens.routes(usual));
+                        enforcing(&applicable, &policies.targeted_graphs, routes)
+                    });
+                    Some(waypoint.clone())
+                }
+            };
+            publish_binding(input, service, waypoint, found, out);
+        }
+    }
+}
+
+fn publish_binding(
+    input: Input<'_>,
+    service: &ObjectName,
+    waypoint: Option<Arc<Waypoint>>,
+    mut found: Vec<Diagnostic>,
+    out: &mut Output<'_>,
+) {
+    if input.settings.hbone_port.is_some() {
+        found.extend(super::mesh_services::diagnose(input.store, service));
+    }
+
+    // Routes cannot pass through a waypoint. If a label demands that, they are closed, so that
+    // they do not bypass its policies.
+    let closed = &mut out.snapshot.workloads.waypoint_only;
+    let may_deny = waypoint.as_deref().is_some_and(Waypoint::may_deny);
+    if may_deny && ingress_uses_waypoint(input.store, service) {
+        closed.insert(service.clone(), ());
+        found.push(closed_to_routes(service));
+    } else if closed.get(service).is_some() {
+        closed.remove(service);
+    }
+    out.report.set(Subject::MeshService(service.clone()), found);
+
+    // Any write to the map makes the workers check all open exchanges again.
+    let bound = &mut out.snapshot.workloads.waypoints;
+    match (bound.get(service), waypoint) {
+        (None, None) => {}
+        (Some(before), Some(after)) if before.is_same(&after) => {}
+        (_, Some(after)) => _ = bound.insert(service.clone(), after),
+        (_, None) => _ = bound.remove(service),
     }
 }
 
 impl Waypoints {
     fn new(store: &Store, settings: &Settings) -> Self {
-        let candidate = |gateway: &Arc<Gateway>| {
-            let class = classes(store, settings)
-                .find(|class| *class.metadata.name.name == gateway.class)?;
-            let namespaces = accept(gateway, class, settings);
-            Some((
-                gateway.metadata.name.clone(),
-                Candidate {
+        let mut candidates = BTreeMap::new();
+        for gateway in store.gateways().gateways() {
+            let class =
+                classes(store, settings).find(|class| *class.metadata.name.name == gateway.class);
+            if let Some(class) = class {
+                let candidate = Candidate {
                     gateway: gateway.clone(),
-                    namespaces,
-                },
-            ))
-        };
-        Self(Arc::new(
-            store
-                .gateways()
-                .gateways()
-                .into_iter()
-                .filter_map(candidate)
-                .collect(),
-        ))
+                    namespaces: accept(gateway, class, settings),
+                };
+                candidates.insert(gateway.metadata.name.clone(), candidate);
+            }
+        }
+        Self(Arc::new(candidates))
     }
 
     fn diagnose(&self) -> Vec<Diagnostic> {
@@ -213,11 +271,10 @@ impl Waypoints {
         let namespace = store
             .namespace(&name.namespace)
             .map(|namespace| &namespace.metadata);
-        let wanted = match [Some(&service.metadata), namespace]
-            .into_iter()
-            .flatten()
-            .find_map(|it| named_by(it, name))
-        {
+
+        // The label of the Service takes precedence over that of its namespace.
+        let named = named_by(&service.metadata, name).or_else(|| named_by(namespace?, name));
+        let wanted = match named {
             Some(wanted) if &*wanted.name != "none" => wanted,
             // A namespace that cannot be read may have the label.
             None if namespace.is_none() && settings.source == Source::Kubernetes => {
@@ -225,6 +282,7 @@ impl Waypoints {
             }
             _ => return Binding::None,
         };
+
         let Some(Candidate {
             gateway,
             namespaces: Ok(allowed),
@@ -247,12 +305,17 @@ pub(crate) fn has_mesh_port(settings: &Settings) -> bool {
 
 /// The label of the Service takes precedence over that of its namespace.
 fn ingress_uses_waypoint(store: &Store, service: &ObjectName) -> bool {
-    let namespace = store.namespace(&service.namespace).map(|it| &it.metadata);
-    let labelled = [store.service(service).map(|it| &it.metadata), namespace];
+    let namespace = store
+        .namespace(&service.namespace)
+        .map(|namespace| &namespace.metadata);
+    let labelled = [
+        store.service(service).map(|service| &service.metadata),
+        namespace,
+    ];
     let value = labelled
         .into_iter()
         .flatten()
-        .find_map(|it| it.labels.get(INGRESS_USE_WAYPOINT));
+        .find_map(|metadata| metadata.labels.get(INGRESS_USE_WAYPOINT));
     value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
@@ -267,6 +330,7 @@ fn is_hbone(listener: &ListenerSpec) -> bool {
     listener.protocol == "HBONE" && listener.port == PORT
 }
 
+/// Checks a waypoint, and returns the namespaces whose Services may use it.
 fn accept(
     gateway: &Gateway,
     class: &GatewayClass,
@@ -279,9 +343,10 @@ fn accept(
             message: message.into(),
         })
     };
+
     let traffic = [&gateway.metadata, &class.metadata]
         .into_iter()
-        .find_map(|it| it.labels.get(WAYPOINT_FOR));
+        .find_map(|metadata| metadata.labels.get(WAYPOINT_FOR));
     if settings.hbone_port.is_none() {
         return reject(
             "spec.gatewayClassName",
@@ -294,9 +359,10 @@ fn accept(
             "only waypoints for Services are supported: set istio.io/waypoint-for to service";
         return reject("metadata.labels", Reason::Invalid, message);
     }
+
     let listener = gateway.listeners.iter().find(|listener| is_hbone(listener));
     if let Some(fields) = listener
-        .and_then(|it| it.not_understood.as_ref())
+        .and_then(|listener| listener.not_understood.as_ref())
         .or(gateway.not_understood.as_ref())
         .or(class.not_understood.as_ref())
     {
@@ -308,6 +374,7 @@ fn accept(
             message,
         });
     }
+
     match listener {
         Some(listener) => Ok(listener.namespaces.clone()),
         None => reject(
@@ -333,14 +400,11 @@ fn enforcing(
     graphs: &SharedGraphs,
     routes: Option<WaypointRoutes>,
 ) -> Arc<Waypoint> {
+    let http = policies.values().map(|policy| policy.http.clone());
+    let tcp = policies.values().map(|policy| policy.tcp.clone());
     Arc::new(Waypoint::Own {
-        http: WorkloadPolicies::sharing(
-            policies.values().map(|policy| policy.http.clone()),
-            graphs,
-        )
-        .into(),
-        tcp: WorkloadPolicies::sharing(policies.values().map(|policy| policy.tcp.clone()), graphs)
-            .into(),
+        http: WorkloadPolicies::sharing(http, graphs).into(),
+        tcp: WorkloadPolicies::sharing(tcp, graphs).into(),
         routes,
     })
 }

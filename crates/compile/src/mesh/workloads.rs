@@ -24,7 +24,7 @@ use super::policies::{Mesh, Policies, References, compile_policies};
 pub(crate) struct WorkloadTable {
     mesh: Arc<Mesh>,
     policies: Arc<Policies>,
-    /// By namespace and references.
+    /// The policies of workloads. Those with the same namespace and references share an entry.
     resolved: SharedMap<(Arc<str>, References), Arc<WorkloadPolicies>>,
 }
 
@@ -57,6 +57,7 @@ impl WorkloadTable {
             store.authorization_policies().active().cloned().collect();
         let mut compiled = compile_policies(&mesh, &peer, &policies);
         compiled.add_ready(store.ready_policies().active());
+
         let mut found = compiled.diagnostics.clone();
         found.extend(outdated(
             Kind::PeerAuthentication,
@@ -71,13 +72,24 @@ impl WorkloadTable {
             store.ready_policies().outdated(),
         ));
         found.extend(store.listing_pods().flat_map(|pod| missing(&compiled, pod)));
+
+        self.mesh = Arc::new(mesh);
+        self.policies = Arc::new(compiled);
+        self.resolve_again();
+        found
+    }
+
+    /// Resolves the known references with the new policies. An equal result keeps its `Arc`, so
+    /// that its workloads count as unchanged.
+    fn resolve_again(&mut self) {
         let mut resolved = SharedMap::default();
         for ((namespace, references), before) in &self.resolved {
             // No workload uses these policies any more.
             if Arc::strong_count(before) == 1 {
                 continue;
             }
-            let after = compiled.resolve(namespace, references);
+
+            let after = self.policies.resolve(namespace, references);
             let after = if after.is_same(before) {
                 before.clone()
             } else {
@@ -85,20 +97,17 @@ impl WorkloadTable {
             };
             resolved.insert((namespace.clone(), references.clone()), after);
         }
-        (self.mesh, self.policies, self.resolved) = (Arc::new(mesh), Arc::new(compiled), resolved);
-        found
+        self.resolved = resolved;
     }
 
     /// Compiles all addresses and namespaces, after a change of policies.
     pub fn compile_all(&mut self, store: &Store, workloads: &mut Workloads) {
-        let known: BTreeSet<IpAddr> = workloads.by_address.keys().copied().collect();
-        for address in known
-            .into_iter()
-            .chain(store.pod_addresses())
-            .collect::<BTreeSet<_>>()
-        {
+        let mut addresses: BTreeSet<IpAddr> = workloads.by_address.keys().copied().collect();
+        addresses.extend(store.pod_addresses());
+        for address in addresses {
             self.compile_address(store, workloads, address);
         }
+
         // A pod can refer to policies in other namespaces.
         let listing = store.listing_pods().map(|pod| &pod.metadata.name.namespace);
         let namespaces: BTreeSet<Arc<str>> =
@@ -110,6 +119,8 @@ impl WorkloadTable {
             by_namespace.insert(namespace, after);
         }
         workloads.by_namespace = by_namespace;
+
+        // In all other namespaces, only the policies of the whole mesh apply.
         let elsewhere = self.without_pod("", workloads.elsewhere.as_ref());
         workloads.elsewhere = elsewhere
             .iter()
@@ -122,10 +133,14 @@ impl WorkloadTable {
             .pods_at(&address)
             .map(|pod| self.workload(pod))
             .collect();
-        match workloads.by_address.get(&address) {
-            _ if found.is_empty() => drop(workloads.by_address.remove(&address)),
-            Some(before) if same(before, &found) => {}
-            _ => drop(workloads.by_address.insert(address, found)),
+        let known = &mut workloads.by_address;
+        if found.is_empty() {
+            known.remove(&address);
+        } else if known
+            .get(&address)
+            .is_none_or(|before| !same(before, &found))
+        {
+            known.insert(address, found);
         }
     }
 
@@ -145,6 +160,7 @@ impl WorkloadTable {
         }
     }
 
+    /// The workload that stands for an address in `namespace` whose pod is unknown.
     fn without_pod(
         &mut self,
         namespace: &str,
@@ -213,18 +229,14 @@ pub(crate) fn compile_service_address(store: &Store, workloads: &mut Workloads, 
         .services_at(&address)
         .map(|service| service.namespace.clone())
         .collect();
+    let known = &mut workloads.services;
     if namespaces.is_empty() {
-        drop(workloads.services.remove(&address))
-    } else if workloads
-        .services
+        known.remove(&address);
+    } else if known
         .get(&address)
         .is_none_or(|before| before.iter().ne(&namespaces))
     {
-        drop(
-            workloads
-                .services
-                .insert(address, namespaces.into_iter().collect()),
-        )
+        known.insert(address, namespaces.into_iter().collect());
     }
 }
 
@@ -239,6 +251,7 @@ pub(crate) fn affects_authorization(before: &Snapshot, after: &Snapshot) -> bool
         waypoint_only: _,
         change_count: _,
     } = &after.workloads;
+
     let identity = |snapshot: &Snapshot| snapshot.hbone.as_ref()?.identity.clone();
     let is_same = by_address.ptr_eq(&before.workloads.by_address)
         && by_namespace.ptr_eq(&before.workloads.by_namespace)
@@ -270,6 +283,7 @@ fn same(before: &[Workload], after: &[Workload]) -> bool {
     before.len() == after.len() && before.iter().zip(after).all(same)
 }
 
+/// Reports the policies whose last valid version stays in use.
 pub(crate) fn outdated<'a>(
     kind: Kind,
     names: impl Iterator<Item = &'a ObjectName>,

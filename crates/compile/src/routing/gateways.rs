@@ -49,67 +49,93 @@ use listener_certificates::{Inherited, ListenerCertificates};
 use occupancy::Occupancy;
 #[cfg(test)]
 pub(crate) use parents::CHECKED;
-use parents::Parent;
+use parents::{Parent, Parents};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
+use portcullis_snapshot::Snapshot;
+use portcullis_snapshot::routing::gateways::SiteKey;
+use portcullis_store::Changes;
 use portcullis_store::routes::gateway::ObjectKey;
-use portcullis_store::{Changes, Store};
 use state::Dirty;
 pub(crate) use state::GatewayState;
 
-use super::classes::Classes;
-use crate::report::Subject;
-use crate::tls::certificates::Gate;
-use crate::tls::staples::StapleChanges;
-use crate::{Compiled, Scope};
+use crate::phase::{Input, Output};
+use crate::rechecks::Rechecks;
+use crate::report::{Report, Subject};
+use crate::scope::Scope;
+use crate::tls::certificates::RenewalGate;
+use crate::tls::staples::LeafChanges;
 
-impl Compiled {
-    /// Must be called after clusters and the hosts of Ingresses are compiled. Returns the hosts that it compiled.
-    pub(crate) fn compile_gateways(
-        &mut self,
-        gate: &Gate<'_>,
-        classes: &Classes<'_>,
-        changes: &Changes,
-        scope: &Scope,
-        staples: &mut StapleChanges,
-    ) -> BTreeSet<HostPattern> {
-        let store = gate.store;
-        let now = gate.now;
-        let mut dirty = self.changed_by(changes, scope, now);
-        // TCP and UDP services compete with listeners for ports.
-        let checks_listeners = scope.gateways || scope.streams || changes.gateways;
-        self.gateways
-            .track_challenges(&self.snapshot.hosts, &scope.hosts, &mut dirty);
-        if !checks_listeners && changes.listener_sets.is_empty() && dirty == Dirty::default() {
-            return dirty.hosts;
-        }
-        let before = self.gateways.parents.clone();
-        let check_sets = || {
-            self.gateways
-                .check_sets(gate, &self.snapshot, &changes.listener_sets)
-        };
-        if let Some(sets) = (!checks_listeners).then(check_sets).flatten() {
-            self.check_listener_certificates(gate, &dirty);
-            let changed = self.replace_parents(store, sets, false, &mut dirty);
-            self.gateways.update_index(&before, &changed);
-            self.gateways.track_cessions(&before, &changed, &mut dirty);
-        } else {
-            self.check_listeners(gate, scope.gateways, &mut dirty);
-            self.update_class_status(store);
-        }
-        dirty
-            .parents
-            .iter()
-            .for_each(|key| self.track_certificates(key));
-        let added = self.gateways.attach_routes(store, &mut dirty);
-        self.compile_gateway_hosts(store, classes, added, &mut dirty, now);
-        self.update_sites(store, &before, staples, &mut dirty);
-        self.update_status(store, &before, &dirty);
-        self.hosts_of_listeners = self.gateways.changed_requests(&before, &dirty);
-        dirty.hosts
+/// The effects of a compile on listeners, for later phases and for the control loop.
+#[derive(Default)]
+pub(crate) struct ListenerChanges {
+    /// The hosts that were compiled.
+    pub hosts: BTreeSet<HostPattern>,
+    /// The hosts whose requests for a certificate may have changed.
+    pub requesting_hosts: Arc<[HostPattern]>,
+    pub replaced_listeners: Arc<[(SiteKey, HostPattern)]>,
+}
+
+/// Runs the steps that the module lists. Clusters and the hosts of Ingresses must be compiled.
+pub(crate) fn compile(
+    state: &mut GatewayState,
+    input: Input<'_>,
+    gate: &RenewalGate<'_>,
+    leaves: &mut LeafChanges,
+    out: &mut Output<'_>,
+) -> ListenerChanges {
+    let Input {
+        store,
+        changes,
+        scope,
+        now,
+        ..
+    } = input;
+    let mut compiler = GatewayCompiler {
+        state,
+        snapshot: out.snapshot,
+        report: out.report,
+        rechecks: out.rechecks,
+    };
+
+    let mut dirty = compiler.changed_by(changes, scope, now);
+    if !affects_all_listeners(input)
+        && changes.listener_sets.is_empty()
+        && dirty == Dirty::default()
+    {
+        return ListenerChanges::default();
     }
 
-    fn changed_by(&self, changes: &Changes, scope: &Scope, now: i64) -> Dirty {
+    let before = compiler.state.parents.clone();
+    compiler.update_parents(input, gate, &before, &mut dirty);
+    let added = compiler.state.attach_routes(store, &mut dirty);
+    compiler.update_hosts(input, added, &mut dirty);
+    let replaced_listeners = compiler.update_sites(store, &before, leaves, &mut dirty);
+    compiler.update_status(store, &before, &dirty);
+
+    ListenerChanges {
+        requesting_hosts: state.changed_requests(&before, &dirty),
+        hosts: dirty.hosts,
+        replaced_listeners,
+    }
+}
+
+fn affects_all_listeners(input: Input<'_>) -> bool {
+    // TCP and UDP services compete with listeners for ports.
+    input.scope.gateways || input.scope.streams || input.changes.gateways
+}
+
+/// Everything that the steps of one compile write to.
+struct GatewayCompiler<'a> {
+    state: &'a mut GatewayState,
+    snapshot: &'a mut Snapshot,
+    report: &'a mut Report,
+    rechecks: &'a mut Rechecks,
+}
+
+impl GatewayCompiler<'_> {
+    /// The work that the changes cause directly.
+    fn changed_by(&mut self, changes: &Changes, scope: &Scope, now: i64) -> Dirty {
         let mut dirty = Dirty {
             parents: scope.parents.iter().cloned().collect(),
             ..Dirty::default()
@@ -119,22 +145,27 @@ impl Compiled {
                 Kind::Gateway | Kind::ListenerSet => _ = dirty.parents.insert(key.clone()),
                 Kind::BackendTlsPolicy => _ = dirty.tls_policies.insert(key.1.clone()),
                 // Its labels decide whether listeners serve the challenges of its Ingresses.
-                Kind::Namespace => dirty.hosts.extend(self.gateways.challenged.iter().cloned()),
+                Kind::Namespace => dirty.hosts.extend(self.state.challenged.iter().cloned()),
                 _ => _ = dirty.routes.insert(key.clone()),
             }
         }
+
+        // A listener without a Secret uses the files and issued certificates of its host.
         let requesting = changes
             .certificates
             .iter()
-            .flat_map(|host| self.gateways.requesting_listeners(host));
+            .flat_map(|host| self.state.requesting_listeners(host));
         dirty
             .parents
             .extend(requesting.map(|(_, listener)| listener.id.parent.clone()));
+
         let charged = changes
             .routes_of_files
             .iter()
-            .filter(|key| self.gateways.fan_out.is_charged(key));
+            .filter(|key| self.state.fan_out.is_charged(key));
         dirty.routes.extend(charged.cloned());
+
+        // Ingresses compete with routes for a host that both name.
         let due = self.rechecks.due(now).filter_map(|subject| match subject {
             Subject::GatewayHost(host) => Some(host),
             _ => None,
@@ -142,46 +173,78 @@ impl Compiled {
         let shared = scope
             .hosts
             .iter()
-            .filter(|host| self.gateways.hosts.contains_key(host));
+            .filter(|host| self.state.hosts.contains_key(host));
         dirty.hosts.extend(shared.chain(due).cloned());
+        self.state
+            .track_challenges(&self.snapshot.hosts, &scope.hosts, &mut dirty);
         dirty
     }
 
+    /// Checks only the changed ListenerSets if that is enough, and otherwise all parents.
+    fn update_parents(
+        &mut self,
+        input: Input<'_>,
+        gate: &RenewalGate<'_>,
+        before: &Parents,
+        dirty: &mut Dirty,
+    ) {
+        let changed_sets = &input.changes.listener_sets;
+        if !affects_all_listeners(input)
+            && let Some(sets) = self.state.check_sets(gate, self.snapshot, changed_sets)
+        {
+            self.check_listener_certificates(gate, dirty);
+            let changed = self.replace_parents(input, sets, dirty);
+            self.state.update_index(before, &changed);
+            self.state.track_cessions(before, &changed, dirty);
+        } else {
+            self.check_listeners(input, gate, dirty);
+            self.update_class_status(input.store);
+        }
+
+        for key in &dirty.parents {
+            self.track_certificates(key);
+        }
+    }
+
     /// Listeners of different objects can conflict, so all are checked together.
-    fn check_listeners(&mut self, gate: &Gate<'_>, all_routes: bool, dirty: &mut Dirty) {
-        let inherited = std::mem::take(&mut self.gateways.inherited);
-        let checked = parents::check_all(gate, &self.snapshot, &self.gateways.parents, &inherited);
-        self.gateways.occupancy = Occupancy::of(checked.values()).into();
-        let before = self.gateways.parents.clone();
+    fn check_listeners(&mut self, input: Input<'_>, gate: &RenewalGate<'_>, dirty: &mut Dirty) {
+        let inherited = std::mem::take(&mut self.state.inherited);
+        let checked = parents::check_all(gate, self.snapshot, &self.state.parents, &inherited);
+        self.state.occupancy = Occupancy::of(checked.values()).into();
+
+        let before = self.state.parents.clone();
         let removed = before.keys().filter(|key| !checked.contains_key(key));
         let mut all: Vec<_> = removed.map(|key| (key.clone(), None)).collect();
         all.extend(checked.into_iter().map(|(key, parent)| (key, Some(parent))));
-        let changed = self.replace_parents(gate.store, all, all_routes, dirty);
+
+        let changed = self.replace_parents(input, all, dirty);
         if !changed.is_empty() {
-            self.gateways.rebuild_index();
+            self.state.rebuild_index();
         }
-        self.gateways.track_cessions(&before, &changed, dirty);
+        self.state.track_cessions(&before, &changed, dirty);
     }
 
-    /// Returns the parents whose routes are compiled again: those with a different result for them, or all if the
-    /// defaults of `all_routes` changed.
+    /// Returns the parents whose routes are compiled again: those whose change matters to routes,
+    /// or all of them if the defaults of routes may have changed.
     fn replace_parents(
         &mut self,
-        store: &Store,
+        input: Input<'_>,
         parents: Vec<(ObjectKey, Option<Parent>)>,
-        all_routes: bool,
         dirty: &mut Dirty,
     ) -> Vec<ObjectKey> {
-        let known = &mut self.gateways.parents;
+        let known = &mut self.state.parents;
         let mut changed = Vec::new();
+
         for (key, new) in parents {
             let old = known.get(&key).map(Arc::as_ref);
-            if all_routes
-                || !old
-                    .zip(new.as_ref())
-                    .is_some_and(|(old, new)| old.routes_like(new))
-            {
-                dirty.routes.extend(store.gateways().routes_using(&key));
+            let is_same_for_routes = match (old, &new) {
+                (Some(old), Some(new)) if !input.scope.gateways => old.routes_like(new),
+                _ => false,
+            };
+            if !is_same_for_routes {
+                dirty
+                    .routes
+                    .extend(input.store.gateways().routes_using(&key));
                 changed.push(key.clone());
             }
             if old != new.as_ref() {
@@ -192,19 +255,15 @@ impl Compiled {
         changed
     }
 
-    fn check_listener_certificates(&mut self, gate: &Gate<'_>, dirty: &Dirty) {
+    fn check_listener_certificates(&mut self, gate: &RenewalGate<'_>, dirty: &Dirty) {
         let inherited = Inherited::new();
         for key in &dirty.parents {
-            let Some(parent) = self.gateways.parents.get_mut(key) else {
+            let Some(parent) = self.state.parents.get_mut(key) else {
                 continue;
             };
             let previous = parent.clone();
-            let served = ListenerCertificates::new(
-                gate,
-                &self.snapshot,
-                previous.certificates(),
-                &inherited,
-            );
+            let served =
+                ListenerCertificates::new(gate, self.snapshot, previous.certificates(), &inherited);
             for listener in &mut Arc::make_mut(parent).listeners {
                 listener.check_certificates(&served);
             }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_net::proxy_protocol::ProxyVersion;
 use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
 use portcullis_snapshot::routing::streams::{Streams, TcpService};
 use portcullis_store::Store;
@@ -13,109 +14,120 @@ use portcullis_store::objects::{Kind, PortProtocol};
 use portcullis_store::routes::streams::StreamServices;
 
 use super::hosts::routes::shared;
-use crate::Compiled;
 use crate::backends::clusters::compile_datagram_cluster;
+use crate::phase::{Input, Output};
 use crate::report::Subject;
 
-impl Compiled {
-    pub(crate) fn compile_streams(&mut self, store: &Store) {
-        let settings = self.snapshot.settings.clone();
-        let config_maps = [
-            &settings.tcp_services_configmap,
-            &settings.udp_services_configmap,
-        ];
-        // The same ConfigMap may list TCP and UDP services.
-        let mut found: BTreeMap<_, Vec<_>> = config_maps
-            .into_iter()
-            .flatten()
-            .map(|name| (name, Vec::new()))
-            .collect();
-        let mut report = |listed: &StreamServices, diagnostics: Vec<Diagnostic>| {
-            if let Some(found) = found.get_mut(&listed.config_map) {
-                found.extend(listed.diagnostics.iter().cloned().chain(diagnostics));
-            }
-        };
-        let mut streams = Streams::default();
-        if let Some(listed) = store.stream_services(PortProtocol::Tcp) {
-            let (services, diagnostics) = self.tcp_services(listed, &settings);
-            streams.tcp = services;
-            report(listed, diagnostics);
-        }
-        if let Some(listed) = store.stream_services(PortProtocol::Udp) {
-            let (services, diagnostics) = self.udp_services(listed, store, &settings);
-            streams.udp = services;
-            report(listed, diagnostics);
-        }
-        self.snapshot.streams = Arc::new(streams);
-        for (name, found) in found {
-            self.report.set(
-                Subject::Object(ObjectRef::new(Kind::ConfigMap, name)),
-                found,
-            );
-        }
+pub(crate) fn compile(input: Input<'_>, out: &mut Output<'_>) {
+    let Input {
+        store,
+        settings,
+        scope,
+        ..
+    } = input;
+    // A UDP service holds its endpoints itself, so it also changes with its backend.
+    if !scope.streams && !has_udp_service_for(store, &scope.clusters) {
+        return;
     }
 
-    fn tcp_services(
-        &self,
-        listed: &StreamServices,
-        settings: &Settings,
-    ) -> (BTreeMap<u16, TcpService>, Vec<Diagnostic>) {
-        let mut services = BTreeMap::new();
-        let mut found = Vec::new();
-        for service in &listed.services {
-            if let Some(setting) = taken_by(settings, service.port) {
-                let message = format!(
-                    "Port {} is already used by the setting {setting}.",
-                    service.port
-                );
-                found.push(listed.about(service, Severity::Error, Reason::PortConflict, message));
-                continue;
-            }
-            let compiled = TcpService {
-                cluster: shared(service.cluster(), &self.snapshot.clusters),
-                reads_header: service.reads_header,
-                // The version that nginx sends.
-                proxy_header: service.sends_header.then_some(ProxyVersion::V1),
-            };
-            services.insert(service.port, compiled);
+    let config_maps = [
+        &settings.tcp_services_configmap,
+        &settings.udp_services_configmap,
+    ];
+    // The same ConfigMap may list TCP and UDP services.
+    let mut found: BTreeMap<_, Vec<_>> = config_maps
+        .into_iter()
+        .flatten()
+        .map(|name| (name, Vec::new()))
+        .collect();
+    let mut report = |listed: &StreamServices, diagnostics: Vec<Diagnostic>| {
+        if let Some(found) = found.get_mut(&listed.config_map) {
+            found.extend(listed.diagnostics.iter().cloned().chain(diagnostics));
         }
-        (services, found)
+    };
+
+    let mut streams = Streams::default();
+    if let Some(listed) = store.stream_services(PortProtocol::Tcp) {
+        let (services, diagnostics) = tcp_services(out.snapshot, listed, settings);
+        streams.tcp = services;
+        report(listed, diagnostics);
+    }
+    if let Some(listed) = store.stream_services(PortProtocol::Udp) {
+        let (services, diagnostics) = udp_services(out.snapshot, listed, store, settings);
+        streams.udp = services;
+        report(listed, diagnostics);
     }
 
-    fn udp_services(
-        &self,
-        listed: &StreamServices,
-        store: &Store,
-        settings: &Settings,
-    ) -> (BTreeMap<u16, Arc<Cluster>>, Vec<Diagnostic>) {
-        let mut services = BTreeMap::new();
-        let mut found = Vec::new();
-        for service in &listed.services {
-            if settings.use_http3 && service.port == settings.https_port {
-                let message = format!(
-                    "UDP port {} serves HTTP/3: see the setting use-http3.",
-                    service.port
-                );
-                found.push(listed.about(service, Severity::Error, Reason::PortConflict, message));
-                continue;
-            }
-            let key = service.cluster();
-            let previous = self
-                .snapshot
-                .streams
-                .udp
-                .get(&service.port)
-                .filter(|cluster| *cluster.key == key);
-            let (cluster, problem) = compile_datagram_cluster(store, settings, &key, previous);
-            found.extend(problem.map(|problem| problem.of_service(listed, service)));
-            services.insert(service.port, cluster);
-        }
-        (services, found)
+    out.snapshot.streams = Arc::new(streams);
+    for (name, found) in found {
+        out.report.set(
+            Subject::Object(ObjectRef::new(Kind::ConfigMap, name)),
+            found,
+        );
     }
 }
 
+fn tcp_services(
+    snapshot: &Snapshot,
+    listed: &StreamServices,
+    settings: &Settings,
+) -> (BTreeMap<u16, TcpService>, Vec<Diagnostic>) {
+    let mut services = BTreeMap::new();
+    let mut found = Vec::new();
+    for service in &listed.services {
+        if let Some(setting) = taken_by(settings, service.port) {
+            let message = format!(
+                "Port {} is already used by the setting {setting}.",
+                service.port
+            );
+            found.push(listed.about(service, Severity::Error, Reason::PortConflict, message));
+            continue;
+        }
+
+        let compiled = TcpService {
+            cluster: shared(service.cluster(), &snapshot.clusters),
+            reads_header: service.reads_header,
+            // The version that nginx sends.
+            proxy_header: service.sends_header.then_some(ProxyVersion::V1),
+        };
+        services.insert(service.port, compiled);
+    }
+    (services, found)
+}
+
+fn udp_services(
+    snapshot: &Snapshot,
+    listed: &StreamServices,
+    store: &Store,
+    settings: &Settings,
+) -> (BTreeMap<u16, Arc<Cluster>>, Vec<Diagnostic>) {
+    let mut services = BTreeMap::new();
+    let mut found = Vec::new();
+    for service in &listed.services {
+        if settings.use_http3 && service.port == settings.https_port {
+            let message = format!(
+                "UDP port {} serves HTTP/3: see the setting use-http3.",
+                service.port
+            );
+            found.push(listed.about(service, Severity::Error, Reason::PortConflict, message));
+            continue;
+        }
+
+        let key = service.cluster();
+        let previous = snapshot
+            .streams
+            .udp
+            .get(&service.port)
+            .filter(|cluster| *cluster.key == key);
+        let (cluster, problem) = compile_datagram_cluster(store, settings, &key, previous);
+        found.extend(problem.map(|problem| problem.of_service(listed, service)));
+        services.insert(service.port, cluster);
+    }
+    (services, found)
+}
+
 /// Whether a UDP service uses one of these backends.
-pub(crate) fn is_about_datagrams(store: &Store, clusters: &BTreeSet<ClusterKey>) -> bool {
+fn has_udp_service_for(store: &Store, clusters: &BTreeSet<ClusterKey>) -> bool {
     let listed = store.stream_services(PortProtocol::Udp);
     listed.is_some_and(|listed| {
         listed

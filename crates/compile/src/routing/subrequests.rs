@@ -29,17 +29,19 @@ use portcullis_snapshot::routing::subrequests::{
 use portcullis_store::routes::RouteSet;
 use portcullis_store::{Store, annotations};
 
-use crate::Compiled;
-use crate::report::Subject;
+use super::gateways::GatewayState;
+use crate::phase::Output;
+use crate::report::{Finding, Subject};
 
-/// In bytes. Longer URLs are not checked, because that is done for each route.
+/// Longer URLs, in bytes, are not checked, because the check runs for each route.
 const MAX_CHECKED_URL: usize = 1024;
 
+/// Records which hosts send subrequests to which names.
 #[derive(Clone, Default)]
 pub(crate) struct SubrequestIndex {
     /// The hosts in the URLs of the routes of a host.
     targets: OrdMap<HostPattern, Arc<[HostName]>>,
-    /// The reverse.
+    /// The reverse of `targets`.
     senders: OrdMap<HostName, OrdSet<HostPattern>>,
 }
 
@@ -54,20 +56,15 @@ impl SubrequestIndex {
     }
 
     fn set(&mut self, host: &HostPattern, targets: BTreeSet<HostName>) {
-        for target in self
-            .targets
-            .remove(host)
-            .iter()
-            .flat_map(|targets| targets.iter())
-        {
-            if self
-                .senders
-                .get_mut(target)
-                .is_some_and(|senders| senders.remove(host).is_some() && senders.is_empty())
+        for target in self.targets.remove(host).as_deref().unwrap_or_default() {
+            if let Some(senders) = self.senders.get_mut(target)
+                && senders.remove(host).is_some()
+                && senders.is_empty()
             {
                 self.senders.remove(target);
             }
         }
+
         for target in &targets {
             self.senders
                 .entry(target.clone())
@@ -79,61 +76,40 @@ impl SubrequestIndex {
                 .insert(host.clone(), targets.into_iter().collect());
         }
     }
-}
 
-impl Compiled {
-    /// Must be called after the hosts of Ingresses and Gateways are compiled. `changed` are those that were.
-    pub(crate) fn check_subrequests<'a>(
+    /// Checks the subrequests from and to the `changed` hosts.
+    pub fn check<'a>(
         &mut self,
         store: &Store,
+        gateways: &GatewayState,
         changed: impl Iterator<Item = &'a HostPattern>,
+        out: &mut Output<'_>,
     ) {
-        let affected = changed.flat_map(|host| {
-            self.subrequests
-                .affected_by(host)
-                .into_iter()
-                .cloned()
-                .collect::<Vec<_>>()
-        });
-        for pattern in affected.collect::<BTreeSet<_>>() {
+        let affected: BTreeSet<_> = changed
+            .flat_map(|host| self.affected_by(host))
+            .cloned()
+            .collect();
+
+        let snapshot = &*out.snapshot;
+        for pattern in affected {
             let mut check = Check {
                 store,
-                snapshot: &self.snapshot,
+                snapshot,
                 targets: BTreeSet::new(),
                 found: Vec::new(),
                 work_left: MAX_WORK,
             };
-            let of_ingresses = self
-                .snapshot
-                .hosts
-                .get(&pattern)
-                .map(|host| (SiteKey::Https, host));
-            let on_listeners = self
-                .snapshot
-                .gateways
-                .0
-                .keys()
-                .filter(|_| self.gateways.has_host(&pattern));
-            let on_listeners = on_listeners.filter_map(|site| {
-                let name = example_name(&pattern);
-                let mut hosts = self
-                    .snapshot
-                    .listener(*site, Some(&name))?
-                    .hosts
-                    .covering(Some(&name));
-                Some((*site, hosts.find(|host| host.pattern == pattern)?))
-            });
-            of_ingresses
-                .into_iter()
-                .chain(on_listeners)
-                .for_each(|(site, host)| check.host(site, host));
-            let Check {
-                targets, mut found, ..
-            } = check;
-            found.sort();
-            found.dedup();
-            self.subrequests.set(&pattern, targets);
-            self.report.set(Subject::Subrequests(pattern), found);
+            if let Some(host) = snapshot.hosts.get(&pattern) {
+                check.check_host(SiteKey::Https, host);
+            }
+            if gateways.has_host(&pattern) {
+                check.check_listeners(&pattern);
+            }
+
+            check.found.sort();
+            check.found.dedup();
+            self.set(&pattern, check.targets);
+            out.report.set(Subject::Subrequests(pattern), check.found);
         }
     }
 }
@@ -155,6 +131,7 @@ struct Visit {
     route: Arc<Route>,
 }
 
+/// The check of one host.
 struct Check<'a> {
     store: &'a Store,
     snapshot: &'a Snapshot,
@@ -167,14 +144,29 @@ struct Check<'a> {
 const MAX_WORK: u64 = 8 * work::LIMIT;
 
 impl Check<'_> {
-    fn host(&mut self, site: SiteKey, host: &Host) {
+    fn check_listeners(&mut self, pattern: &HostPattern) {
+        let name = example_name(pattern);
+        for site in self.snapshot.gateways.0.keys() {
+            let Some(listener) = self.snapshot.listener(*site, Some(&name)) else {
+                continue;
+            };
+            let mut hosts = listener.hosts.covering(Some(&name));
+            if let Some(host) = hosts.find(|host| host.pattern == *pattern) {
+                self.check_host(*site, host);
+            }
+        }
+    }
+
+    fn check_host(&mut self, site: SiteKey, host: &Host) {
         let routes = host.routes.iter().flat_map(Route::with_alternatives);
-        for route in routes.filter(|route| {
-            matches!(
+        for route in routes {
+            if !matches!(
                 route.action,
                 RouteAction::Forward(_) | RouteAction::Split(_) | RouteAction::Respond(_)
-            )
-        }) {
+            ) {
+                continue;
+            }
+
             let visit = Visit {
                 site,
                 host: example_name(&route.host),
@@ -182,30 +174,20 @@ impl Check<'_> {
                 route: route.clone(),
             };
             if let Some(auth) = route.policy.authentication.service() {
-                self.subrequest(
-                    &visit,
-                    Purpose::Login(&auth.url),
-                    &auth.server,
-                    &auth.method,
-                );
+                let purpose = Purpose::Login(&auth.url);
+                self.check_subrequest(&visit, purpose, &auth.server, &auth.method);
             }
-            if let Some(mirror) = route
-                .policy
-                .mirror
-                .as_ref()
-                .and_then(|mirrors| mirrors.target.as_ref())
+            if let Some(mirrors) = &route.policy.mirror
+                && let Some(mirror) = &mirrors.target
             {
-                self.subrequest(
-                    &visit,
-                    Purpose::Mirror(&mirror.url),
-                    &mirror.server,
-                    &Method::GET,
-                );
+                let purpose = Purpose::Mirror(&mirror.url);
+                self.check_subrequest(&visit, purpose, &mirror.server, &Method::GET);
             }
         }
     }
 
-    fn subrequest(
+    /// Resolves one subrequest within the work allowance of a request, and reports its problem.
+    fn check_subrequest(
         &mut self,
         visit: &Visit,
         purpose: Purpose<'_>,
@@ -215,6 +197,7 @@ impl Check<'_> {
         if self.work_left == 0 {
             return;
         }
+
         let mut allowance = Allowance::default();
         let resolution = allowance.meter(|| {
             let (mut resolution, next) = self.resolve(visit, purpose, server, method)?;
@@ -229,48 +212,45 @@ impl Check<'_> {
         self.work_left = self
             .work_left
             .saturating_sub(work::LIMIT - allowance.left());
-        let Some((resolution, application)) = resolution.filter(|_| !allowance.is_exhausted())
-        else {
+
+        // A search that ran out of work proves nothing.
+        if allowance.is_exhausted() {
             return;
-        };
-        let found = finding(&resolution, purpose, *server != Server::Variable).or(application);
-        if let Some((severity, reason, message)) = found {
+        }
+        if let Some((resolution, application)) = resolution
+            && let Some(finding) = diagnose(&resolution, purpose, server).or(application)
+        {
             let (object, field) = self.origin(&visit.route, purpose);
             self.found.push(Diagnostic {
-                severity,
+                severity: finding.severity,
                 file: None,
                 object,
                 field,
-                reason,
-                message,
+                reason: finding.reason,
+                message: finding.message,
             });
         }
     }
 
     /// Whether the logins that follow a first subrequest exceed the limit, as those of two routes that ask each other do.
-    fn is_endless(&mut self, first: Visit) -> bool {
-        let next = |visit: Visit, _| {
-            let auth = visit.route.policy.authentication.service()?;
-            self.resolve(
-                &visit,
-                Purpose::Login(&auth.url),
-                &auth.server,
-                &auth.method,
-            )?
-            .1
-        };
-        (0..MAX_DEPTH).try_fold(first, next).is_some()
+    fn is_endless(&mut self, mut visit: Visit) -> bool {
+        for _ in 0..MAX_DEPTH {
+            let Some(auth) = visit.route.policy.authentication.service() else {
+                return false;
+            };
+            let purpose = Purpose::Login(&auth.url);
+            match self.resolve(&visit, purpose, &auth.server, &auth.method) {
+                Some((_, Some(next))) => visit = next,
+                _ => return false,
+            }
+        }
+        true
     }
 
     /// Resolves the subrequest of a visit. Also returns the visit that it causes, if it reaches a route without DNS.
     fn resolve(
         &mut self,
-        Visit {
-            site,
-            host,
-            route: from,
-            ..
-        }: &Visit,
+        visit: &Visit,
         purpose: Purpose<'_>,
         server: &Server,
         method: &Method,
@@ -278,26 +258,13 @@ impl Check<'_> {
         if matches!(server, Server::Service(..)) {
             return None;
         }
-        let (Purpose::Login(location) | Purpose::Mirror(location)) = purpose;
-        let fill = |path: &str| {
-            let url = RequestedUrl {
-                https: true,
-                host: Some(host),
-                port: None,
-                path,
-                canonical: path,
-                query: None,
-            };
-            location
-                .fill(&url)
-                .filter(|url| url.len() <= MAX_CHECKED_URL)?
-                .parse::<Uri>()
-                .ok()
-                .filter(|_| path.starts_with('/'))
-        };
-        let url = &fill(&from.path).or_else(|| fill("/"))?;
+
+        // The path of a route can be a regular expression, which may not be valid in a URL.
+        let url = &example_url(purpose, &visit.host, &visit.route.path)
+            .or_else(|| example_url(purpose, &visit.host, "/"))?;
         let target = HostName::new(url.host()?).ok()?;
         self.targets.insert(target.clone());
+
         let head = Head {
             method,
             query: url.query(),
@@ -305,33 +272,36 @@ impl Check<'_> {
         };
         let is_named = *server != Server::Variable;
         let question = Question {
-            from,
-            site: *site,
-            host: Some(host),
+            from: &visit.route,
+            site: visit.site,
+            host: Some(&visit.host),
             purpose,
             url,
             is_named,
             head,
         };
         let resolution = self.snapshot.resolve(&question)?;
-        let reached = resolution
-            .target
-            .as_ref()
-            .ok()
-            .filter(|_| resolution.reach != Reach::Dns);
+
+        let reached = match &resolution.target {
+            Ok(reached) if resolution.reach != Reach::Dns => reached,
+            _ => return Some((resolution, None)),
+        };
         // A `location` of the host's snippet responds in place of the route.
-        let reached = reached.filter(|it| {
-            it.host
-                .as_ref()
-                .is_none_or(|host| host.location_for(url.path(), Some(&it.route)).is_none())
-        });
-        let next = reached.map(|it| Visit {
-            site: it.site,
+        if let Some(host) = &reached.host
+            && host
+                .location_for(url.path(), Some(&reached.route))
+                .is_some()
+        {
+            return Some((resolution, None));
+        }
+
+        let next = Visit {
+            site: reached.site,
             host: target.as_str().to_owned(),
             path: url.path().to_owned(),
-            route: it.route.clone(),
-        });
-        Some((resolution, next))
+            route: reached.route.clone(),
+        };
+        Some((resolution, Some(next)))
     }
 
     /// The object and field with the URL.
@@ -342,8 +312,9 @@ impl Check<'_> {
                 .store
                 .gateways()
                 .route(&(kind, route.owner.clone()))
-                .and_then(|it| it.annotated.as_ref()),
+                .and_then(|route| route.annotated.as_ref()),
         };
+
         let annotation = match (purpose, set) {
             (Purpose::Mirror(_), _) => "mirror-target",
             (Purpose::Login(_), Some(set)) if set.effects.login.is_some() => "auth-url",
@@ -356,17 +327,27 @@ impl Check<'_> {
     }
 }
 
-fn finding(
-    resolution: &Resolution,
-    purpose: Purpose<'_>,
-    is_named: bool,
-) -> Option<(Severity, Reason, String)> {
-    let Resolution {
-        reach,
-        route,
-        target,
-        ignored,
-    } = resolution;
+/// The URL of the subrequest that a request for `host` and `path` causes.
+fn example_url(purpose: Purpose<'_>, host: &str, path: &str) -> Option<Uri> {
+    let (Purpose::Login(location) | Purpose::Mirror(location)) = purpose;
+    let requested = RequestedUrl {
+        https: true,
+        host: Some(host),
+        port: None,
+        path,
+        canonical: path,
+        query: None,
+    };
+
+    let url = location.fill(&requested)?;
+    if url.len() > MAX_CHECKED_URL || !path.starts_with('/') {
+        return None;
+    }
+    url.parse().ok()
+}
+
+/// Explains why a subrequest fails, or goes to another route than its URL suggests.
+fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> Option<Finding> {
     let (consequence, loop_repair) = match purpose {
         Purpose::Login(_) => (
             "Requests get 500.",
@@ -378,141 +359,146 @@ fn finding(
             "Give the path of the URL a route without mirror-target.",
         ),
     };
-    let describe = |route: &Route| {
-        format!(
-            "the path {} of {} {}",
-            Short(&route.path),
-            route.kind,
-            route.owner
-        )
+
+    let route = resolution.route.as_deref();
+    if resolution.reach == Reach::Dns
+        && let Some(route) = route
+    {
+        return diagnose_other_namespace(resolution, route, server, consequence);
+    }
+
+    match (&resolution.target, route, resolution.ignored.as_deref()) {
+        (Err(Fault::Loop), Some(route), _) => {
+            let message = format!(
+                "The URL leads to {}, which needs the same subrequest or a chain of more than \
+                 {MAX_DEPTH}. {consequence} {loop_repair}",
+                describe(route)
+            );
+            Some(Finding::error(Reason::SubrequestLoop, message))
+        }
+        (target, Some(route), Some(ignored)) => {
+            let (severity, effect) = match target {
+                Ok(_) => (
+                    Severity::Warning,
+                    format!("The request goes to {}.", describe(route)),
+                ),
+                Err(_) => (Severity::Error, consequence.to_owned()),
+            };
+            let message = format!(
+                "The URL matches {}, which is in another namespace and younger than {}. {effect} \
+                 If you trust it, {}.",
+                describe(ignored),
+                route.owner,
+                how_to_trust(ignored)
+            );
+            Some(Finding::new(
+                severity,
+                Reason::SubrequestRouteIgnored,
+                message,
+            ))
+        }
+        (Err(_), ..) => {
+            let message =
+                format!("No route serves the URL. {consequence} Add a rule for its path.");
+            Some(Finding::error(Reason::SubrequestWithoutRoute, message))
+        }
+        (Ok(_), Some(route), _)
+            if matches!(purpose, Purpose::Login(_)) && has_fixed_success(route) =>
+        {
+            let message = format!(
+                "The URL leads to {}, whose fixed response would allow every client. {consequence} \
+                 Point the URL to the authentication service.",
+                describe(route)
+            );
+            Some(Finding::error(Reason::SubrequestToFixedResponse, message))
+        }
+        (Ok(_), ..) => None,
+    }
+}
+
+/// Explains a subrequest that is left to DNS although `route` matches its URL.
+fn diagnose_other_namespace(
+    resolution: &Resolution,
+    route: &Route,
+    server: &Server,
+    consequence: &str,
+) -> Option<Finding> {
+    if let (Err(Fault::Displaced), Some(ignored)) = (&resolution.target, &resolution.ignored) {
+        let message = format!(
+            "The URL matches {}, which is in another namespace and younger than {}. If the name \
+             resolves to this gateway, the subrequest fails. If you trust that route, {}.",
+            describe(ignored),
+            route.owner,
+            how_to_trust(ignored)
+        );
+        return Some(Finding::warning(Reason::SubrequestRouteIgnored, message));
+    }
+
+    let (severity, effect) = match (server, &route.host) {
+        (Server::Variable, _) => (Severity::Error, consequence),
+        (_, HostPattern::Exact(_)) => (
+            Severity::Warning,
+            "The request goes where DNS says, so the name needs a record.",
+        ),
+        // A wildcard or catch-all route also matches the names of external servers.
+        _ => return None,
     };
-    let trust = |route: &Route| {
-        format!(
-            "add {} to the setting subrequest-namespaces",
-            route.owner.namespace
-        )
-    };
-    Some(
-        match (reach, target, route.as_deref(), ignored.as_deref()) {
-            (Reach::Dns, Err(Fault::Displaced), Some(route), Some(ignored)) => {
-                let message = format!(
-                    "The URL matches {}, which is in another namespace and younger than {}. If the name resolves to this \
-                 gateway, the subrequest fails. If you trust that route, {}.",
-                    describe(ignored),
-                    route.owner,
-                    trust(ignored)
-                );
-                (Severity::Warning, Reason::SubrequestRouteIgnored, message)
-            }
-            (Reach::Dns, _, Some(route), _)
-                if is_named && !matches!(route.host, HostPattern::Exact(_)) =>
-            {
-                return None;
-            }
-            (Reach::Dns, _, Some(route), _) => {
-                let effect = if is_named {
-                    "The request goes where DNS says, so the name needs a record."
-                } else {
-                    consequence
-                };
-                let message = format!(
-                    "The URL leads to {} in another namespace. {effect} If you trust that route, {}.",
-                    describe(route),
-                    trust(route)
-                );
-                (
-                    if is_named {
-                        Severity::Warning
-                    } else {
-                        Severity::Error
-                    },
-                    Reason::SubrequestToOtherNamespace,
-                    message,
-                )
-            }
-            (_, Err(Fault::Loop), Some(route), _) => {
-                let message = format!(
-                    "The URL leads to {}, which needs the same subrequest or a chain of more than {MAX_DEPTH}. \
-                 {consequence} {loop_repair}",
-                    describe(route)
-                );
-                (Severity::Error, Reason::SubrequestLoop, message)
-            }
-            (_, _, Some(route), Some(ignored)) => {
-                let effect = match target {
-                    Ok(_) => format!("The request goes to {}.", describe(route)),
-                    Err(_) => consequence.to_owned(),
-                };
-                let message = format!(
-                    "The URL matches {}, which is in another namespace and younger than {}. {effect} If you trust it, {}.",
-                    describe(ignored),
-                    route.owner,
-                    trust(ignored)
-                );
-                (
-                    if target.is_ok() {
-                        Severity::Warning
-                    } else {
-                        Severity::Error
-                    },
-                    Reason::SubrequestRouteIgnored,
-                    message,
-                )
-            }
-            (_, Err(_), ..) => {
-                let message =
-                    format!("No route serves the URL. {consequence} Add a rule for its path.");
-                (Severity::Error, Reason::SubrequestWithoutRoute, message)
-            }
-            (_, Ok(_), Some(route), _)
-                if matches!(purpose, Purpose::Login(_)) && has_fixed_success(route) =>
-            {
-                let message = format!(
-                    "The URL leads to {}, whose fixed response would allow every client. {consequence} Point the URL \
-                 to the authentication service.",
-                    describe(route)
-                );
-                (Severity::Error, Reason::SubrequestToFixedResponse, message)
-            }
-            (_, Ok(_), ..) => return None,
-        },
-    )
+    let message = format!(
+        "The URL leads to {} in another namespace. {effect} If you trust that route, {}.",
+        describe(route),
+        how_to_trust(route)
+    );
+    Some(Finding::new(
+        severity,
+        Reason::SubrequestToOtherNamespace,
+        message,
+    ))
+}
+
+fn describe(route: &Route) -> String {
+    let path = Short(&route.path);
+    format!("the path {path} of {} {}", route.kind, route.owner)
+}
+
+fn how_to_trust(route: &Route) -> String {
+    let namespace = &route.owner.namespace;
+    format!("add {namespace} to the setting subrequest-namespaces")
 }
 
 /// Reports an `auth-url` that a public route of the protected application answers, although no rule names its path.
-fn about_application(
-    visit: &Visit,
-    next: &Visit,
-    purpose: Purpose<'_>,
-) -> Option<(Severity, Reason, String)> {
+fn about_application(visit: &Visit, next: &Visit, purpose: Purpose<'_>) -> Option<Finding> {
     let route = &next.route;
     let is_named = route.path.trim_end_matches(['/', '$']) == next.path.trim_end_matches('/');
     let decides = |guard: Guard<'_>| guard.requires_identity() && !visit.route.has_guard(guard);
     if !matches!(purpose, Purpose::Login(_)) || is_named || route.guards().any(decides) {
         return None;
     }
+
+    // The route serves the application if it has one of its backends, or the rest of its host.
     let is_catch_all = matches!(&*route.path, "/" | "/.*" | "/(.*)" | "/?(.*)");
     let protected = visit.route.backends();
     let answering = route.backends();
     let is_protected = |backend: &&ClusterKey| {
         // A name and a number can be the same port. If they are not, the other one has a path of its own.
         let may_be_same = |port| is_catch_all && discriminant(port) != discriminant(&backend.port);
-        protected.iter().any(|it| {
-            it.service == backend.service && (it.port == backend.port || may_be_same(&it.port))
+        protected.iter().any(|own| {
+            own.service == backend.service && (own.port == backend.port || may_be_same(&own.port))
         })
     };
     let is_front_end = is_catch_all && next.host == visit.host && !answering.is_empty();
-    (is_front_end || answering.iter().any(is_protected)).then(|| {
-        let message = format!(
-            "The URL leads to the public path {} of {} {}, which serves the application. If that answers unknown paths \
+    if !is_front_end && !answering.iter().any(is_protected) {
+        return None;
+    }
+
+    let message = format!(
+        "The URL leads to the public path {} of {} {}, which serves the application. If that answers unknown paths \
              with 200, every client is allowed. Add a rule for the path {} to the service that authenticates.",
-            Short(&route.path),
-            route.kind,
-            route.owner,
-            Short(&next.path)
-        );
-        (Severity::Warning, Reason::SubrequestToApplication, message)
-    })
+        Short(&route.path),
+        route.kind,
+        route.owner,
+        Short(&next.path)
+    );
+    Some(Finding::warning(Reason::SubrequestToApplication, message))
 }
 
 fn has_fixed_success(route: &Route) -> bool {

@@ -194,7 +194,10 @@ fn the_default_certificate_comes_from_a_secret_or_is_generated() {
         ..Settings::default()
     };
     let mut world = World::with(settings.clone(), []);
-    assert_eq!(default(&world), *world.compiled.generated.serial);
+    assert_eq!(
+        default(&world),
+        *world.compiled.certificates.generated.serial
+    );
     assert_eq!(
         world.diagnostics().len(),
         1,

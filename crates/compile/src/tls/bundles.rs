@@ -5,6 +5,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 use portcullis_certs::lifetime::Dated;
+use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::tls::expiries::{Role, Source};
 use portcullis_store::Store;
 use portcullis_store::list_downloads::{ANNOTATION, ListKey};
@@ -13,20 +14,21 @@ use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_tls::client_auth::{ClientAuthorities, ClientCa};
 use portcullis_tls::path::{ChainError, Finding, Purpose};
 
-use crate::Compiled;
-
+/// The revocation lists to download, by the CA bundle that names them.
 pub type WantedLists = OrdMap<Source, Arc<Wanted>>;
 
+/// The revocation lists to download for one CA bundle.
 pub struct Wanted {
     pub keys: Vec<ListKey>,
     /// One of them must have signed each list.
     pub authorities: Arc<ClientAuthorities>,
 }
 
+/// The problems of a bundle, other than its expiry.
 #[derive(Default)]
 pub(crate) struct Examined {
     pub diagnostics: Vec<Diagnostic>,
-    /// Of the downloaded lists.
+    /// The validity periods of the downloaded lists.
     pub dates: Vec<Dated>,
 }
 
@@ -44,103 +46,126 @@ pub(crate) fn read(store: &Store, (kind, name): &ObjectKey) -> Option<Arc<Client
     })
 }
 
-impl Compiled {
-    /// The users of a bundle report if it is invalid. `now` is in Unix seconds.
-    pub(crate) fn examine_bundle(
-        &mut self,
-        store: &Store,
-        source: &Source,
-        is_used: bool,
-        now: i64,
-    ) -> Examined {
-        let object = (source.object.kind, source.object.id.clone());
-        let is_of_edge = is_used && matches!(source.role, Role::ClientCa | Role::BackendCa);
-        let own = is_of_edge
-            .then(|| read(store, &object)?.authorities().ok().cloned())
-            .flatten();
-        let urls = own
-            .as_ref()
-            .and_then(|_| store.list_urls(&object).ok())
-            .unwrap_or_default();
-        let keys: Vec<ListKey> = urls.into_iter().map(|url| (object.clone(), url)).collect();
-        self.want_lists(source, own.clone().filter(|_| !keys.is_empty()), &keys);
+/// Examines a bundle that is in use, and updates its entry in `wanted`. If the bundle is invalid,
+/// its users report that. `now` is in Unix seconds.
+pub(crate) fn examine(
+    store: &Store,
+    snapshot: &Snapshot,
+    source: &Source,
+    wanted: &mut WantedLists,
+    now: i64,
+) -> Examined {
+    let now = now.max(0).cast_unsigned();
+    match (source.role, &snapshot.trust) {
+        (Role::ClientCa, _) => examine_with_downloads(store, source, Purpose::Client, wanted, now),
+        (Role::BackendCa, _) => examine_with_downloads(store, source, Purpose::Server, wanted, now),
+        // The mesh downloads no revocation lists.
+        (Role::MeshRoot, Some(roots)) => Examined {
+            diagnostics: diagnose_all(source, roots.trust().findings(Purpose::Client, now)),
+            dates: Vec::new(),
+        },
+        (Role::MeshRoot | Role::MeshIdentity | Role::BackendCredential, _) => Examined::default(),
+    }
+}
 
-        let of_edge = own.and_then(|own| store.with_downloads(&own, [object]).ok());
-        let of_mesh = self
-            .snapshot
-            .trust
-            .as_ref()
-            .filter(|_| is_used && source.role == Role::MeshRoot);
-        let trust = of_edge
-            .as_ref()
-            .map(|it| it.trust())
-            .or(of_mesh.map(|it| it.trust()));
-        let purpose = if source.role == Role::BackendCa {
-            Purpose::Server
-        } else {
-            Purpose::Client
+fn examine_with_downloads(
+    store: &Store,
+    source: &Source,
+    purpose: Purpose,
+    wanted: &mut WantedLists,
+    now: u64,
+) -> Examined {
+    let mut examined = Examined::default();
+    let object = (source.object.kind, source.object.id.clone());
+    let authorities = read(store, &object).and_then(|ca| ca.authorities().ok().cloned());
+    let Some(authorities) = authorities else {
+        stop_downloads(wanted, source);
+        return examined;
+    };
+
+    let urls = store.list_urls(&object).unwrap_or_default();
+    let keys: Vec<ListKey> = urls.into_iter().map(|url| (object.clone(), url)).collect();
+    request_downloads(wanted, source, &authorities, &keys);
+
+    if let Ok(complete) = store.with_downloads(&authorities, [object]) {
+        examined.diagnostics = diagnose_all(source, complete.trust().findings(purpose, now));
+    }
+
+    for key in &keys {
+        examined
+            .diagnostics
+            .extend(diagnose_download(store, source, key));
+        if let Some(download) = store.download(key)
+            && let Some(list) = &download.list
+            && !list.is_delta
+        {
+            examined.dates.extend(list.dated());
+        }
+    }
+    examined
+}
+
+/// An unchanged entry keeps its `Arc`.
+fn request_downloads(
+    wanted: &mut WantedLists,
+    source: &Source,
+    authorities: &Arc<ClientAuthorities>,
+    keys: &[ListKey],
+) {
+    if keys.is_empty() {
+        stop_downloads(wanted, source);
+        return;
+    }
+
+    let is_known = wanted
+        .get(source)
+        .is_some_and(|known| known.keys == keys && known.authorities.is_same(authorities));
+    if !is_known {
+        let lists = Wanted {
+            keys: keys.to_vec(),
+            authorities: authorities.clone(),
         };
-        let findings = trust
-            .into_iter()
-            .flat_map(|it| it.findings(purpose, now.max(0).cast_unsigned()));
-        let downloads = keys
-            .iter()
-            .filter_map(|key| Some((&key.1, store.download(key)?)));
-        let failures = downloads.clone().filter_map(|(url, download)| {
-            let (severity, consequence) = match download.list {
-                Some(_) => (Severity::Warning, "The previous list stays in use"),
-                None => (
-                    Severity::Error,
-                    "Certificates are rejected unless other lists cover their whole chain",
-                ),
-            };
-            let url = quoted(url.split('?').next().unwrap_or_default());
-            let message = format!(
-                "The download of {url} failed: {}. {consequence}.",
-                download.error.as_ref()?
-            );
-            let field = format!("metadata.annotations[{}]", quoted(ANNOTATION));
-            Some(Diagnostic::new(
-                severity,
-                source.object.clone(),
-                field,
-                Reason::CrlDownloadFailed,
-                message,
-            ))
-        });
-        Examined {
-            diagnostics: findings
-                .filter_map(|it| diagnose(source, it))
-                .chain(failures)
-                .collect(),
-            dates: downloads
-                .filter_map(|(_, it)| it.list.as_ref().filter(|it| !it.is_delta)?.dated())
-                .collect(),
-        }
+        wanted.insert(source.clone(), lists.into());
     }
+}
 
-    fn want_lists(
-        &mut self,
-        source: &Source,
-        authorities: Option<Arc<ClientAuthorities>>,
-        keys: &[ListKey],
-    ) {
-        match (self.wanted_lists.get(source), authorities) {
-            (Some(known), Some(new)) if known.keys == keys && known.authorities.is_same(&new) => {}
-            (_, Some(authorities)) => {
-                self.wanted_lists.insert(
-                    source.clone(),
-                    Wanted {
-                        keys: keys.to_vec(),
-                        authorities,
-                    }
-                    .into(),
-                );
-            }
-            (Some(_), None) => _ = self.wanted_lists.remove(source),
-            (None, None) => {}
-        }
+pub(crate) fn stop_downloads(wanted: &mut WantedLists, source: &Source) {
+    // Removing a missing key would still copy a part of the map.
+    if wanted.contains_key(source) {
+        wanted.remove(source);
     }
+}
+
+/// Reports that the last download of a list has failed.
+fn diagnose_download(store: &Store, source: &Source, key: &ListKey) -> Option<Diagnostic> {
+    let download = store.download(key)?;
+    let error = download.error.as_ref()?;
+    let (severity, consequence) = match download.list {
+        Some(_) => (Severity::Warning, "The previous list stays in use"),
+        None => (
+            Severity::Error,
+            "Certificates are rejected unless other lists cover their whole chain",
+        ),
+    };
+
+    let (_, url) = key;
+    let without_query = quoted(url.split('?').next().unwrap_or_default());
+    let message = format!("The download of {without_query} failed: {error}. {consequence}.");
+    let field = format!("metadata.annotations[{}]", quoted(ANNOTATION));
+    Some(Diagnostic::new(
+        severity,
+        source.object.clone(),
+        field,
+        Reason::CrlDownloadFailed,
+        message,
+    ))
+}
+
+fn diagnose_all(source: &Source, findings: impl IntoIterator<Item = Finding>) -> Vec<Diagnostic> {
+    findings
+        .into_iter()
+        .filter_map(|finding| diagnose(source, finding))
+        .collect()
 }
 
 fn diagnose(source: &Source, finding: Finding) -> Option<Diagnostic> {
@@ -192,6 +217,7 @@ fn diagnose(source: &Source, finding: Finding) -> Option<Diagnostic> {
             ),
         ),
     };
+
     Some(Diagnostic::new(
         severity,
         source.object.clone(),

@@ -1,7 +1,7 @@
 //! Selection of the certificate for each host: from `spec.tls` of its route sets, otherwise from PEM files.
 //!
 //! Pure functions; for unchanged input they return the previous `Arc`. A host never loses a working certificate
-//! because of a new problem, such as a missing Secret, a renewal that the [`Gate`] holds, or a younger Ingress. Only deleting the
+//! because of a new problem, such as a missing Secret, a renewal that the [`RenewalGate`] holds, or a younger Ingress. Only deleting the
 //! Secret removes it, after a grace period.
 
 mod claims;
@@ -19,9 +19,9 @@ mod waits;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use claims::{Claim, Claimant, Resolver};
+use claims::{Claim, ClaimResolver, Claimant};
 pub use entries::TlsEntries;
-pub use gate::Gate;
+pub use gate::RenewalGate;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -29,9 +29,11 @@ use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, CertificateMap, HostCertificates};
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::{RouteSet, TlsBinding, TlsSecret};
+pub(crate) use predecessors::Predecessors;
 pub use preview::preview;
 pub(crate) use validity::{date, validity_at};
 
+/// The certificates that were selected for a host or for a reference of a listener.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// `None` if the host has no certificate of its own. Clients then get that of a wildcard, or the default one.
@@ -41,6 +43,7 @@ pub struct Outcome {
     pub recheck_at: Option<i64>,
 }
 
+/// Like [`Outcome`], for the default certificate, which always exists.
 #[derive(Debug)]
 pub struct DefaultOutcome {
     pub certificates: Arc<HostCertificates>,
@@ -54,7 +57,7 @@ pub struct DefaultOutcome {
 /// none, the oldest one with an expired or not yet valid certificate. PEM files are used only if no Ingress provides a
 /// valid certificate. `previous` is the last result, and `served` has those of the other names.
 pub fn compile_host_certificates(
-    gate: &Gate<'_>,
+    gate: &RenewalGate<'_>,
     host: &HostPattern,
     (sets, entries): (&[&Arc<RouteSet>], &mut TlsEntries),
     previous: Option<&Arc<HostCertificates>>,
@@ -63,24 +66,19 @@ pub fn compile_host_certificates(
     if *host == HostPattern::Any {
         return Outcome::default();
     }
-    let mut outcome_after = |previous| {
-        outcome_of(
-            host,
-            sets,
-            entries,
-            served,
-            Resolver::new(gate, Some(host), previous).among(sets),
-        )
-    };
-    let outcome = outcome_after(previous);
-    let lost = previous
+
+    let resolver = ClaimResolver::new(gate, Some(host), previous).among(sets);
+    let outcome = select(host, sets, entries, served, resolver);
+    let has_lost_secret = previous
         .is_some_and(|previous| previous.iter().any(|before| !has_secret(&outcome, before)));
-    // Compile again without the certificate that was replaced, so that diagnostics do not depend on it.
-    if lost {
-        outcome_after(outcome.certificates.as_ref())
-    } else {
-        outcome
+    if !has_lost_secret {
+        return outcome;
     }
+
+    // Select again without the certificate that was replaced, so that diagnostics do not depend
+    // on it.
+    let resolver = ClaimResolver::new(gate, Some(host), outcome.certificates.as_ref()).among(sets);
+    select(host, sets, entries, served, resolver)
 }
 
 fn has_secret(outcome: &Outcome, binding: &Binding) -> bool {
@@ -91,12 +89,13 @@ fn has_secret(outcome: &Outcome, binding: &Binding) -> bool {
     left.any(|left| left.certificate.secret == binding.certificate.secret)
 }
 
-fn outcome_of(
+/// Tries the sources of certificates in their order: Ingresses, PEM files, then leftovers.
+fn select(
     host: &HostPattern,
     sets: &[&Arc<RouteSet>],
     entries: &mut TlsEntries,
     served: &CertificateMap,
-    mut resolver: Resolver<'_>,
+    mut resolver: ClaimResolver<'_>,
 ) -> Outcome {
     let now = resolver.gate.now;
     let offers: Vec<_> = sets
@@ -104,32 +103,34 @@ fn outcome_of(
         .map(|set| offer_of(set, host, entries, &mut resolver))
         .collect();
     let winner = winner(&offers, now);
+
     let mut bindings = Vec::new();
     if let Some(winner) = winner {
         report_conflicts(&offers, winner, host, &mut resolver.diagnostics);
         report_duplicates(winner, host, now, &mut resolver.diagnostics);
+        if !winner.wants_default {
+            bindings.extend_from_slice(&winner.bindings);
+            bindings.extend(for_older_clients(winner, host, entries, &mut resolver));
+        }
     }
-    if let Some(winner) = winner.filter(|winner| !winner.wants_default) {
-        bindings = [
-            winner.bindings.clone(),
-            for_older_clients(winner, host, entries, &mut resolver),
-        ]
-        .concat();
-    }
+
     // A PEM file for exactly this host takes precedence over the default certificate, and over an expired one.
     if !bindings.iter().any(|binding| resolver.is_valid(binding)) {
         bindings.extend(pem_pairs(host, &mut resolver));
     }
+
+    // Nothing provides a certificate any more, but the host may still need its previous one.
     if bindings.is_empty() {
         bindings = leftovers::keep(&mut resolver, host, winner.map(|winner| winner.set), served);
     }
     if bindings.is_empty() && winner.is_none() {
         report_unmatched(&offers, host, &mut resolver.diagnostics);
     }
+
     let mut bindings = bindings.into_iter();
     let certificates = bindings
         .next()
-        .map(|first| resolver.settle(first, bindings));
+        .map(|first| resolver.combine(first, bindings));
     Outcome {
         certificates,
         diagnostics: resolver.diagnostics,
@@ -140,24 +141,21 @@ fn outcome_of(
 /// Selects the default certificate: that of the setting, otherwise `generated`. A certificate from a Secret stays in use
 /// until there is a better one.
 pub fn compile_default_certificate(
-    gate: &Gate<'_>,
+    gate: &RenewalGate<'_>,
     generated: &Arc<KeyPair>,
     previous: Option<&Arc<HostCertificates>>,
 ) -> DefaultOutcome {
-    let mut resolver = Resolver::new(gate, None, previous);
-    let secret = gate.settings.default_ssl_certificate.clone();
-    let claim = secret.is_some().then_some(Claim {
-        claimant: Claimant::Default,
-        secret,
-    });
-    let mut bindings = claim
-        .map(|claim| resolver.resolve(&claim))
-        .unwrap_or_default()
-        .into_iter();
+    let mut resolver = ClaimResolver::new(gate, None, previous);
+    let bindings = match &gate.settings.default_ssl_certificate {
+        Some(secret) => resolver.resolve(&Claim::direct(secret)),
+        None => Vec::new(),
+    };
+
+    let mut bindings = bindings.into_iter();
     let first = bindings
         .next()
         .unwrap_or_else(|| resolver.generated(generated));
-    let certificates = resolver.settle(first, bindings);
+    let certificates = resolver.combine(first, bindings);
     DefaultOutcome {
         certificates,
         diagnostics: resolver.diagnostics,
@@ -168,20 +166,18 @@ pub fn compile_default_certificate(
 /// Like the default certificate, for one reference of a listener. The diagnostics are only those about `secret` as a
 /// replacement of `previous`.
 pub(crate) fn compile_reference(
-    gate: &Gate<'_>,
+    gate: &RenewalGate<'_>,
     secret: &ObjectName,
     previous: Option<&Arc<HostCertificates>>,
 ) -> Outcome {
-    let mut resolver = Resolver::new(gate, None, previous);
-    let claim = Claim {
-        claimant: Claimant::Default,
-        secret: Some(secret.clone()),
-    };
-    let mut bindings = resolver.resolve(&claim).into_iter();
+    let mut resolver = ClaimResolver::new(gate, None, previous);
+    let mut bindings = resolver.resolve(&Claim::direct(secret)).into_iter();
+
+    // The diagnostics are taken before `combine` adds those about the validity period.
     let diagnostics = std::mem::take(&mut resolver.diagnostics);
     let certificates = bindings
         .next()
-        .map(|first| resolver.settle(first, bindings));
+        .map(|first| resolver.combine(first, bindings));
     Outcome {
         certificates,
         diagnostics,
@@ -205,7 +201,7 @@ impl Offer<'_> {
             || self
                 .bindings
                 .iter()
-                .any(|b| b.certificate.pair.is_accepted_at(now))
+                .any(|binding| binding.certificate.pair.is_accepted_at(now))
     }
 }
 
@@ -215,33 +211,35 @@ fn offer_of<'a>(
     set: &'a Arc<RouteSet>,
     host: &HostPattern,
     entries: &mut TlsEntries,
-    resolver: &mut Resolver<'_>,
+    resolver: &mut ClaimResolver<'_>,
 ) -> Offer<'a> {
-    let textual: Vec<_> = set
+    let explicit: Vec<_> = set
         .tls
         .naming(host)
         .filter_map(|entry| claim_of(set, entry))
         .collect();
-    let wants_default = textual.is_empty() && set.tls.naming(host).next().is_some();
+    let wants_default = explicit.is_empty() && set.tls.naming(host).next().is_some();
 
-    let mut bindings: Vec<_> = textual
+    let mut bindings: Vec<_> = explicit
         .iter()
         .flat_map(|claim| resolver.resolve(claim))
         .collect();
-    let mut unmatched = textual.is_empty() && !set.requests_certificate(host);
+    let mut unmatched = explicit.is_empty() && !set.requests_certificate(host);
+
     if !wants_default && !bindings.iter().any(|binding| resolver.is_valid(binding)) {
-        let fitting = |entry: &TlsBinding| {
-            claim_of(set, entry).filter(|claim| resolver.fits(claim, entry.implies(host)))
-        };
         let candidates = entries.candidates(resolver.gate.store, set, host, resolver.previous);
-        let fitting: Vec<_> = candidates
-            .into_iter()
-            .filter(|entry| !entry.names(host))
-            .filter_map(fitting)
-            .collect();
-        unmatched &= fitting.is_empty();
-        bindings.extend(fitting.iter().flat_map(|claim| resolver.resolve(claim)));
+        for entry in candidates.into_iter().filter(|entry| !entry.names(host)) {
+            let Some(claim) = claim_of(set, entry) else {
+                continue;
+            };
+            let is_intended = entry.implies(host);
+            if resolver.applies(&claim, is_intended) {
+                unmatched = false;
+                bindings.extend(resolver.resolve(&claim));
+            }
+        }
     }
+
     Offer {
         set,
         bindings,
@@ -256,29 +254,32 @@ fn for_older_clients(
     offer: &Offer<'_>,
     host: &HostPattern,
     entries: &mut TlsEntries,
-    resolver: &mut Resolver<'_>,
+    resolver: &mut ClaimResolver<'_>,
 ) -> Vec<Binding> {
     if offer.set.tls.len() == 1 || !offer.is_valid(resolver.gate.now) {
         return Vec::new();
     }
-    let last = offer
+
+    let least_preferred = offer
         .bindings
         .iter()
         .map(|binding| binding.certificate.pair.algorithm)
         .max();
+
     let candidates = entries.candidates(resolver.gate.store, offer.set, host, resolver.previous);
-    let others = candidates.into_iter().filter(|entry| !entry.names(host));
-    let claims = others.filter_map(|entry| claim_of(offer.set, entry));
-    let claims: Vec<_> = claims
-        .filter(|claim| resolver.algorithm_for(claim, host) > last)
-        .collect();
-    claims
-        .iter()
-        .flat_map(|claim| resolver.resolve(claim))
-        .collect()
+    let mut bindings = Vec::new();
+    for entry in candidates {
+        if !entry.names(host)
+            && let Some(claim) = claim_of(offer.set, entry)
+            && resolver.algorithm_for(&claim, host) > least_preferred
+        {
+            bindings.extend(resolver.resolve(&claim));
+        }
+    }
+    bindings
 }
 
-/// For an entry with a `secretName`, valid or not.
+/// Returns `None` if the entry has no `secretName`. An invalid name is still a claim.
 fn claim_of<'a>(set: &'a Arc<RouteSet>, entry: &TlsBinding) -> Option<Claim<'a>> {
     let claimant = Claimant::Routes {
         set,
@@ -290,6 +291,7 @@ fn claim_of<'a>(set: &'a Arc<RouteSet>, entry: &TlsBinding) -> Option<Claim<'a>>
     })
 }
 
+/// The oldest valid offer, otherwise the oldest one with any certificate.
 fn winner<'o, 'a>(offers: &'o [Offer<'a>], now: i64) -> Option<&'o Offer<'a>> {
     let valid = offers.iter().find(|offer| offer.is_valid(now));
     valid.or_else(|| offers.iter().find(|offer| !offer.bindings.is_empty()))
@@ -306,27 +308,30 @@ fn report_conflicts(
         offer
             .bindings
             .iter()
-            .map(|b| b.certificate.pair.digest)
+            .map(|binding| binding.certificate.pair.digest)
             .collect::<Vec<_>>()
     };
     let served = digests(winner);
+
     for loser in offers {
         let loses_default = loser.wants_default && !winner.wants_default;
-        if loses_default || !digests(loser).iter().all(|digest| served.contains(digest)) {
-            let by = winner.set.name();
-            let served = if winner.wants_default {
-                format!("the default certificate because of Ingress {by}")
-            } else {
-                format!("the certificate of Ingress {by}")
-            };
-            let requested = if loses_default {
-                "the default certificate"
-            } else {
-                "the one in secretName"
-            };
-            let message = format!("{host} uses {served}, not {requested}");
-            diagnostics.push(loser.set.warning("spec.tls", Reason::HostConflict, message));
+        if !loses_default && digests(loser).iter().all(|digest| served.contains(digest)) {
+            continue;
         }
+
+        let by = winner.set.name();
+        let served = if winner.wants_default {
+            format!("the default certificate because of Ingress {by}")
+        } else {
+            format!("the certificate of Ingress {by}")
+        };
+        let requested = if loses_default {
+            "the default certificate"
+        } else {
+            "the one in secretName"
+        };
+        let message = format!("{host} uses {served}, not {requested}");
+        diagnostics.push(loser.set.warning("spec.tls", Reason::HostConflict, message));
     }
 }
 
@@ -344,12 +349,14 @@ fn report_duplicates(
         .iter()
         .filter(|binding| !any_valid || is_valid(binding))
         .collect();
+
     for (first, loser) in duplicates(&usable).collect::<BTreeSet<_>>() {
         let is_meant = |entry: &&TlsBinding| entry.secret.name() == Some(loser);
         // Entries without this host are for other hosts of their certificate.
         let Some(entry) = winner.set.tls.naming(host).find(is_meant) else {
             continue;
         };
+
         let field = format!("spec.tls[{}].secretName", entry.index);
         let message = format!(
             "{host} uses the certificate of Secret {first}, which comes first and has the same key algorithm"
@@ -358,7 +365,7 @@ fn report_duplicates(
     }
 }
 
-/// Secrets that are not used, each after the one that is used instead because it has the same key algorithm.
+/// Pairs `(used, unused)` of Secrets with different certificates for the same key algorithm.
 fn duplicates<'b>(
     bindings: &'b [&Binding],
 ) -> impl Iterator<Item = (&'b ObjectName, &'b ObjectName)> {
@@ -369,12 +376,10 @@ fn duplicates<'b>(
             .take(position)
             .map(|binding| &binding.certificate);
         let first = before.find(|first| first.pair.algorithm == pair.algorithm)?;
-        let differs = first.pair.digest != pair.digest;
-        first
-            .secret
-            .as_ref()
-            .zip(loser.certificate.secret.as_ref())
-            .filter(|_| differs)
+        if first.pair.digest == pair.digest {
+            return None;
+        }
+        Some((first.secret.as_ref()?, loser.certificate.secret.as_ref()?))
     })
 }
 
@@ -388,7 +393,7 @@ fn report_unmatched(offers: &[Offer<'_>], host: &HostPattern, diagnostics: &mut 
 }
 
 /// PEM files with this host among their DNS names: valid ones first, then sorted by name.
-fn pem_pairs(host: &HostPattern, resolver: &mut Resolver<'_>) -> Vec<Binding> {
+fn pem_pairs(host: &HostPattern, resolver: &mut ClaimResolver<'_>) -> Vec<Binding> {
     let present = resolver
         .gate
         .store
@@ -404,11 +409,14 @@ fn pem_pairs(host: &HostPattern, resolver: &mut Resolver<'_>) -> Vec<Binding> {
             claimant: Claimant::PemPair,
             secret: Some(secret),
         };
-        if resolver.fits(&claim, true) {
+        // A file that is listed here names the host, or did so before.
+        let is_intended = true;
+        if resolver.applies(&claim, is_intended) {
             bindings.extend(resolver.resolve(&claim));
         }
     }
-    bindings.sort_by_key(|b| (!resolver.is_valid(b), b.missing_since.is_some()));
+
+    bindings.sort_by_key(|binding| (!resolver.is_valid(binding), binding.missing_since.is_some()));
     for (winner, loser) in duplicates(&bindings.iter().collect::<Vec<_>>()) {
         resolver.diagnostics.push(Diagnostic::new(
             Severity::Warning,

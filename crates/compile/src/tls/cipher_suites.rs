@@ -12,6 +12,8 @@ pub(crate) fn is_narrow(policy: &TlsPolicy) -> bool {
     policy.lacks_suite_for(Algorithm::Rsa) || policy.lacks_suite_for(Algorithm::EcdsaP256)
 }
 
+/// Warns if no cipher suite of TLS 1.2 fits any certificate of the host.
+///
 /// `served` are all certificates of `host`. The generated one has both key types.
 pub(crate) fn diagnose<'a>(
     policy: &TlsPolicy,
@@ -25,7 +27,11 @@ pub(crate) fn diagnose<'a>(
         }
         first.get_or_insert(certificate);
     }
-    let certificate = first.filter(|_| is_narrow(policy))?;
+
+    let certificate = first?;
+    if !is_narrow(policy) {
+        return None;
+    }
     let key = if certificate.pair.algorithm == Algorithm::Rsa {
         "RSA"
     } else {

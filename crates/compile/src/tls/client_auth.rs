@@ -18,12 +18,14 @@ use portcullis_store::{Store, annotations};
 use portcullis_tls::client_auth::ClientAuthorities;
 use portcullis_tls::policy::TlsPolicy;
 
+use crate::report::Finding;
 use crate::routing::ownership::{CLOSES, Ownership};
 
 const AUTH_TLS_SECRET: &str = "auth-tls-secret";
 const HOST_CLOSED: &str = "all requests to the host get 403";
 const GUEST_CLOSED: &str = "the paths of its namespace get 503";
 
+/// The client certificate authentication of one host, and its consequences for guests.
 #[derive(Default)]
 pub(crate) struct CompiledClientAuth {
     pub auth: Option<Arc<ClientAuth>>,
@@ -34,6 +36,7 @@ pub(crate) struct CompiledClientAuth {
     pub closed: Vec<Closure>,
 }
 
+/// The inputs of client certificate authentication, besides the route sets of the host.
 #[derive(Clone, Copy)]
 pub(crate) struct ClientAuths<'a> {
     pub store: &'a Store,
@@ -52,173 +55,187 @@ impl ClientAuths<'_> {
         sets: &[&Arc<RouteSet>],
         previous: Option<&Arc<ClientAuth>>,
     ) -> CompiledClientAuth {
-        let mut outcome = CompiledClientAuth::default();
-        let stating = sets
+        let mut builder = Builder {
+            context: *self,
+            ownership,
+            outcome: CompiledClientAuth::default(),
+        };
+        let annotated: Vec<&RouteSet> = sets
             .iter()
-            .filter(|set| *certificates_of(set) != ClientCertificates::default());
-        let stating: Vec<_> = stating.map(|set| &***set).collect();
-        let (guests, own): (Vec<_>, Vec<_>) = stating
+            .map(|set| &***set)
+            .filter(|set| *certificates_of(set) != ClientCertificates::default())
+            .collect();
+
+        let (deciding, auth) = builder.decide(sets, &annotated).unzip();
+        builder.outcome.auth = auth.map(|auth| match previous {
+            Some(previous) if **previous == auth => previous.clone(),
+            _ => Arc::new(auth),
+        });
+
+        let with_secret = deciding.filter(|set| certificates_of(set).secret.is_some());
+        for set in annotated {
+            if builder.is_closed(set) {
+                continue;
+            }
+            if let Some(deciding) = with_secret {
+                builder.report_conflict(deciding, set);
+            } else if !certificates_of(set).is_without_ca() || ownership.is_guest(&set.owner) {
+                builder.report_missing_authorities(set);
+            }
+        }
+        builder.outcome
+    }
+}
+
+/// Collects the result for one host.
+struct Builder<'a> {
+    context: ClientAuths<'a>,
+    ownership: Ownership<'a>,
+    outcome: CompiledClientAuth,
+}
+
+impl Builder<'_> {
+    /// Finds the route set that configures the host, and compiles its requirement. `annotated` are
+    /// those of `sets` that have an `auth-tls-*` annotation.
+    fn decide<'s>(
+        &mut self,
+        sets: &[&Arc<RouteSet>],
+        annotated: &[&'s RouteSet],
+    ) -> Option<(&'s RouteSet, ClientAuth)> {
+        let ownership = self.ownership;
+        let (guests, own): (Vec<&RouteSet>, Vec<&RouteSet>) = annotated
             .iter()
             .partition(|set| ownership.is_guest(&set.owner));
-        let first = |wanted: fn(&ClientCertificates) -> bool| {
+        let oldest_own = |is_wanted: fn(&ClientCertificates) -> bool| {
             own.iter()
                 .copied()
-                .find(|set: &&RouteSet| wanted(certificates_of(set)))
+                .find(|set| is_wanted(certificates_of(set)))
         };
-        let passes = |set: &&Arc<RouteSet>| {
+
+        if let Some(set) = oldest_own(|required| required.secret.is_some()) {
+            return Some((set, self.auth_of_owner(set)));
+        }
+
+        // The owner restricts access, but names no CA to verify clients with.
+        if let Some(set) =
+            oldest_own(|required| required.protection().is_some() && !required.is_without_ca())
+        {
+            return Some((set, ClientAuth::Refused));
+        }
+
+        // With passthrough, the gateway has no part in the handshakes of the owner.
+        let passes_through = |set: &&Arc<RouteSet>| {
             set.host_effects.passthrough.is_some() && !ownership.is_guest(&set.owner)
         };
-        let (deciding, check) = match (
-            first(|it| it.secret.is_some()),
-            first(|it| it.protection().is_some() && !it.is_without_ca()),
-        ) {
-            (Some(set), _) => (Some(set), self.check(set, HOST_CLOSED, &mut outcome)),
-            (None, Some(set)) => (Some(set), None),
-            // The gateway has no part in the handshakes of the owner.
-            (None, None) if self.settings.enable_ssl_passthrough && sets.iter().any(passes) => {
-                (None, None)
-            }
-            (None, None) => match first(ClientCertificates::is_without_ca) {
-                Some(set) => (Some(set), self.check(set, HOST_CLOSED, &mut outcome)),
-                None => self
-                    .check_of_guests(ownership, &guests, &mut outcome)
-                    .unzip(),
-            },
-        };
-        if deciding.is_some() {
-            let auth = check.map_or(ClientAuth::Refused, ClientAuth::Checked);
-            let previous = previous.filter(|previous| ***previous == auth);
-            outcome.auth = Some(previous.map_or_else(|| Arc::new(auth), Arc::clone));
+        if self.context.settings.enable_ssl_passthrough && sets.iter().any(passes_through) {
+            return None;
         }
-        for set in stating {
-            let is_closed = outcome.closed.iter().any(|it| it.object.id == *set.name());
-            match deciding.filter(|first| certificates_of(first).secret.is_some()) {
-                _ if is_closed => {}
-                Some(first) => self.report_conflict(ownership, first, set, &mut outcome),
-                None if certificates_of(set).is_without_ca() && !ownership.is_guest(&set.owner) => {
-                }
-                None => self.report_missing_authorities(ownership, set, &mut outcome),
-            }
+
+        if let Some(set) = oldest_own(ClientCertificates::is_without_ca) {
+            return Some((set, self.auth_of_owner(set)));
         }
-        outcome
+        let (guest, check) = self.check_of_guests(&guests)?;
+        Some((guest, ClientAuth::Checked(check)))
+    }
+
+    fn auth_of_owner(&mut self, set: &RouteSet) -> ClientAuth {
+        self.compile_check(set, HOST_CLOSED)
+            .map_or(ClientAuth::Refused, ClientAuth::Checked)
     }
 
     /// The oldest requirement of a guest that can be enforced.
     fn check_of_guests<'s>(
-        &self,
-        ownership: Ownership<'_>,
+        &mut self,
         guests: &[&'s RouteSet],
-        outcome: &mut CompiledClientAuth,
     ) -> Option<(&'s RouteSet, ClientCheck)> {
         for guest in guests
             .iter()
             .filter(|set| certificates_of(set).secret.is_some())
         {
-            let Some(mut check) = self.check(guest, GUEST_CLOSED, outcome) else {
-                outcome.close(self, ownership, guest, AUTH_TLS_SECRET);
+            let Some(mut check) = self.compile_check(guest, GUEST_CLOSED) else {
+                self.close_guest(guest, AUTH_TLS_SECRET);
                 continue;
             };
+
             let consequence = "requires client certificates for the paths of the owner too. If that is intended, \
                                move it to an object of the owner";
-            outcome.contest(
-                self,
-                ownership,
-                guest,
-                AUTH_TLS_SECRET,
-                Severity::Warning,
-                consequence,
-            );
+            self.report_guest(guest, AUTH_TLS_SECRET, Severity::Warning, consequence);
+
             // It would send the clients of the owner to a page of the guest.
             if check.error_page.take().is_some() {
                 let consequence = "has no effect: move it to an object of the owner";
-                outcome.contest(
-                    self,
-                    ownership,
-                    guest,
-                    "auth-tls-error-page",
-                    Severity::Warning,
-                    consequence,
-                );
+                self.report_guest(guest, "auth-tls-error-page", Severity::Warning, consequence);
             }
             return Some((guest, check));
         }
         None
     }
 
-    /// `first` configures client certificates for the host.
-    fn report_conflict(
-        &self,
-        ownership: Ownership<'_>,
-        first: &RouteSet,
-        other: &RouteSet,
-        outcome: &mut CompiledClientAuth,
-    ) {
+    /// Reports or closes `other` if it differs from `first`, which configures the host.
+    fn report_conflict(&mut self, first: &RouteSet, other: &RouteSet) {
+        let ownership = self.ownership;
         let required = certificates_of(other);
         if other.owner == first.owner || required == certificates_of(first) {
             return;
         }
+
         let is_older = other.owner.age_order() < first.owner.age_order();
         // The owner replaces a requirement that the guest could rely on.
         if is_older && required.secret.is_some() && ownership.is_guest(&other.owner) {
-            return outcome.close(self, ownership, other, AUTH_TLS_SECRET);
+            self.close_guest(other, AUTH_TLS_SECRET);
+            return;
         }
+        // The host would accept clients that the other namespace wants rejected.
         if !other.owner.is_beside(&first.owner)
             && let Some(annotation) = stricter(required, certificates_of(first))
         {
-            return outcome.close(self, ownership, other, annotation);
+            self.close_guest(other, annotation);
+            return;
         }
+
         let message = format!(
             "The {}{} configures client certificates for host {}; the annotation has no effect there.",
             if is_older { "" } else { "older " },
             first.object(),
             ownership.host
         );
-        outcome.add(
-            self,
-            other,
-            name_of(required),
-            Severity::Warning,
-            Reason::ClientAuthConflict,
-            message,
-        );
+        let finding = Finding::warning(Reason::ClientAuthConflict, message);
+        self.report(other, name_of(required), finding);
     }
 
     /// Without a CA, clients cannot be verified: an annotation that restricts access closes the host, or the paths of a
     /// guest.
-    fn report_missing_authorities(
-        &self,
-        ownership: Ownership<'_>,
-        set: &RouteSet,
-        outcome: &mut CompiledClientAuth,
-    ) {
+    fn report_missing_authorities(&mut self, set: &RouteSet) {
         let required = certificates_of(set);
+        // Its CA is not used, because the owner has closed the host or passes it through.
+        if required.secret.is_some() {
+            self.close_guest(set, AUTH_TLS_SECRET);
+            return;
+        }
+
         let (severity, name, consequence) = match required.protection() {
-            // The owner has closed the host, or passes it through.
-            _ if required.secret.is_some() => {
-                return outcome.close(self, ownership, set, AUTH_TLS_SECRET);
-            }
-            Some(name) if ownership.is_guest(&set.owner) => {
-                outcome.close(self, ownership, set, name);
+            Some(name) if self.ownership.is_guest(&set.owner) => {
+                self.close_guest(set, name);
                 (Severity::Error, name, GUEST_CLOSED)
             }
             Some(name) => (Severity::Error, name, "all requests to its hosts get 403"),
             None => (Severity::Warning, name_of(required), "it has no effect"),
         };
+
         let message = format!(
             "{name} requires {AUTH_TLS_SECRET}, which no Ingress of the host has; {consequence}."
         );
-        outcome.add(self, set, name, severity, Reason::ClientCaMissing, message);
+        let finding = Finding::new(severity, Reason::ClientCaMissing, message);
+        self.report(set, name, finding);
     }
 
-    /// `closed` is the consequence of a problem, for diagnostics.
-    fn check(
-        &self,
-        set: &RouteSet,
-        closed: &str,
-        outcome: &mut CompiledClientAuth,
-    ) -> Option<ClientCheck> {
+    /// Returns `None` if the requirement of `set` cannot be enforced. `closed` describes the
+    /// consequence, for diagnostics.
+    fn compile_check(&mut self, set: &RouteSet, closed: &str) -> Option<ClientCheck> {
         let required = certificates_of(set);
-        let authorities = self.authorities(set, closed, outcome);
+
+        // The subject is checked even without usable CAs, so that both problems are reported.
+        let authorities = self.authorities(set, closed);
         let subject = match required.subject.clone().transpose() {
             Ok(subject) => subject,
             Err(error) => {
@@ -226,36 +243,25 @@ impl ClientAuths<'_> {
                     "auth-tls-match-cn must be a regular expression without lookaround and backreferences: {error}; \
                      {closed}."
                 );
-                outcome.add(
-                    self,
-                    set,
-                    "auth-tls-match-cn",
-                    Severity::Error,
-                    Reason::InvalidAnnotation,
-                    message,
-                );
+                let finding = Finding::error(Reason::InvalidAnnotation, message);
+                self.report(set, "auth-tls-match-cn", finding);
                 return None;
             }
         };
         let authorities = authorities?;
+
         let verify = required.verify.unwrap_or_default();
         if verify == VerifyClient::OptionalNoCa {
             let message = "Clients can authenticate with self-signed certificates. The backend must check the header \
                            ssl-client-verify; auth-tls-match-cn gives no protection.";
-            let name = "auth-tls-verify-client";
-            outcome.add(
-                self,
-                set,
-                name,
-                Severity::Warning,
-                Reason::UnverifiedClients,
-                message.into(),
-            );
+            let finding = Finding::warning(Reason::UnverifiedClients, message);
+            self.report(set, "auth-tls-verify-client", finding);
         }
+
         let policy = match verify {
             VerifyClient::Off => None,
             // An error here was already reported for the settings, which this policy is built from.
-            _ => Some(self.tls.with_client_auth(&authorities).ok()?),
+            _ => Some(self.context.tls.with_client_auth(&authorities).ok()?),
         };
         let redirect = |location| Redirect {
             status: http::StatusCode::FOUND,
@@ -273,18 +279,16 @@ impl ClientAuths<'_> {
         })
     }
 
-    fn authorities(
-        &self,
-        set: &RouteSet,
-        closed: &str,
-        outcome: &mut CompiledClientAuth,
-    ) -> Option<Arc<ClientAuthorities>> {
+    /// Reads the CA certificates in `auth-tls-secret`, or reports why there are none.
+    fn authorities(&mut self, set: &RouteSet, closed: &str) -> Option<Arc<ClientAuthorities>> {
         if certificates_of(set).is_without_ca() {
             return ClientAuthorities::none().map(Arc::new);
         }
+
+        let store = self.context.store;
         let mut refuse = |reason, why: String| {
             let message = format!("{why}; {closed}.");
-            outcome.add(self, set, AUTH_TLS_SECRET, Severity::Error, reason, message);
+            self.report(set, AUTH_TLS_SECRET, Finding::error(reason, message));
         };
         let name = match certificates_of(set).secret.as_ref()? {
             Ok(name) => name,
@@ -293,14 +297,15 @@ impl ClientAuths<'_> {
                 return None;
             }
         };
-        let Some(secret) = self.store.secret(name) else {
+        let Some(secret) = store.secret(name) else {
             refuse(
                 Reason::SecretNotFound,
                 format!("Secret {name} does not exist"),
             );
             return None;
         };
-        let Some(authorities) = self.store.authorities_of(secret) else {
+
+        let Some(authorities) = store.authorities_of(secret) else {
             refuse(
                 Reason::ClientCaMissing,
                 format!("Secret {name} has no ca.crt, which is required to verify clients"),
@@ -311,43 +316,39 @@ impl ClientAuths<'_> {
             Ok(authorities) => authorities,
             Err(error) => {
                 let why = format!("The CA certificates in Secret {name} are invalid: {error}");
-                refuse(Reason::InvalidClientCa, why.clone());
+                refuse(Reason::InvalidClientCa, why);
                 let object = ObjectRef::new(Kind::Secret, name);
-                outcome.found.push(Diagnostic::new(
-                    Severity::Error,
-                    object,
-                    error.field(),
-                    Reason::InvalidClientCa,
-                    error.to_string(),
-                ));
+                let finding = Finding::error(Reason::InvalidClientCa, error.to_string());
+                self.outcome.found.push(finding.at(object, error.field()));
                 return None;
             }
         };
-        self.report_expiry(set, &name.to_string(), &authorities, outcome);
+
+        self.report_expiry(set, &name.to_string(), &authorities);
         Some(authorities)
     }
 
     /// Reports expired CA certificates and revocation lists, with which clients cannot be verified.
-    fn report_expiry(
-        &self,
-        set: &RouteSet,
-        secret: &str,
-        authorities: &ClientAuthorities,
-        outcome: &mut CompiledClientAuth,
-    ) {
-        let now = u64::try_from(self.now).unwrap_or(0);
-        outcome.recheck_at = authorities
+    fn report_expiry(&mut self, set: &RouteSet, secret: &str, authorities: &ClientAuthorities) {
+        let now = u64::try_from(self.context.now).unwrap_or(0);
+        self.outcome.recheck_at = authorities
             .next_change(now)
             .and_then(|time| i64::try_from(time).ok());
         let mut warn = |severity, reason, message| {
-            outcome.add(self, set, AUTH_TLS_SECRET, severity, reason, message);
+            self.report(
+                set,
+                AUTH_TLS_SECRET,
+                Finding::new(severity, reason, message),
+            );
         };
+
         if authorities.has_expired_list(now) {
             let message = format!(
                 "A revocation list of Secret {secret} has expired: clients with certificates of its issuer are rejected."
             );
             warn(Severity::Error, Reason::RevocationListExpired, message);
         }
+
         match authorities.expired(now) {
             (0, _) => {}
             (_, true) => {
@@ -364,51 +365,38 @@ impl ClientAuths<'_> {
             }
         }
     }
-}
 
-impl CompiledClientAuth {
-    fn close(
-        &mut self,
-        all: &ClientAuths<'_>,
-        ownership: Ownership<'_>,
-        guest: &RouteSet,
-        name: &'static str,
-    ) {
-        self.closed.push(Cause::Annotation(name).of(guest.object()));
-        self.contest(all, ownership, guest, name, Severity::Error, CLOSES);
+    fn is_closed(&self, set: &RouteSet) -> bool {
+        self.outcome
+            .closed
+            .iter()
+            .any(|closure| closure.object.id == *set.name())
     }
 
-    fn contest(
+    /// Closes the paths of a guest whose `annotation` cannot be enforced.
+    fn close_guest(&mut self, guest: &RouteSet, annotation: &'static str) {
+        let closure = Cause::Annotation(annotation).of(guest.object());
+        self.outcome.closed.push(closure);
+        self.report_guest(guest, annotation, Severity::Error, CLOSES);
+    }
+
+    fn report_guest(
         &mut self,
-        all: &ClientAuths<'_>,
-        ownership: Ownership<'_>,
         guest: &RouteSet,
         annotation: &str,
         severity: Severity,
         consequence: &str,
     ) {
-        let field = annotations::field_in(guest, annotation, all.settings);
-        self.found
-            .extend(ownership.report(guest.object(), field, severity, consequence));
+        let field = annotations::field_in(guest, annotation, self.context.settings);
+        let found = self
+            .ownership
+            .report(guest.object(), field, severity, consequence);
+        self.outcome.found.extend(found);
     }
 
-    fn add(
-        &mut self,
-        all: &ClientAuths<'_>,
-        set: &RouteSet,
-        annotation: &str,
-        severity: Severity,
-        reason: Reason,
-        message: String,
-    ) {
-        let field = annotations::field_in(set, annotation, all.settings);
-        self.found.push(Diagnostic::new(
-            severity,
-            set.object(),
-            field,
-            reason,
-            message,
-        ));
+    fn report(&mut self, set: &RouteSet, annotation: &str, finding: Finding) {
+        let field = annotations::field_in(set, annotation, self.context.settings);
+        self.outcome.found.push(finding.at(set.object(), field));
     }
 }
 
@@ -418,9 +406,9 @@ fn certificates_of(set: &RouteSet) -> &ClientCertificates {
 
 /// The annotation by which `required` rejects clients that `enforced` accepts, apart from their CA.
 fn stricter(required: &ClientCertificates, enforced: &ClientCertificates) -> Option<&'static str> {
-    let strictness = |it: &ClientCertificates| match it.verify {
+    let strictness = |options: &ClientCertificates| match options.verify {
         Some(VerifyClient::On) => 2,
-        None if it.secret.is_some() => 2,
+        None if options.secret.is_some() => 2,
         Some(VerifyClient::Optional) => 1,
         _ => 0,
     };

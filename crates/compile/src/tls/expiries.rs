@@ -8,35 +8,96 @@ use imbl::OrdMap;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::Dated;
+use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::tls::expiries::{Role, Source};
+use portcullis_store::Store;
 use portcullis_store::objects::Kind;
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::gateway::ObjectKey;
-use portcullis_store::{Changes, Store};
 
-use super::bundles::{self, Examined};
+use super::bundles::{self, Examined, WantedLists};
 use super::certificates::date;
-use crate::Compiled;
 use crate::backends::backend_tls;
+use crate::mesh::state::MeshState;
 use crate::mesh::trust;
+use crate::phase::{Input, Output};
 use crate::report::Subject;
-use crate::routing::classes::Classes;
-use crate::scope::Scope;
+use crate::routing::gateways::GatewayState;
 
 /// Certificates or lists of one object. A longer bundle is a public one, which always has some that end soon: only its
 /// last one counts.
 const MAX_LISTED: usize = 16;
 
+/// The sources that are in use, and the objects that use them.
 #[derive(Clone, Default)]
-pub(crate) struct Users {
-    /// `None` stands for the settings.
+pub(crate) struct ExpiryIndex {
+    /// The sources of each user. `None` stands for the settings.
     sources: OrdMap<Option<ObjectKey>, BTreeSet<Source>>,
+    /// The number of users of each source.
     counts: OrdMap<Source, usize>,
 }
 
-impl Users {
-    /// Adds the old and the new sources to `touched`.
+impl ExpiryIndex {
+    /// Examines the sources whose recheck is due or whose users have changed.
+    pub fn compile(
+        &mut self,
+        input: Input<'_>,
+        gateways: &GatewayState,
+        mesh: &MeshState,
+        wanted: &mut WantedLists,
+        out: &mut Output<'_>,
+    ) {
+        let Input { store, now, .. } = input;
+        let mut touched = BTreeSet::new();
+        for subject in out.rechecks.due(now) {
+            if let Subject::Expiry(source) = subject {
+                touched.insert(source.clone());
+            }
+        }
+
+        for user in self.changed_users(input) {
+            let sources = sources_of(input, gateways, &user).unwrap_or_default();
+            self.set(Some(user), sources, &mut touched);
+        }
+        if input.scope.trust {
+            self.set(None, of_settings(out.snapshot), &mut touched);
+        }
+
+        for source in touched {
+            if self.counts.contains_key(&source) {
+                let mut examined = bundles::examine(store, out.snapshot, &source, wanted, now);
+                let own_dates = read_dates(input, mesh, &source).unwrap_or_default();
+                examined.dates.extend(own_dates);
+                publish(source, examined, now, out);
+            } else {
+                bundles::stop_downloads(wanted, &source);
+                publish(source, Examined::default(), now, out);
+            }
+        }
+    }
+
+    /// The objects that may refer to other sources than before.
+    fn changed_users(&self, input: Input<'_>) -> Vec<ObjectKey> {
+        let Input { scope, changes, .. } = input;
+        let ingresses = scope.ingresses.iter();
+        let mut users: Vec<_> = ingresses
+            .map(|name| (Kind::Ingress, name.clone()))
+            .collect();
+        users.extend(changes.gateway_objects.iter().cloned());
+
+        // Any Gateway may have started or stopped being served, together with its routes.
+        if scope.gateways || changes.gateways {
+            for gateway in input.store.gateways().gateways() {
+                users.push((Kind::Gateway, gateway.metadata.name.clone()));
+            }
+            let known = self.sources.keys().flatten();
+            users.extend(known.filter(|(kind, _)| *kind != Kind::Ingress).cloned());
+        }
+        users
+    }
+
+    /// Replaces the sources of `user`, and adds the old and the new ones to `touched`.
     fn set(
         &mut self,
         user: Option<ObjectKey>,
@@ -46,175 +107,137 @@ impl Users {
         if new.is_empty() && !self.sources.contains_key(&user) {
             return;
         }
-        new.iter()
-            .for_each(|source| *self.counts.entry(source.clone()).or_default() += 1);
-        touched.extend(new.iter().cloned());
+
+        for source in &new {
+            *self.counts.entry(source.clone()).or_default() += 1;
+            touched.insert(source.clone());
+        }
+
         let old = if new.is_empty() {
             self.sources.remove(&user)
         } else {
             self.sources.insert(user, new)
         };
         for source in old.into_iter().flatten() {
-            let left = self.counts.remove(&source).filter(|count| *count > 1);
-            self.counts
-                .extend(left.map(|count| (source.clone(), count - 1)));
+            if let Some(count) = self.counts.remove(&source)
+                && count > 1
+            {
+                self.counts.insert(source.clone(), count - 1);
+            }
             touched.insert(source);
         }
     }
 }
 
-impl Compiled {
-    /// Must follow the Gateways and the trust of the mesh.
-    pub(crate) fn compile_expiries(
-        &mut self,
-        store: &Store,
-        classes: &Classes,
-        changes: &Changes,
-        scope: &Scope,
-        now: i64,
-    ) {
-        let due = self.rechecks.due(now).filter_map(|it| {
-            if let Subject::Expiry(it) = it {
-                Some(it.clone())
-            } else {
-                None
-            }
-        });
-        let mut touched: BTreeSet<_> = due.collect();
-        let mut users: Vec<_> = scope
-            .ingresses
-            .iter()
-            .map(|name| (Kind::Ingress, name.clone()))
-            .collect();
-        users.extend(changes.gateway_objects.iter().cloned());
-        if scope.gateways || changes.gateways {
-            users.extend(
-                store
-                    .gateways()
-                    .gateways()
-                    .into_iter()
-                    .map(|it| (Kind::Gateway, it.metadata.name.clone())),
-            );
-            users.extend(
-                self.expiry_users
-                    .sources
-                    .keys()
-                    .flatten()
-                    .filter(|key| key.0 != Kind::Ingress)
-                    .cloned(),
-            );
-        }
-        for user in users {
-            let sources = self.sources_of(store, classes, &user).unwrap_or_default();
-            self.expiry_users.set(Some(user), sources, &mut touched);
-        }
-        if scope.trust {
-            let settings = &self.snapshot.settings;
-            let roots = self
-                .snapshot
-                .trust
-                .as_ref()
-                .map(|_| source(Role::MeshRoot, trust::location(settings)));
-            let own = settings
-                .hbone_certificate
-                .as_ref()
-                .map(|it| source(Role::MeshIdentity, (Kind::Secret, it.object())));
-            self.expiry_users
-                .set(None, roots.into_iter().chain(own).collect(), &mut touched);
-        }
-        for source in touched {
-            let is_used = self.expiry_users.counts.contains_key(&source);
-            let Examined {
-                mut diagnostics,
-                mut dates,
-            } = self.examine_bundle(store, &source, is_used, now);
-            dates.extend(
-                is_used
-                    .then(|| self.read(store, &source))
-                    .flatten()
-                    .into_iter()
-                    .flatten(),
-            );
-            let items = relevant(dates);
-            let changes = items
-                .iter()
-                .flat_map(|it| [it.warning_time(), it.expiry_time()]);
-            let subject = Subject::Expiry(source.clone());
-            self.rechecks
-                .set(subject.clone(), changes.filter(|at| *at > now).min());
-            diagnostics.extend(
-                items
-                    .iter()
-                    .filter_map(|it| diagnose(&source, it, &items, now)),
-            );
-            self.report.set(subject, diagnostics);
-            if items.is_empty() {
-                self.snapshot.expiries.remove(&source);
-            } else {
-                self.snapshot.expiries.insert(source, items.into());
-            }
-        }
-    }
+/// Replaces the recheck, the diagnostics and the listed dates of `source`.
+fn publish(source: Source, examined: Examined, now: i64, out: &mut Output<'_>) {
+    let subject = Subject::Expiry(source.clone());
+    let items = relevant(examined.dates);
+    let next_change = items
+        .iter()
+        .flat_map(|item| [item.warning_time(), item.expiry_time()])
+        .filter(|at| *at > now)
+        .min();
+    out.rechecks.set(subject.clone(), next_change);
 
-    fn sources_of(
-        &self,
-        store: &Store,
-        classes: &Classes,
-        user: &ObjectKey,
-    ) -> Option<BTreeSet<Source>> {
-        let objects = store.gateways();
-        let bundle = |role, it: &Referent| {
-            let is_permitted = it.name.namespace.is_empty() || objects.permits(user, it);
-            is_permitted.then(|| source(role, (it.authority_kind(), it.name.clone())))
-        };
-        Some(match user.0 {
-            Kind::Ingress => {
-                of_annotations(store.routes_of(&user.1).filter(|set| classes.serves(set))?)
-            }
-            Kind::Gateway => {
-                let gateway = objects
-                    .gateway(&user.1)
-                    .filter(|_| self.gateways.has_parent(user))?;
-                let clients = gateway.frontend.all().flat_map(|it| &it.authorities);
-                let own = gateway
-                    .client_certificate
-                    .iter()
-                    .filter(|it| objects.permits(user, it));
-                let own =
-                    own.map(|it| source(Role::BackendCredential, (Kind::Secret, it.name.clone())));
-                clients
-                    .filter_map(|it| bundle(Role::ClientCa, it))
-                    .chain(own)
-                    .collect()
-            }
-            Kind::BackendTlsPolicy => objects
-                .tls_policy(&user.1)?
-                .authorities
-                .iter()
-                .filter_map(|it| bundle(Role::BackendCa, it))
-                .collect(),
-            _ => of_annotations(
-                objects
-                    .route(user)
-                    .filter(|_| self.gateways.is_attached(user))?
-                    .annotated
-                    .as_ref()?,
-            ),
-        })
+    let mut found = examined.diagnostics;
+    for item in &items {
+        found.extend(diagnose(&source, item, &items, now));
     }
+    out.report.set(subject, found);
 
-    fn read(&self, store: &Store, Source { role, object }: &Source) -> Option<Vec<Dated>> {
-        let name = &object.id;
-        Some(match (role, object.kind) {
-            (Role::MeshIdentity, _) => vec![of_chain(self.own.as_ref()?)?],
-            (Role::BackendCredential, _) => vec![of_chain(store.secret(name)?.key_pair()?)?],
-            (Role::MeshRoot, _) => {
-                let bundle = trust::find_bundle(store, &self.snapshot.settings, object.kind, name)?;
-                Dated::all_of(bundle.roots.as_bytes(), bundle.revocations.as_bytes())
-            }
-            (_, kind) => bundles::read(store, &(kind, name.clone()))?.dates(),
-        })
+    if items.is_empty() {
+        out.snapshot.expiries.remove(&source);
+    } else {
+        out.snapshot.expiries.insert(source, items.into());
     }
+}
+
+/// The sources that `user` refers to. Returns `None` if it is deleted or not served.
+fn sources_of(
+    input: Input<'_>,
+    gateways: &GatewayState,
+    user: &ObjectKey,
+) -> Option<BTreeSet<Source>> {
+    let (kind, name) = user;
+    let store = input.store;
+
+    match kind {
+        Kind::Ingress => {
+            let set = store.routes_of(name)?;
+            input.classes.serves(set).then(|| of_annotations(set))
+        }
+        Kind::Gateway if gateways.has_parent(user) => of_gateway(store, user),
+        Kind::Gateway => None,
+        Kind::BackendTlsPolicy => {
+            let bundles = store.gateways().tls_policy(name)?.authorities.iter();
+            let sources =
+                bundles.filter_map(|bundle| permitted_bundle(store, user, Role::BackendCa, bundle));
+            Some(sources.collect())
+        }
+        _ => {
+            let set = store.gateways().route(user)?.annotated.as_ref()?;
+            gateways.is_attached(user).then(|| of_annotations(set))
+        }
+    }
+}
+
+fn of_gateway(store: &Store, key: &ObjectKey) -> Option<BTreeSet<Source>> {
+    let gateway = store.gateways().gateway(&key.1)?;
+    let mut sources: BTreeSet<_> = gateway
+        .frontend
+        .all()
+        .flat_map(|validation| &validation.authorities)
+        .filter_map(|bundle| permitted_bundle(store, key, Role::ClientCa, bundle))
+        .collect();
+
+    if let Some(own) = &gateway.client_certificate
+        && store.gateways().permits(key, own)
+    {
+        sources.insert(source(
+            Role::BackendCredential,
+            (Kind::Secret, own.name.clone()),
+        ));
+    }
+    Some(sources)
+}
+
+fn permitted_bundle(
+    store: &Store,
+    user: &ObjectKey,
+    role: Role,
+    bundle: &Referent,
+) -> Option<Source> {
+    // A ClusterTrustBundle has no namespace, and needs no ReferenceGrant.
+    let is_permitted = bundle.name.namespace.is_empty() || store.gateways().permits(user, bundle);
+    is_permitted.then(|| source(role, (bundle.authority_kind(), bundle.name.clone())))
+}
+
+fn of_settings(snapshot: &Snapshot) -> BTreeSet<Source> {
+    let mut sources = BTreeSet::new();
+    if snapshot.trust.is_some() {
+        sources.insert(source(Role::MeshRoot, trust::location(&snapshot.settings)));
+    }
+    if let Some(place) = &snapshot.settings.hbone_certificate {
+        sources.insert(source(Role::MeshIdentity, (Kind::Secret, place.object())));
+    }
+    sources
+}
+
+/// The validity periods of the certificates and lists that are stored in the object.
+fn read_dates(input: Input<'_>, mesh: &MeshState, source: &Source) -> Option<Vec<Dated>> {
+    let store = input.store;
+    let kind = source.object.kind;
+    let name = &source.object.id;
+    Some(match source.role {
+        Role::MeshIdentity => vec![of_chain(mesh.own_certificate.as_ref()?)?],
+        Role::BackendCredential => vec![of_chain(store.secret(name)?.key_pair()?)?],
+        Role::MeshRoot => {
+            let bundle = trust::find_bundle(store, input.settings, kind, name)?;
+            Dated::all_of(bundle.roots.as_bytes(), bundle.revocations.as_bytes())
+        }
+        Role::ClientCa | Role::BackendCa => bundles::read(store, &(kind, name.clone()))?.dates(),
+    })
 }
 
 fn source(role: Role, (kind, name): ObjectKey) -> Source {
@@ -225,30 +248,23 @@ fn source(role: Role, (kind, name): ObjectKey) -> Source {
 }
 
 fn of_annotations(set: &RouteSet) -> BTreeSet<Source> {
+    let mut sources = BTreeSet::new();
+    if let Some(Ok(name)) = &set.host_effects.client_certificates.secret {
+        sources.insert(source(Role::ClientCa, (Kind::Secret, name.clone())));
+    }
+
     let backend = &set.effects.backend;
-    let tls = backend
-        .tls
-        .as_ref()
-        .filter(|_| backend_tls::applies(backend));
-    let named = [
-        (
-            Role::ClientCa,
-            set.host_effects.client_certificates.secret.as_ref(),
-        ),
-        (
-            Role::BackendCa,
-            tls.filter(|tls| tls.verify)
-                .and_then(|tls| tls.secret.as_ref()),
-        ),
-        (
-            Role::BackendCredential,
-            tls.and_then(|tls| tls.secret.as_ref()),
-        ),
-    ];
-    named
-        .into_iter()
-        .filter_map(|(role, name)| Some(source(role, (Kind::Secret, name?.clone().ok()?))))
-        .collect()
+    if backend_tls::applies(backend)
+        && let Some(tls) = &backend.tls
+        && let Some(Ok(name)) = &tls.secret
+    {
+        let secret = (Kind::Secret, name.clone());
+        if tls.verify {
+            sources.insert(source(Role::BackendCa, secret.clone()));
+        }
+        sources.insert(source(Role::BackendCredential, secret));
+    }
+    sources
 }
 
 /// The leaf, with the earliest end in its chain.
@@ -261,19 +277,20 @@ fn of_chain(pair: &KeyPair) -> Option<Dated> {
 
 /// Leaves out what has a successor with the same name.
 fn relevant(mut all: Vec<Dated>) -> Vec<Dated> {
-    all.sort_by_key(|it| std::cmp::Reverse(it.not_after));
+    all.sort_by_key(|item| std::cmp::Reverse(item.not_after));
     let mut seen = BTreeSet::new();
-    all.retain(|it| {
-        seen.insert((
-            it.subject.is_some(),
-            it.subject.clone().unwrap_or_else(|| it.issuer.clone()),
-        ))
+    all.retain(|item| {
+        let is_certificate = item.subject.is_some();
+        let name = item.subject.as_ref().unwrap_or(&item.issuer);
+        seen.insert((is_certificate, name.clone()))
     });
+
     let (mut certificates, mut lists): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|it| it.subject.is_some());
+        all.into_iter().partition(|item| item.subject.is_some());
     if certificates.len() > MAX_LISTED {
         certificates.truncate(1);
     }
+    // Of too many lists, those that expire first are kept.
     certificates.extend(lists.split_off(lists.len().saturating_sub(MAX_LISTED)));
     certificates
 }
@@ -295,12 +312,13 @@ fn diagnose(
     if is_reported || now < item.warning_time() {
         return None;
     }
+
     let peers = match role {
         Role::ClientCa => "clients",
         Role::BackendCa | Role::BackendCredential => "backends",
         Role::MeshRoot | Role::MeshIdentity => "the mesh",
     };
-    let (what, reasons, advice) = match (&item.subject, role) {
+    let (what, [expiring, expired], advice) = match (&item.subject, role) {
         (Some(_), Role::BackendCredential) => (
             "the client certificate".to_owned(),
             [Reason::CertificateExpiring, Reason::CertificateExpired],
@@ -317,19 +335,22 @@ fn diagnose(
             "store a newer one",
         ),
     };
+
+    // An expired CA is only a warning while the bundle has one that has not expired.
     let has_other = item.subject.is_some()
         && all
             .iter()
-            .any(|it| it.subject.is_some() && now <= it.not_after);
+            .any(|other| other.subject.is_some() && now <= other.not_after);
     let severity = if is_expired && !has_other {
         Severity::Error
     } else {
         Severity::Warning
     };
+
     let (verb, reason) = if is_expired {
-        ("expired", reasons[1])
+        ("expired", expired)
     } else {
-        ("expires", reasons[0])
+        ("expires", expiring)
     };
     let message = format!(
         "{what} for {peers} {verb} on {}: {advice}",

@@ -5,24 +5,31 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, Severity};
+use imbl::OrdSet;
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_base::names::HostPattern;
-use portcullis_certs::map::{Binding, Hold, HostCertificates};
+use portcullis_certs::keys::KeyPair;
+use portcullis_certs::map::{Binding, CertificateMap, Hold, HostCertificates};
+use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
+use portcullis_store::objects::Kind;
 use portcullis_store::routes::RouteSet;
 
-use super::certificates::gate::inherited;
-use super::certificates::{self, Gate};
+use super::certificates::gate::fallback_of;
+use super::certificates::{self, Outcome, RenewalGate, TlsEntries};
 use super::cipher_suites;
-use super::staples::StapleChanges;
+use super::inherited_certificates::InheritedCertificates;
+use super::staples::{LeafChanges, Leaves};
+use crate::phase::{Input, Output};
 use crate::report::Subject;
 use crate::routing::classes::Classes;
 use crate::routing::host_ingresses::HostIngresses;
-use crate::{Compiled, same};
+use crate::same;
+use crate::scope::Scope;
 
 /// Route sets with `spec.tls`, the oldest first.
 pub(crate) struct Providers<'a> {
-    /// Those with rules for the host, otherwise those that redirect it.
+    /// The owner's sets with rules for the host, otherwise the sets that redirect it.
     pub own: Vec<&'a Arc<RouteSet>>,
     pub guests: Vec<&'a Arc<RouteSet>>,
 }
@@ -40,186 +47,295 @@ impl<'a> Providers<'a> {
         }
     }
 
-    /// Those of the owner first.
+    /// The sets of the owner come first.
     pub fn all(&self) -> Vec<&'a Arc<RouteSet>> {
         [&self.own[..], &self.guests].concat()
     }
 }
 
-impl Compiled {
-    pub(crate) fn compile_host_certificates(
-        &mut self,
-        gate: &Gate<'_>,
-        classes: &Classes,
-        pattern: &HostPattern,
-        entries: &mut certificates::TlsEntries,
-        staples: &mut StapleChanges,
-    ) {
-        let store = gate.store;
-        let served = &self.snapshot.certificates;
-        let before = served.get(pattern).cloned();
-        let previous = before
-            .as_ref()
-            .or(self.inherited_certificates.get(pattern))
-            .cloned();
-        let previous = previous.or_else(|| gate.predecessors_of_host(pattern));
-        let mut outcome_of = |sets: &[&Arc<RouteSet>]| {
-            certificates::compile_host_certificates(
-                gate,
-                pattern,
-                (sets, entries),
-                previous.as_ref(),
-                served,
-            )
-        };
-        let ingresses = HostIngresses::of(store, classes, gate.settings, pattern);
-        let providers = Providers::of(&ingresses);
-        let mut outcome = outcome_of(&providers.own);
-        let is_lost = |own: &Arc<HostCertificates>| own.first().hold == Some(Hold::NameLost);
-        let is_open =
-            outcome.certificates.as_ref().is_none_or(is_lost) && !providers.guests.is_empty();
-        let own_policy = self
-            .snapshot
-            .hosts
-            .get(pattern)
-            .and_then(|host| host.tls.as_deref());
-        let inherits_key =
-            outcome.certificates.is_none() && own_policy.is_some_and(cipher_suites::is_narrow);
-        if is_open
-            || inherits_key
-            || outcome
-                .certificates
-                .iter()
-                .flat_map(|it| it.iter())
-                .any(Binding::is_leftover)
-        {
-            self.heirs.insert(pattern.clone());
-        } else if self.heirs.contains(pattern) {
-            self.heirs.remove(pattern);
-        }
-        let admits_guests = is_open
-            && !inherited(served, pattern)
-                .iter()
-                .any(|it| it.certificate.pair.covers(pattern));
-        if admits_guests {
-            outcome = outcome_of(&providers.all());
-        } else {
-            let used = outcome
-                .certificates
-                .as_deref()
-                .unwrap_or_else(|| inherited(served, pattern));
-            let unused = providers
-                .guests
-                .iter()
-                .flat_map(|set| report_unused(store, &ingresses, set, used));
-            outcome.diagnostics.extend(unused);
-        }
+/// The results about certificates that the snapshot does not hold. Clones share structure.
+#[derive(Clone)]
+pub(crate) struct CertificateState {
+    /// The default certificate if no Secret provides one.
+    pub generated: Arc<KeyPair>,
+    pub inherited: InheritedCertificates,
+    pub leaves: Leaves,
+    /// Hosts whose result depends on their fallback: the certificate of their wildcard, or else
+    /// the default one.
+    hosts_using_fallback: OrdSet<HostPattern>,
+}
 
-        if let Some(used) = outcome
-            .certificates
-            .as_ref()
-            .or(inherits_key.then(|| inherited(served, pattern)))
-        {
-            let policy = own_policy.unwrap_or(&self.snapshot.tls);
-            outcome
-                .diagnostics
-                .extend(cipher_suites::diagnose(policy, pattern, used.iter()));
+impl CertificateState {
+    pub fn new(generated: Arc<KeyPair>) -> Self {
+        Self {
+            generated,
+            inherited: InheritedCertificates::default(),
+            leaves: Leaves::default(),
+            hosts_using_fallback: OrdSet::new(),
         }
-
-        let subject = Subject::Certificates(pattern.clone());
-        if !same(&before, &outcome.certificates) {
-            self.replace_leaves(staples, before.as_deref(), outcome.certificates.as_deref());
-            if let Some(address) = pattern.address() {
-                self.snapshot
-                    .address_certificates
-                    .set(address, outcome.certificates.as_ref());
-            }
-            self.snapshot
-                .certificates
-                .set(pattern, outcome.certificates);
-            self.recertified.push(pattern.clone());
-        } else if before.is_some_and(|it| self.has_changed_validity(&subject, &it, gate.now)) {
-            self.recertified.push(pattern.clone());
-        }
-        self.report.set(subject.clone(), outcome.diagnostics);
-        self.rechecks.set(subject, outcome.recheck_at);
     }
 
-    /// Returns the names that the previous default certificate had and the new one lacks. They get that as their
-    /// previous one.
-    pub(crate) fn compile_default_certificate(
+    /// The hosts to compile again after the certificates of the `changed` names were replaced.
+    fn hosts_falling_back_to(&self, changed: &[HostPattern]) -> Vec<HostPattern> {
+        let fallbacks: ahash::HashSet<_> = changed
+            .iter()
+            .filter(|pattern| !matches!(pattern, HostPattern::Exact(_)))
+            .collect();
+        if fallbacks.is_empty() {
+            return Vec::new();
+        }
+
+        let is_affected = |host: &&HostPattern| {
+            fallbacks.contains(&HostPattern::Any)
+                || host
+                    .wildcard()
+                    .is_some_and(|wildcard| fallbacks.contains(&wildcard))
+        };
+        // The reverse order has wildcards first, because exact names fall back to them.
+        let hosts = self.hosts_using_fallback.iter().rev();
+        hosts.filter(is_affected).cloned().collect()
+    }
+}
+
+/// Updates the SNI map during one compile.
+pub(crate) struct CertificateCompiler<'a> {
+    state: &'a mut CertificateState,
+    gate: &'a RenewalGate<'a>,
+    classes: &'a Classes<'a>,
+    entries: TlsEntries,
+    /// Hosts whose certificates have changed or expired in this compile.
+    recertified: Vec<HostPattern>,
+}
+
+impl<'a> CertificateCompiler<'a> {
+    pub fn new(
+        state: &'a mut CertificateState,
+        gate: &'a RenewalGate<'a>,
+        classes: &'a Classes<'a>,
+    ) -> Self {
+        Self {
+            state,
+            gate,
+            classes,
+            entries: TlsEntries::default(),
+            recertified: Vec::new(),
+        }
+    }
+
+    pub fn compile_hosts<'h>(
         &mut self,
-        gate: &Gate<'_>,
-        staples: &mut StapleChanges,
+        hosts: impl IntoIterator<Item = &'h HostPattern>,
+        leaves: &mut LeafChanges,
+        out: &mut Output<'_>,
+    ) {
+        for host in hosts {
+            let outcome = self.select(host, out.snapshot);
+            self.publish(host, outcome, leaves, out);
+        }
+    }
+
+    /// Compiles the default certificate, and then the hosts whose fallback has changed.
+    pub fn compile_fallbacks(
+        &mut self,
+        scope: &Scope,
+        leaves: &mut LeafChanges,
+        out: &mut Output<'_>,
+    ) {
+        let lost_names = if scope.default_certificate {
+            self.compile_default(leaves, out)
+        } else {
+            Vec::new()
+        };
+        let dependent = self.state.hosts_falling_back_to(&self.recertified);
+        self.compile_hosts(lost_names.iter().chain(&dependent), leaves, out);
+    }
+
+    /// Returns the hosts whose certificates have changed or expired.
+    pub fn finish(self) -> Vec<HostPattern> {
+        // The inherited certificates that are still needed are in the snapshot now.
+        self.state.inherited = InheritedCertificates::default();
+        self.recertified
+    }
+
+    /// Selects the certificates of `host`: those of its owner, or of a guest as a last resort.
+    fn select(&mut self, host: &HostPattern, snapshot: &Snapshot) -> Outcome {
+        let gate = self.gate;
+        let served = &snapshot.certificates;
+        let previous = self.previous_certificates(host, served);
+        let ingresses = HostIngresses::of(gate.store, self.classes, gate.settings, host);
+        let providers = Providers::of(&ingresses);
+        let mut select_among = |sets: &[&Arc<RouteSet>]| {
+            let sets = (sets, &mut self.entries);
+            certificates::compile_host_certificates(gate, host, sets, previous.as_ref(), served)
+        };
+        let mut outcome = select_among(&providers.own);
+
+        // The fallback decides whether a guest's certificate or a leftover is needed, and whether
+        // the host's own cipher suites fit. Such a host must follow the changes of its fallback.
+        let own = outcome.certificates.as_deref();
+        let own_policy = snapshot
+            .hosts
+            .get(host)
+            .and_then(|host| host.tls.as_deref());
+        let may_need_guest = own.is_none_or(|own| own.first().hold == Some(Hold::NameLost))
+            && !providers.guests.is_empty();
+        let has_leftover = own.is_some_and(|own| own.iter().any(Binding::is_leftover));
+        let needs_fallback_key = own.is_none() && own_policy.is_some_and(cipher_suites::is_narrow);
+        if may_need_guest || has_leftover || needs_fallback_key {
+            self.state.hosts_using_fallback.insert(host.clone());
+        } else if self.state.hosts_using_fallback.contains(host) {
+            self.state.hosts_using_fallback.remove(host);
+        }
+
+        if may_need_guest && !covers(fallback_of(served, host), host) {
+            outcome = select_among(&providers.all());
+        } else {
+            let used = own.unwrap_or_else(|| fallback_of(served, host));
+            for guest in &providers.guests {
+                let found = report_unused(gate.store, &ingresses, guest, used);
+                outcome.diagnostics.extend(found);
+            }
+        }
+
+        let used = match &outcome.certificates {
+            Some(selected) => selected,
+            None if needs_fallback_key => fallback_of(served, host),
+            None => return outcome,
+        };
+        let policy = own_policy.unwrap_or(&snapshot.tls);
+        let mismatch = cipher_suites::diagnose(policy, host, used.iter());
+        outcome.diagnostics.extend(mismatch);
+        outcome
+    }
+
+    /// The certificates that clients have got for `host` so far: from this generation, from the
+    /// previous one, or from a listener.
+    fn previous_certificates(
+        &self,
+        host: &HostPattern,
+        served: &CertificateMap,
+    ) -> Option<Arc<HostCertificates>> {
+        match served.get(host).or(self.state.inherited.get(host)) {
+            Some(previous) => Some(previous.clone()),
+            None => self.gate.predecessors_of_host(host),
+        }
+    }
+
+    /// Writes the outcome for `host` to the SNI map.
+    fn publish(
+        &mut self,
+        host: &HostPattern,
+        outcome: Outcome,
+        leaves: &mut LeafChanges,
+        out: &mut Output<'_>,
+    ) {
+        let subject = Subject::Certificates(host.clone());
+        let before = out.snapshot.certificates.get(host).cloned();
+        let after = outcome.certificates;
+
+        if !same(&before, &after) {
+            leaves.replace(before.as_deref(), after.as_deref());
+            if let Some(address) = host.address() {
+                out.snapshot
+                    .address_certificates
+                    .set(address, after.as_ref());
+            }
+            out.snapshot.certificates.set(host, after);
+            self.recertified.push(host.clone());
+        } else if before.is_some_and(|before| self.has_changed_validity(&subject, &before, out)) {
+            self.recertified.push(host.clone());
+        }
+
+        out.report.set(subject.clone(), outcome.diagnostics);
+        out.rechecks.set(subject, outcome.recheck_at);
+    }
+
+    /// Returns the names that the previous default certificate covered and the new one does not.
+    fn compile_default(
+        &mut self,
+        leaves: &mut LeafChanges,
+        out: &mut Output<'_>,
     ) -> Vec<HostPattern> {
-        let before = self.snapshot.certificates.default.clone();
-        let previous = self
-            .inherited_certificates
-            .get(&HostPattern::Any)
-            .unwrap_or(&before)
-            .clone();
-        let mut outcome =
-            certificates::compile_default_certificate(gate, &self.generated, Some(&previous));
-        outcome.diagnostics.extend(cipher_suites::diagnose(
-            &self.snapshot.tls,
-            &HostPattern::Any,
-            outcome.certificates.iter(),
-        ));
-        if !Arc::ptr_eq(&before, &outcome.certificates) {
-            self.replace_leaves(staples, Some(&before), Some(&outcome.certificates));
+        let before = out.snapshot.certificates.default.clone();
+        let inherited = self.state.inherited.get(&HostPattern::Any);
+        let previous = inherited.unwrap_or(&before).clone();
+        let mut outcome = certificates::compile_default_certificate(
+            self.gate,
+            &self.state.generated,
+            Some(&previous),
+        );
+        let after = outcome.certificates;
+        let mismatch = cipher_suites::diagnose(&out.snapshot.tls, &HostPattern::Any, after.iter());
+        outcome.diagnostics.extend(mismatch);
+
+        let subject = Subject::DefaultCertificate;
+        if !Arc::ptr_eq(&before, &after) {
+            leaves.replace(Some(&before), Some(&after));
             self.recertified.push(HostPattern::Any);
-        } else if self.has_changed_validity(&Subject::DefaultCertificate, &before, gate.now) {
+        } else if self.has_changed_validity(&subject, &before, out) {
             self.recertified.push(HostPattern::Any);
         }
+
+        out.snapshot.certificates.default = after;
+        out.report.set(subject.clone(), outcome.diagnostics);
+        out.rechecks.set(subject, outcome.recheck_at);
+        self.pass_on_to_lost_names(&previous, &out.snapshot.certificates)
+    }
+
+    /// Each name that has lost its cover inherits the previous default certificate, so that it can
+    /// keep it as a leftover. Returns those names.
+    fn pass_on_to_lost_names(
+        &mut self,
+        previous: &HostCertificates,
+        served: &CertificateMap,
+    ) -> Vec<HostPattern> {
         let mut lost = Vec::new();
-        for old in previous.iter().filter(|it| it.certificate.secret.is_some()) {
+        for old in previous
+            .iter()
+            .filter(|old| old.certificate.secret.is_some())
+        {
             for name in &old.certificate.pair.names {
-                let is_covered = outcome
-                    .certificates
-                    .iter()
-                    .any(|new| new.certificate.pair.covers(name));
-                if !is_covered && self.snapshot.certificates.get(name).is_none() {
-                    self.hand_on(name.clone(), vec![old.clone().held(Hold::NameLost)]);
+                if !covers(&served.default, name) && served.get(name).is_none() {
+                    let leftover = old.clone().held(Hold::NameLost);
+                    self.state.inherited.insert(name.clone(), vec![leftover]);
                     lost.push(name.clone());
                 }
             }
         }
-        self.snapshot.certificates.default = outcome.certificates;
-        self.report
-            .set(Subject::DefaultCertificate, outcome.diagnostics);
-        self.rechecks
-            .set(Subject::DefaultCertificate, outcome.recheck_at);
         lost
     }
 
-    /// Whether one of the certificates of `subject` has expired or become valid since its last compile.
+    /// Whether a certificate of `subject` has expired or become valid since its last compile.
     fn has_changed_validity(
         &self,
         subject: &Subject,
         certificates: &HostCertificates,
-        now: i64,
+        out: &Output<'_>,
     ) -> bool {
-        let Some(due) = self.rechecks.time_of(subject).filter(|due| *due <= now) else {
+        let now = self.gate.now;
+        let Some(due) = out.rechecks.time_of(subject).filter(|due| *due <= now) else {
             return false;
         };
-        let mut pairs = certificates.iter().map(|it| &it.certificate.pair);
+
+        // Each such change has a recheck, so the second before it still has the old state.
+        let mut pairs = certificates.iter().map(|binding| &binding.certificate.pair);
         pairs.any(|pair| pair.is_accepted_at(due - 1) != pair.is_accepted_at(now))
     }
+}
 
-    /// The heirs that would inherit one of the `changed` certificates.
-    pub(crate) fn heirs_of(&self, changed: &[HostPattern]) -> Vec<HostPattern> {
-        let is_wider = |pattern: &&HostPattern| !matches!(pattern, HostPattern::Exact(_));
-        let changed: ahash::HashSet<_> = changed.iter().filter(is_wider).collect();
-        if changed.is_empty() {
-            return Vec::new();
-        }
-        let inherits = |host: &&HostPattern| {
-            changed.contains(&HostPattern::Any)
-                || host.wildcard().is_some_and(|it| changed.contains(&it))
-        };
-        // Wildcards first, because exact names inherit from them.
-        self.heirs.iter().rev().filter(inherits).cloned().collect()
+/// Reports the problems within each changed Secret, whether or not it is used.
+pub(crate) fn report_secrets(input: Input<'_>, out: &mut Output<'_>) {
+    for name in &input.changes.secrets {
+        let found = input.store.secret(name).map(|secret| secret.diagnostics());
+        let subject = Subject::Object(ObjectRef::new(Kind::Secret, name));
+        out.report.set(subject, found.unwrap_or_default());
     }
+}
+
+fn covers(certificates: &HostCertificates, host: &HostPattern) -> bool {
+    certificates
+        .iter()
+        .any(|binding| binding.certificate.pair.covers(host))
 }
 
 /// Reports a guest that has another certificate for the host than the `used` ones.
@@ -240,6 +356,7 @@ fn report_unused(
     }) {
         return Vec::new();
     }
+
     let consequence = "does not provide the certificate: remove secretName";
     ingresses.report(guest, "spec.tls".into(), Severity::Warning, consequence)
 }

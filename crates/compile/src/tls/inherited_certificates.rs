@@ -6,53 +6,65 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::{Binding, HostCertificates};
+use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 
-use crate::Compiled;
+/// Certificates that count as a host's previous ones for one compile, although the snapshot does
+/// not have them. `Any` is the default certificate.
+#[derive(Clone, Default)]
+pub(crate) struct InheritedCertificates(BTreeMap<HostPattern, Arc<HostCertificates>>);
 
-/// By host; `Any` is the default certificate.
-pub(crate) type InheritedCertificates = BTreeMap<HostPattern, Arc<HostCertificates>>;
-
-impl Compiled {
-    /// Certificates that `host` uses and that the objects in `store` do not provide. `Any` is the default certificate.
-    pub fn last_good(&self, store: &Store, host: &HostPattern) -> Vec<Binding> {
-        let certificates = &self.snapshot.certificates;
-        let served = match host {
-            HostPattern::Any => Some(&certificates.default),
-            host => certificates.get(host),
-        };
-        let bindings = served.into_iter().flat_map(|served| served.iter());
-        bindings
-            .filter(|binding| !self.is_in(store, host, binding))
-            .cloned()
-            .collect()
+impl InheritedCertificates {
+    pub fn get(&self, host: &HostPattern) -> Option<&Arc<HostCertificates>> {
+        self.0.get(host)
     }
 
-    fn is_in(&self, store: &Store, host: &HostPattern, binding: &Binding) -> bool {
-        let Some(secret) = &binding.certificate.secret else {
-            return true;
-        };
-        let is_named = match (&binding.ingress, host) {
-            (Some(ingress), _) => store
-                .routes_of(ingress)
-                .is_some_and(|set| set.has_certificate_in(secret)),
-            (None, HostPattern::Any) => {
-                self.snapshot.settings.default_ssl_certificate.as_ref() == Some(secret)
-            }
-            (None, _) => true,
-        };
-        let pair = store.secret(secret).and_then(|secret| secret.key_pair());
-        binding.hold.is_none()
-            && is_named
-            && pair.is_some_and(|pair| pair.digest == binding.certificate.pair.digest)
+    /// The hosts with an entry, without the default certificate.
+    pub fn hosts(&self) -> impl Iterator<Item = &HostPattern> {
+        self.0.keys().filter(|host| **host != HostPattern::Any)
     }
 
-    /// Certificates of the previous generation, as the fallback for the first compile.
-    pub fn hand_on(&mut self, host: HostPattern, bindings: Vec<Binding>) {
+    pub fn insert(&mut self, host: HostPattern, bindings: Vec<Binding>) {
         let mut bindings = bindings.into_iter();
         if let Some(first) = bindings.next() {
-            self.inherited_certificates
+            self.0
                 .insert(host, Arc::new(HostCertificates::new(first, bindings)));
         }
     }
+}
+
+/// The certificates of `host` that the next generation could not compile from `store`.
+pub(crate) fn last_good(snapshot: &Snapshot, store: &Store, host: &HostPattern) -> Vec<Binding> {
+    let served = match host {
+        HostPattern::Any => Some(&snapshot.certificates.default),
+        host => snapshot.certificates.get(host),
+    };
+    let bindings = served.into_iter().flat_map(|served| served.iter());
+    bindings
+        .filter(|binding| !is_provided(snapshot, store, host, binding))
+        .cloned()
+        .collect()
+}
+
+/// Whether the Secret is still referred to, and still has this certificate.
+fn is_provided(snapshot: &Snapshot, store: &Store, host: &HostPattern, binding: &Binding) -> bool {
+    // Each generation generates its own default certificate.
+    let Some(secret) = &binding.certificate.secret else {
+        return true;
+    };
+
+    let is_named = match (&binding.ingress, host) {
+        (Some(ingress), _) => store
+            .routes_of(ingress)
+            .is_some_and(|set| set.has_certificate_in(secret)),
+        (None, HostPattern::Any) => {
+            snapshot.settings.default_ssl_certificate.as_ref() == Some(secret)
+        }
+        // A PEM file applies through its own DNS names.
+        (None, _) => true,
+    };
+    let pair = store.secret(secret).and_then(|secret| secret.key_pair());
+    binding.hold.is_none()
+        && is_named
+        && pair.is_some_and(|pair| pair.digest == binding.certificate.pair.digest)
 }

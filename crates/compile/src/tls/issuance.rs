@@ -3,7 +3,7 @@
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::map::Binding;
+use portcullis_certs::map::{Binding, Certificate};
 use portcullis_store::Store;
 
 use super::host_certificates::Providers;
@@ -33,7 +33,7 @@ impl Compiled {
         now: i64,
     ) -> Vec<Requester> {
         let mut requesters = self.requesting_ingresses(store, host, now);
-        let of_gateways = self.gateways.certificate_requesters(host);
+        let of_gateways = self.routing.gateways.certificate_requesters(host);
         if !of_gateways.is_empty() && !self.has_certificate(store, host, None, now) {
             requesters.extend(
                 of_gateways
@@ -49,10 +49,11 @@ impl Compiled {
         self.snapshot
             .hosts
             .patterns()
-            .chain(self.gateways.requestable_hosts().cloned())
+            .chain(self.routing.gateways.requestable_hosts().cloned())
     }
 
-    /// Those that list `host` in a `tls` entry without `secretName`, unless its owner has a certificate for it.
+    /// The Ingresses that list `host` in a `tls` entry without `secretName`, unless its owner has a
+    /// certificate for it.
     fn requesting_ingresses(&self, store: &Store, host: &HostPattern, now: i64) -> Vec<Requester> {
         let snapshot = &self.snapshot;
         let settings = &self.snapshot.settings;
@@ -63,15 +64,13 @@ impl Compiled {
         {
             return Vec::new();
         }
+
         let ingresses = HostIngresses::of(store, &Classes::new(store, settings), settings, host);
-        if self.has_certificate(
-            store,
-            host,
-            ingresses.oldest.map(|set| &*set.name().namespace),
-            now,
-        ) {
+        let owner = ingresses.oldest.map(|set| &*set.name().namespace);
+        if self.has_certificate(store, host, owner, now) {
             return Vec::new();
         }
+
         let sets = Providers::of(&ingresses)
             .all()
             .into_iter()
@@ -93,7 +92,7 @@ impl Compiled {
         now: i64,
     ) -> bool {
         let certificates = &self.snapshot.certificates;
-        let own = issued_secret(host);
+        let issued = issued_secret(host);
         let wildcard = host
             .wildcard()
             .and_then(|wildcard| certificates.get(&wildcard));
@@ -104,25 +103,27 @@ impl Compiled {
         ]
         .into_iter()
         .flatten();
+
         let covers = |binding: &Binding| {
-            binding
-                .ingress
-                .as_ref()
-                .is_none_or(|ingress| Some(&*ingress.namespace) == owner)
-                && binding.missing_since.is_none()
-                && !binding.is_leftover()
-                && binding
-                    .certificate
-                    .secret
-                    .as_ref()
-                    .is_some_and(|secret| *secret != own)
-                && binding.certificate.pair.covers(host)
-                && binding.certificate.pair.is_accepted_at(now)
+            let Certificate { pair, secret, .. } = &*binding.certificate;
+            let ingress = binding.ingress.as_ref();
+            let is_of_owner = ingress.is_none_or(|ingress| Some(&*ingress.namespace) == owner);
+            let is_lasting = binding.missing_since.is_none() && !binding.is_leftover();
+            let is_configured = secret.as_ref().is_some_and(|secret| *secret != issued);
+            is_of_owner
+                && is_lasting
+                && is_configured
+                && pair.covers(host)
+                && pair.is_accepted_at(now)
         };
-        let mut files = store
+        if served.flat_map(|served| served.iter()).any(covers) {
+            return true;
+        }
+
+        // A PEM file counts even if it is not served.
+        store
             .pem_pairs_of(host)
-            .filter(|secret| secret.metadata.name != own);
-        served.flat_map(|served| served.iter()).any(covers)
-            || files.any(|file| file.key_pair().is_some_and(|pair| pair.is_accepted_at(now)))
+            .filter(|file| file.metadata.name != issued)
+            .any(|file| file.key_pair().is_some_and(|pair| pair.is_accepted_at(now)))
     }
 }

@@ -5,14 +5,14 @@ use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::CertificateMap;
 use portcullis_certs::revocation::{RevocationStatus, Verdict};
 
+use crate::report::Finding;
 use crate::tls::certificates::date;
 
-/// Severity, reason and message.
-pub(crate) type Finding = (Severity, Reason, String);
-
-pub(crate) fn findings(map: &CertificateMap, pair: &KeyPair) -> impl Iterator<Item = Finding> {
+pub(crate) fn findings(map: &CertificateMap, pair: &KeyPair) -> Vec<Finding> {
     let verdict = map.verdict(pair);
     let status = map.revocation(pair);
+    let mut findings = Vec::from_iter(of_verdict(verdict, status));
+
     // `OcspFailed` is the warning for a certificate with a responder.
     let is_only_warning = verdict == Verdict::Unknown && pair.ocsp_responder.is_none();
     let severity = if is_only_warning {
@@ -20,41 +20,39 @@ pub(crate) fn findings(map: &CertificateMap, pair: &KeyPair) -> impl Iterator<It
     } else {
         Severity::Info
     };
-    let crl = status
-        .and_then(|status| status.crl.as_ref()?.error.as_ref())
-        .map(|error| {
-            (
-                severity,
-                Reason::CrlFailed,
-                format!(
-                    "cannot check the certificate against its CRL (enable-crl-checks): {error}"
-                ),
-            )
-        });
-    let ari = status.and_then(|status| status.ari.as_ref()?.error.as_ref()).map(|error| {
-        (
-            severity,
-            Reason::AriFailed,
-            format!("cannot get the renewal information of the certificate (enable-ari-checks): {error}"),
-        )
-    });
-    [of_verdict(verdict, status), crl, ari]
-        .into_iter()
-        .flatten()
+
+    if let Some(error) = status.and_then(|status| status.crl.as_ref()?.error.as_ref()) {
+        let message =
+            format!("cannot check the certificate against its CRL (enable-crl-checks): {error}");
+        findings.push(Finding::new(severity, Reason::CrlFailed, message));
+    }
+    if let Some(error) = status.and_then(|status| status.ari.as_ref()?.error.as_ref()) {
+        let message = format!(
+            "cannot get the renewal information of the certificate (enable-ari-checks): {error}"
+        );
+        findings.push(Finding::new(severity, Reason::AriFailed, message));
+    }
+    findings
 }
 
 fn of_verdict(verdict: Verdict, status: Option<&RevocationStatus>) -> Option<Finding> {
     let ari = status.and_then(RevocationStatus::ari_answer);
+
     Some(match verdict {
         Verdict::Revoked => {
             let entry = status.and_then(|status| status.crl_answer()?.revocation);
-            let entry = entry
-                .map(|it| format!(" since {} (CRL, reason {})", date(it.at), it.reason_name()));
+            let entry = entry.map(|entry| {
+                format!(
+                    " since {} (CRL, reason {})",
+                    date(entry.at),
+                    entry.reason_name()
+                )
+            });
             let message = format!(
                 "the certificate is revoked{}: replace it",
                 entry.unwrap_or_default()
             );
-            (Severity::Error, Reason::CertificateRevoked, message)
+            Finding::error(Reason::CertificateRevoked, message)
         }
         Verdict::RevocationAnnounced => {
             let see = ari?
@@ -65,14 +63,14 @@ fn of_verdict(verdict: Verdict, status: Option<&RevocationStatus>) -> Option<Fin
             let message = format!(
                 "the CA requests an early renewal, so it has revoked the certificate or is about to{see}: replace it now"
             );
-            (Severity::Error, Reason::RevocationAnnounced, message)
+            Finding::error(Reason::RevocationAnnounced, message)
         }
         Verdict::RenewalOverdue => {
             let message = format!(
                 "the CA requested a renewal by {}: renew the certificate, and check its ACME client",
                 date(ari?.window.end)
             );
-            (Severity::Warning, Reason::RenewalOverdue, message)
+            Finding::warning(Reason::RenewalOverdue, message)
         }
         Verdict::Unchecked | Verdict::Unknown | Verdict::Good => return None,
     })

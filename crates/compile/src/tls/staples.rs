@@ -7,18 +7,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
-use portcullis_certs::map::{Certificate, HostCertificates, Stapling};
+use portcullis_base::diagnostics::{ObjectRef, Reason};
+use portcullis_certs::map::{Certificate, CertificateMap, HostCertificates, Stapling};
 use portcullis_certs::ocsp::{OcspState, OcspStatus, Stapled};
+use portcullis_store::Store;
 use portcullis_store::objects::Kind;
-use portcullis_store::{Changes, Store};
 
-use super::certificates::doubts::Doubt;
-use super::certificates::{Gate, validity_at};
-use super::revocation::{self, Finding};
+use super::certificates::doubts::{Doubt, Doubts};
+use super::certificates::{RenewalGate, validity_at};
+use super::revocation;
 use crate::Compiled;
-use crate::report::Subject;
-use crate::scope::Scope;
+use crate::phase::{Input, Output};
+use crate::rechecks::earliest;
+use crate::report::{Finding, Subject};
 
 /// SHA-256 fingerprint of a leaf certificate in DER.
 type Leaf = [u8; 32];
@@ -30,6 +31,23 @@ pub struct Demand {
     pub wanted: Vec<Arc<Certificate>>,
     /// Leaf certificates that are no longer in use.
     pub dropped: Vec<Leaf>,
+}
+
+impl Demand {
+    /// Records that the certificate for `leaf` was `old` before this compile, and is `new` now.
+    fn record(
+        &mut self,
+        leaf: Leaf,
+        old: Option<&Arc<Certificate>>,
+        new: Option<&Arc<Certificate>>,
+    ) {
+        match (old, new) {
+            (Some(_), None) => self.dropped.push(leaf),
+            (Some(old), Some(new)) if is_same(old, new) => {}
+            (_, Some(new)) => self.wanted.push(new.clone()),
+            (None, None) => {}
+        }
+    }
 }
 
 /// Certificates in use, except the generated one, by leaf. Copies share structure; a hash trie would take twice the
@@ -57,62 +75,30 @@ impl Leaves {
         self.0.get(leaf).map_or(&[], |uses| uses)
     }
 
-    /// Replaces the certificates of a host. Affected leaves are added to `touched`.
-    fn replace(
-        &mut self,
-        before: Option<&HostCertificates>,
-        after: Option<&HostCertificates>,
-        touched: &mut BTreeSet<Leaf>,
-    ) {
-        if let Some(certificates) = after {
-            self.count(certificates, usize::saturating_add, touched);
+    /// Changes the counts of `certificate`, and forgets it when both are zero.
+    fn update(&mut self, certificate: &Arc<Certificate>, change: impl FnOnce(&mut Use)) {
+        let leaf = certificate.pair.fingerprint;
+        let mut uses = self.uses(&leaf).to_vec();
+        let known = uses
+            .iter_mut()
+            .find(|known| is_same(&known.certificate, certificate));
+        if let Some(known) = known {
+            change(known);
+        } else {
+            let mut new = Use {
+                certificate: certificate.clone(),
+                served: 0,
+                awaited: 0,
+            };
+            change(&mut new);
+            uses.push(new);
         }
-        if let Some(certificates) = before {
-            self.count(certificates, usize::saturating_sub, touched);
-        }
-    }
 
-    fn count(
-        &mut self,
-        certificates: &HostCertificates,
-        add: fn(usize, usize) -> usize,
-        touched: &mut BTreeSet<Leaf>,
-    ) {
-        let served = certificates
-            .iter()
-            .map(|binding| (&binding.certificate, 1, 0));
-        let awaited = certificates
-            .awaited()
-            .iter()
-            .map(|awaited| (&awaited.certificate, 0, 1));
-        for (certificate, served, awaited) in served.chain(awaited) {
-            if certificate.secret.is_none() {
-                continue;
-            }
-            let leaf = certificate.pair.fingerprint;
-            let mut uses = self.uses(&leaf).to_vec();
-            let known = uses
-                .iter()
-                .position(|known| is_same(&known.certificate, certificate));
-            let position = known.unwrap_or_else(|| {
-                uses.push(Use {
-                    certificate: certificate.clone(),
-                    served: 0,
-                    awaited: 0,
-                });
-                uses.len() - 1
-            });
-            if let Some(used) = uses.get_mut(position) {
-                used.served = add(used.served, served);
-                used.awaited = add(used.awaited, awaited);
-            }
-            uses.retain(|used| used.served + used.awaited > 0);
-            if uses.is_empty() {
-                drop(self.0.remove(&leaf))
-            } else {
-                drop(self.0.insert(leaf, uses.into()))
-            }
-            touched.insert(leaf);
+        uses.retain(|used| used.served + used.awaited > 0);
+        if uses.is_empty() {
+            self.0.remove(&leaf);
+        } else {
+            self.0.insert(leaf, uses.into());
         }
     }
 }
@@ -130,233 +116,262 @@ fn representative(uses: &[Use]) -> Option<&Arc<Certificate>> {
     with_issuer.or(uses.first()).map(|used| &used.certificate)
 }
 
-/// Changes during one compile.
-pub(crate) struct StapleChanges {
-    /// State before the compile.
+/// Follows the certificates in use during one compile, while hosts and listeners replace theirs.
+pub(crate) struct LeafChanges {
     before: Leaves,
+    after: Leaves,
+    /// The leaves whose staple, revocation status or diagnostics may have changed.
     touched: BTreeSet<Leaf>,
 }
 
-impl StapleChanges {
-    pub fn new(
-        compiled: &Compiled,
-        store: &Store,
-        changes: &Changes,
-        scope: &Scope,
-        now: i64,
-    ) -> Self {
-        let due = compiled
-            .rechecks
-            .due(now)
-            .filter_map(|subject| match subject {
-                Subject::Staple(leaf) => Some(*leaf),
-                _ => None,
-            });
-        let mut touched: BTreeSet<_> = changes.staples.iter().copied().chain(due).collect();
-        // An annotation or a setting may have accepted a certificate that is in use.
-        let pairs = changes
-            .secrets
-            .iter()
-            .filter_map(|name| store.secret(name)?.key_pair());
-        touched.extend(
-            pairs
-                .map(|pair| pair.fingerprint)
-                .filter(|leaf| compiled.leaves.0.contains_key(leaf)),
-        );
-        if scope.gateways || compiled.snapshot.revision == 0 {
-            touched.extend(compiled.leaves.0.keys().chain(compiled.doubts.keys()));
+/// The certificates in use after a compile, and the new work for the tasks that check them.
+pub(crate) struct CompiledStaples {
+    pub leaves: Leaves,
+    pub staple_demand: Demand,
+    pub revocation_demand: Demand,
+}
+
+impl LeafChanges {
+    pub fn new(previous: &Compiled, input: Input<'_>) -> Self {
+        let leaves = &previous.certificates.leaves;
+        let mut touched: BTreeSet<_> = input.changes.staples.iter().copied().collect();
+        for subject in previous.rechecks.due(input.now) {
+            if let Subject::Staple(leaf) = subject {
+                touched.insert(*leaf);
+            }
         }
+
+        // An annotation or a setting may have accepted a certificate that is in use.
+        for name in &input.changes.secrets {
+            if let Some(secret) = input.store.secret(name)
+                && let Some(pair) = secret.key_pair()
+                && leaves.0.contains_key(&pair.fingerprint)
+            {
+                touched.insert(pair.fingerprint);
+            }
+        }
+        let is_full_compile = input.scope.gateways || previous.snapshot.revision == 0;
+        if is_full_compile {
+            touched.extend(leaves.0.keys().chain(previous.doubts.keys()));
+        }
+
         Self {
-            before: compiled.leaves.clone(),
+            before: leaves.clone(),
+            after: leaves.clone(),
             touched,
         }
     }
+
+    /// Replaces the certificates of a host, or the default certificate.
+    pub fn replace(&mut self, before: Option<&HostCertificates>, after: Option<&HostCertificates>) {
+        // Adding comes first, so that a certificate in both keeps its entry.
+        if let Some(certificates) = after {
+            self.add(certificates);
+        }
+        if let Some(certificates) = before {
+            self.remove(certificates);
+        }
+    }
+
+    pub fn add(&mut self, certificates: &HostCertificates) {
+        self.count(certificates, |count| count.saturating_add(1));
+    }
+
+    pub fn remove(&mut self, certificates: &HostCertificates) {
+        self.count(certificates, |count| count.saturating_sub(1));
+    }
+
+    fn count(&mut self, certificates: &HostCertificates, step: fn(usize) -> usize) {
+        for served in certificates.iter() {
+            self.update(&served.certificate, |used| used.served = step(used.served));
+        }
+        for awaited in certificates.awaited() {
+            self.update(&awaited.certificate, |used| {
+                used.awaited = step(used.awaited)
+            });
+        }
+    }
+
+    fn update(&mut self, certificate: &Arc<Certificate>, change: impl FnOnce(&mut Use)) {
+        let is_generated = certificate.secret.is_none();
+        if !is_generated {
+            self.after.update(certificate, change);
+            self.touched.insert(certificate.pair.fingerprint);
+        }
+    }
+
+    /// Updates the staple, the revocation status and the diagnostics of each touched leaf.
+    pub fn compile_staples(
+        mut self,
+        gate: &RenewalGate<'_>,
+        doubts: &mut Doubts,
+        out: &mut Output<'_>,
+    ) -> CompiledStaples {
+        for doubt in gate.take_warnings() {
+            self.touched.insert(doubt.leaf);
+            doubts.insert(doubt.leaf, doubt);
+        }
+
+        let mut staple_demand = Demand::default();
+        let mut revocation_demand = Demand::default();
+        for leaf in self.touched {
+            let change = LeafChange {
+                leaf,
+                before: self.before.uses(&leaf),
+                after: self.after.uses(&leaf),
+            };
+            let old = representative(change.before);
+            let new = representative(change.after);
+
+            if change.has_responder() {
+                staple_demand.record(leaf, old, new);
+                change.update_staples(gate.store, &mut out.snapshot.certificates);
+            }
+            revocation_demand.record(leaf, old, new);
+            change.update_revocation(gate.store, &mut out.snapshot.certificates);
+
+            // The report comes last, because it reads both statuses from the snapshot.
+            change.expire_warning(doubts, gate.now);
+            change.report(gate, doubts.get(&leaf), out);
+        }
+
+        CompiledStaples {
+            leaves: self.after,
+            staple_demand,
+            revocation_demand,
+        }
+    }
 }
 
-impl Compiled {
-    /// Replaces the certificates of a host, or the default certificate.
-    pub(crate) fn replace_leaves(
-        &mut self,
-        changes: &mut StapleChanges,
-        before: Option<&HostCertificates>,
-        after: Option<&HostCertificates>,
-    ) {
-        self.leaves.replace(before, after, &mut changes.touched);
+/// The uses of one leaf before and after this compile.
+struct LeafChange<'a> {
+    leaf: Leaf,
+    before: &'a [Use],
+    after: &'a [Use],
+}
+
+impl LeafChange<'_> {
+    /// The leaf names the OCSP responder, so all its chains agree.
+    fn has_responder(&self) -> bool {
+        let mut uses = self.before.iter().chain(self.after);
+        uses.any(|used| used.certificate.pair.ocsp_responder.is_some())
     }
 
-    /// Must be called after all hosts are compiled.
-    pub(crate) fn compile_staples(&mut self, gate: &Gate<'_>, changes: StapleChanges) {
-        let StapleChanges {
-            before,
-            mut touched,
-        } = changes;
-        for doubt in gate.take_raised() {
-            touched.insert(doubt.leaf);
-            self.doubts.insert(doubt.leaf, doubt);
-        }
-        (self.staple_demand, self.revocation_demand) = Default::default();
-        for leaf in touched {
-            self.follow_demand(&leaf, &before);
-            self.compile_staple(gate.store, &leaf, &before);
-            self.compile_revocation(gate, &leaf);
-        }
-    }
-
-    fn follow_demand(&mut self, leaf: &Leaf, before: &Leaves) {
-        let old = representative(before.uses(leaf));
-        let new = representative(self.leaves.uses(leaf));
-        let has_responder = old
-            .or(new)
-            .is_some_and(|it| it.pair.ocsp_responder.is_some());
-        let staple_demand = has_responder.then_some(&mut self.staple_demand);
-        for demand in staple_demand
-            .into_iter()
-            .chain([&mut self.revocation_demand])
-        {
-            match (old, new) {
-                (Some(_), None) => demand.dropped.push(*leaf),
-                (Some(old), Some(new)) if is_same(old, new) => {}
-                (_, Some(new)) => demand.wanted.push(new.clone()),
-                (None, None) => {}
-            }
-        }
-    }
-
-    fn compile_staple(&mut self, store: &Store, leaf: &Leaf, before: &Leaves) {
-        let uses = self.leaves.uses(leaf);
-        if before
-            .uses(leaf)
+    fn uses_chain(&self, digest: [u8; 32]) -> bool {
+        self.after
             .iter()
-            .chain(uses)
-            .all(|used| used.certificate.pair.ocsp_responder.is_none())
-        {
-            return;
+            .any(|used| used.certificate.pair.digest == digest)
+    }
+
+    /// The store has one OCSP status for the leaf. The map gets an entry for each of its chains.
+    fn update_staples(&self, store: &Store, map: &mut CertificateMap) {
+        for used in self.before {
+            let digest = used.certificate.pair.digest;
+            if !self.uses_chain(digest) {
+                map.staples.remove(&digest);
+            }
         }
-        let staples = &mut self.snapshot.certificates.staples;
-        let is_used = |digest| {
-            uses.iter()
-                .any(|used| used.certificate.pair.digest == digest)
+
+        let status = match store.staple(&self.leaf) {
+            Some(status) => status.clone(),
+            None => Arc::new(OcspStatus::pending(self.leaf)),
         };
-        for digest in before
-            .uses(leaf)
-            .iter()
-            .map(|used| used.certificate.pair.digest)
-        {
-            if !is_used(digest) {
-                staples.remove(&digest);
+        for used in self.after {
+            let pair = &used.certificate.pair;
+            let known = map.staples.get(&pair.digest);
+            if known.is_some_and(|known| Arc::ptr_eq(&known.status, &status)) {
+                continue;
             }
-        }
-        let status = store
-            .staple(leaf)
-            .cloned()
-            .unwrap_or_else(|| Arc::new(OcspStatus::pending(*leaf)));
-        for pair in uses.iter().map(|used| &used.certificate.pair) {
-            if staples
-                .get(&pair.digest)
-                .is_none_or(|known| !Arc::ptr_eq(&known.status, &status))
-            {
-                let stapled = status
-                    .staple
-                    .as_ref()
-                    .map(|staple| Stapled::new(pair, staple));
-                staples.insert(
-                    pair.digest,
-                    Arc::new(Stapling {
-                        status: status.clone(),
-                        stapled,
-                    }),
-                );
-            }
+
+            let staple = status.staple.as_ref();
+            let stapling = Stapling {
+                status: status.clone(),
+                stapled: staple.map(|staple| Stapled::new(pair, staple)),
+            };
+            map.staples.insert(pair.digest, Arc::new(stapling));
         }
     }
 
-    /// Must follow [`Self::compile_staple`]. Also reports the staple, the validity period and the doubts of the gate.
-    fn compile_revocation(&mut self, gate: &Gate<'_>, leaf: &Leaf) {
-        let store = gate.store;
-        let now = gate.now;
-        let uses = self.leaves.uses(leaf);
-        let map = &mut self.snapshot.certificates;
-        match store.revocation(leaf).filter(|_| !uses.is_empty()) {
-            Some(status) => _ = map.revocations.insert(*leaf, status.clone()),
-            None if map.revocations.contains_key(leaf) => _ = map.revocations.remove(leaf),
-            None => {}
+    fn update_revocation(&self, store: &Store, map: &mut CertificateMap) {
+        if !self.after.is_empty()
+            && let Some(status) = store.revocation(&self.leaf)
+        {
+            map.revocations.insert(self.leaf, status.clone());
+        } else if map.revocations.contains_key(&self.leaf) {
+            map.revocations.remove(&self.leaf);
         }
-        let is_over = |doubt: &Doubt| {
-            now >= doubt.until
-                || uses
-                    .iter()
-                    .all(|it| it.certificate.pair.digest != doubt.chain)
-        };
-        if self.doubts.get(leaf).is_some_and(is_over) {
-            self.doubts.remove(leaf);
+    }
+
+    /// Removes the gate's warning when its time is over or its chain is no longer in use.
+    fn expire_warning(&self, doubts: &mut Doubts, now: i64) {
+        if let Some(doubt) = doubts.get(&self.leaf)
+            && (now >= doubt.until || !self.uses_chain(doubt.chain))
+        {
+            doubts.remove(&self.leaf);
         }
-        let doubt = self.doubts.get(leaf);
+    }
+
+    /// Reports the problems of the leaf on each Secret that has it.
+    fn report(&self, gate: &RenewalGate<'_>, doubt: Option<&Doubt>, out: &mut Output<'_>) {
+        let map = &out.snapshot.certificates;
         let mut found = Vec::new();
         let mut recheck_at = doubt.map(|doubt| doubt.until);
-        for used in uses {
-            let Certificate {
-                secret: Some(secret),
-                pair,
-                ..
-            } = &*used.certificate
-            else {
+
+        for used in self.after {
+            let pair = &used.certificate.pair;
+            let Some(secret) = &used.certificate.secret else {
                 continue;
             };
-            let of_staple = map
-                .stapling(pair)
-                .and_then(|stapling| staple_finding(used, &stapling.status));
-            let validity = (used.served > 0).then(|| validity_at(pair, now));
-            recheck_at = validity
-                .iter()
-                .filter_map(|it| it.next_change)
-                .chain(recheck_at)
-                .min();
-            let of_validity = validity.and_then(|it| it.diagnostic);
-            let of_gate = gate
-                .warning(secret, pair, doubt)
-                .filter(|_| used.served > 0);
-            let of_gate = of_gate.map(|(reason, message)| (Severity::Warning, reason, message));
-            for (severity, reason, message) in revocation::findings(map, pair)
-                .chain(of_staple)
-                .chain(of_validity)
-                .chain(of_gate)
-            {
+
+            let mut findings = revocation::findings(map, pair);
+            if let Some(stapling) = map.stapling(pair) {
+                findings.extend(staple_finding(used, &stapling.status));
+            }
+            // No client gets a certificate that is only awaited.
+            if used.served > 0 {
+                let validity = validity_at(pair, gate.now);
+                recheck_at = earliest(recheck_at, validity.next_change);
+                findings.extend(validity.finding);
+                findings.extend(gate.warning(secret, pair, doubt));
+            }
+
+            for finding in findings {
                 let object = ObjectRef::new(Kind::Secret, secret);
-                let field = store.certificate_field(secret);
-                found.push(Diagnostic::new(severity, object, field, reason, message));
+                found.push(finding.at(object, gate.store.certificate_field(secret)));
             }
         }
-        self.report.set(Subject::Staple(*leaf), found);
-        self.rechecks.set(Subject::Staple(*leaf), recheck_at);
+
+        out.report.set(Subject::Staple(self.leaf), found);
+        out.rechecks.set(Subject::Staple(self.leaf), recheck_at);
     }
 }
 
+/// Explains why a certificate has no staple.
 fn staple_finding(used: &Use, status: &OcspStatus) -> Option<Finding> {
     let must_staple = used.certificate.pair.must_staple;
     let error = status.last_error.as_deref().unwrap_or("no response yet");
+
     Some(match status.state {
-        // Reported with the verdict.
+        // `revocation::findings` reports this.
         OcspState::Revoked => return None,
         OcspState::Unknown => {
             let message =
-                "the OCSP responder does not know the certificate, so it has no OCSP staple"
-                    .to_owned();
-            (Severity::Warning, Reason::CertificateUnknown, message)
+                "the OCSP responder does not know the certificate, so it has no OCSP staple";
+            Finding::warning(Reason::CertificateUnknown, message)
         }
         _ if status.staple.is_some() => return None,
         _ if must_staple && used.served > 0 => {
             let message = format!(
                 "the certificate requires an OCSP staple (must-staple) but has none: {error}"
             );
-            (Severity::Error, Reason::MustStapleUnstapled, message)
+            Finding::error(Reason::MustStapleUnstapled, message)
         }
         OcspState::IssuerUnknown => {
             let message =
                 "there is no OCSP staple because the chain lacks the issuer: add its certificate to the Secret".to_owned();
-            (Severity::Info, Reason::OcspIssuerUnknown, message)
+            Finding::info(Reason::OcspIssuerUnknown, message)
         }
-        OcspState::Error => (
-            Severity::Warning,
+        OcspState::Error => Finding::warning(
             Reason::OcspFailed,
             format!("there is no OCSP staple: {error}"),
         ),

@@ -6,8 +6,19 @@ use portcullis_store::Store;
 use portcullis_store::objects::{Kind, TICKET_KEYS_TYPE};
 use portcullis_tls::tickets::SharedKeys;
 
+use crate::phase::{Input, Output};
+use crate::report::Subject;
+
+pub(crate) fn compile(input: Input<'_>, keys: &mut Option<SharedKeys>, out: &mut Output<'_>) {
+    if input.scope.ticket_keys {
+        let (new, found) = read_keys(input.store, input.settings, keys.take());
+        *keys = new;
+        out.report.set(Subject::TicketKeys, found);
+    }
+}
+
 /// Invalid keys in the Secret are reported when it is decoded.
-pub(crate) fn compile_ticket_keys(
+fn read_keys(
     store: &Store,
     settings: &Settings,
     previous: Option<SharedKeys>,
@@ -15,6 +26,7 @@ pub(crate) fn compile_ticket_keys(
     let Some(name) = &settings.ssl_session_ticket_secret else {
         return (None, Vec::new());
     };
+
     let (field, reason, problem) = match store.secret(name) {
         Some(secret) => match &secret.ticket_keys {
             Some(keys) if !keys.is_empty() => return (Some(keys.clone()), Vec::new()),
@@ -36,6 +48,7 @@ pub(crate) fn compile_ticket_keys(
             format!("Secret {name} with session ticket keys does not exist"),
         ),
     };
+
     let meanwhile = match previous {
         Some(_) => "the last valid keys stay in use",
         None => "replicas cannot resume TLS sessions of each other",

@@ -19,6 +19,9 @@ use super::Mesh;
 /// Istio uses this name for the trust domain of the mesh, whatever that is.
 const OWN_TRUST_DOMAIN: &str = "cluster.local";
 
+/// The segments that follow the trust domain in a principal: `ns/NAMESPACE/sa/NAME`.
+const PATH_SEGMENTS: usize = 4;
+
 /// `None` if the action is not supported for connections. An invalid policy denies: as ALLOW without rules, or as DENY
 /// of all connections.
 pub(super) fn compile(mesh: &Mesh, policy: &AuthorizationPolicy) -> Option<Authorization> {
@@ -27,19 +30,23 @@ pub(super) fn compile(mesh: &Mesh, policy: &AuthorizationPolicy) -> Option<Autho
         PolicyAction::Deny => Action::Deny,
         PolicyAction::Audit | PolicyAction::Custom => return None,
     };
-    let groups = match (policy.refused, action) {
-        (true, Action::Deny) => [Group::default()].into(),
-        _ => groups(mesh, policy),
+
+    let groups = if policy.refused && action == Action::Deny {
+        // A group without rules matches every connection.
+        [Group::default()].into()
+    } else {
+        groups(mesh, policy)
     };
+
     let name = policy.metadata.name.clone();
-    let scope = match (
-        policy.selector.is_empty(),
-        *name.namespace == *mesh.root_namespace,
-    ) {
-        (false, _) => Scope::WorkloadSelector,
-        (true, true) => Scope::Global,
-        (true, false) => Scope::Namespace,
+    let scope = if !policy.selector.is_empty() {
+        Scope::WorkloadSelector
+    } else if *name.namespace == *mesh.root_namespace {
+        Scope::Global
+    } else {
+        Scope::Namespace
     };
+
     Some(Authorization {
         name,
         scope,
@@ -49,14 +56,16 @@ pub(super) fn compile(mesh: &Mesh, policy: &AuthorizationPolicy) -> Option<Autho
     })
 }
 
+/// One group for each rule of the policy. Any group can match.
 fn groups(mesh: &Mesh, policy: &AuthorizationPolicy) -> Box<[Group]> {
-    let kept = |rule: &&PolicyRule| {
+    // Without its HTTP attributes, an ALLOW rule would allow more than its author intended.
+    let is_enforceable = |rule: &&PolicyRule| {
         policy.action == PolicyAction::Deny || http_attributes(rule).next().is_none()
     };
     policy
         .rules
         .iter()
-        .filter(kept)
+        .filter(is_enforceable)
         .map(|rule| group(mesh, rule))
         .collect()
 }
@@ -66,18 +75,17 @@ fn group(mesh: &Mesh, rule: &PolicyRule) -> Group {
     let rule_of = |terms: &[Term]| Rule {
         matches: terms.iter().map(|term| match_of(mesh, term)).collect(),
     };
-    let alternatives = [&rule.to, &rule.from]
-        .into_iter()
-        .filter(|terms| !terms.is_empty());
-    let when = rule
-        .when
-        .iter()
-        .map(|term| rule_of(std::slice::from_ref(term)));
+
+    // The entries of `to` and of `from` are alternatives, but all entries of `when` must match.
+    let mut rules = Vec::new();
+    for alternatives in [&rule.to, &rule.from] {
+        if !alternatives.is_empty() {
+            rules.push(rule_of(alternatives));
+        }
+    }
+    rules.extend(rule.when.chunks(1).map(rule_of));
     Group {
-        rules: alternatives
-            .map(|terms| rule_of(terms))
-            .chain(when)
-            .collect(),
+        rules: rules.into(),
     }
 }
 
@@ -101,7 +109,7 @@ pub(super) fn condition(mesh: &Mesh, clause: &Clause) -> Option<Condition> {
         }
         ClauseValues::DestinationPorts(ports) => Values::DestinationPorts(ports.as_slice().into()),
         ClauseValues::Namespaces(texts) => {
-            Values::Namespaces(texts.iter().map(|t| string_match(t)).collect())
+            Values::Namespaces(texts.iter().map(|text| string_match(text)).collect())
         }
         ClauseValues::Principals(texts) => {
             let expanded = texts.iter().flat_map(|text| mesh.principals(text));
@@ -122,12 +130,14 @@ pub(super) fn condition(mesh: &Mesh, clause: &Clause) -> Option<Condition> {
         }
         ClauseValues::Http(..) => return None,
     };
+
     Some(Condition {
         negated: clause.negated,
         values,
     })
 }
 
+/// Parses Istio's patterns: `*`, `*suffix`, `prefix*` or an exact value.
 pub(super) fn string_match(text: &str) -> StringMatch {
     match (text.strip_prefix('*'), text.strip_suffix('*')) {
         (Some(""), _) => StringMatch::Presence,
@@ -145,18 +155,21 @@ impl Mesh {
         let Some((trust_domain, rest)) = principal.split_once('/') else {
             return vec![principal.into()];
         };
-        let is_complete = rest.split('/').count() == 4;
+        let is_complete = rest.split('/').count() == PATH_SEGMENTS;
         let with_rest = |name: &str| format!("{name}/{rest}");
         let ours = || self.trust_domains(OWN_TRUST_DOMAIN);
+
         match string_match(trust_domain) {
             StringMatch::Exact(_) if is_complete || rest.ends_with('*') => {
                 self.trust_domains(trust_domain).map(with_rest).collect()
             }
+            // A `*` inside a principal is no wildcard, so the names replace the pattern.
             StringMatch::Prefix(start)
                 if is_complete && ours().any(|name| name.starts_with(&*start)) =>
             {
                 ours().map(with_rest).collect()
             }
+            // A leading `*` still works, so only the names that it misses are added.
             StringMatch::Suffix(end) if is_complete && ours().any(|name| name.ends_with(&*end)) => {
                 let others = ours().filter(|name| !name.ends_with(&*end));
                 std::iter::once(trust_domain)
@@ -179,6 +192,7 @@ impl Mesh {
         } else {
             vec![name]
         };
+
         let mut seen = BTreeSet::new();
         names.into_iter().filter(move |name| seen.insert(*name))
     }
@@ -193,54 +207,68 @@ pub struct Acceptance {
     pub reason: Option<Reason>,
     /// Same texts as istiod, because tools search for them.
     pub message: String,
-    /// For diagnostics.
+    /// The field that the diagnostic points to.
     field: &'static str,
 }
 
 impl Acceptance {
     pub(super) fn of(policy: &AuthorizationPolicy) -> Self {
-        let action = match policy.action {
-            PolicyAction::Audit => Some("AUDIT"),
-            PolicyAction::Custom => Some("CUSTOM"),
-            PolicyAction::Allow | PolicyAction::Deny => None,
-        };
-        let http: BTreeSet<&str> = policy.rules.iter().flat_map(http_attributes).collect();
-        let found = || http.iter().copied().collect::<Vec<_>>().join(", ");
-        let (accepted, reason, message, field) = match (policy.refused, action) {
-            (_, Some(action)) => {
-                let message = format!("ztunnel does not support the {action} action");
-                (
-                    false,
-                    Some(Reason::UnsupportedValue),
-                    message,
-                    "spec.action",
-                )
-            }
-            (true, None) => {
-                let message = "the policy is invalid: all connections to its workloads are denied until it is fixed";
-                (false, Some(Reason::Invalid), message.into(), "spec")
-            }
-            (false, None) if http.is_empty() => (true, None, "attached to ztunnel".into(), ""),
-            (false, None) => {
-                let message = format!(
-                    "ztunnel does not support HTTP attributes (found: {}). In ambient mode you must use a \
-                     waypoint proxy to enforce HTTP rules. {}",
-                    found(),
-                    consequence(policy)
-                );
-                (true, Some(Reason::UnsupportedValue), message, "spec.rules")
-            }
-        };
+        match policy.action {
+            PolicyAction::Audit => Self::unsupported_action("AUDIT"),
+            PolicyAction::Custom => Self::unsupported_action("CUSTOM"),
+            PolicyAction::Allow | PolicyAction::Deny if policy.refused => Self::invalid(),
+            PolicyAction::Allow | PolicyAction::Deny => Self::enforced(policy),
+        }
+    }
+
+    fn unsupported_action(action: &str) -> Self {
         Self {
-            accepted,
-            reason,
+            accepted: false,
+            reason: Some(Reason::UnsupportedValue),
+            message: format!("ztunnel does not support the {action} action"),
+            field: "spec.action",
+        }
+    }
+
+    fn invalid() -> Self {
+        let message =
+            "the policy is invalid: all connections to its workloads are denied until it is fixed";
+        Self {
+            accepted: false,
+            reason: Some(Reason::Invalid),
+            message: message.into(),
+            field: "spec",
+        }
+    }
+
+    fn enforced(policy: &AuthorizationPolicy) -> Self {
+        let http: BTreeSet<&str> = policy.rules.iter().flat_map(http_attributes).collect();
+        if http.is_empty() {
+            return Self {
+                accepted: true,
+                reason: None,
+                message: "attached to ztunnel".into(),
+                field: "",
+            };
+        }
+
+        let message = format!(
+            "ztunnel does not support HTTP attributes (found: {}). In ambient mode you must use a \
+             waypoint proxy to enforce HTTP rules. {}",
+            Vec::from_iter(http).join(", "),
+            consequence(policy)
+        );
+        Self {
+            accepted: true,
+            reason: Some(Reason::UnsupportedValue),
             message,
-            field,
+            field: "spec.rules",
         }
     }
 
     pub(super) fn diagnostic(&self, policy: &ObjectName) -> Option<Diagnostic> {
-        let severity = match self.reason? {
+        let reason = self.reason?;
+        let severity = match reason {
             Reason::Invalid => Severity::Error,
             _ => Severity::Warning,
         };
@@ -249,7 +277,7 @@ impl Acceptance {
             severity,
             object,
             self.field,
-            self.reason?,
+            reason,
             self.message.clone(),
         ))
     }
@@ -257,18 +285,8 @@ impl Acceptance {
 
 /// Effect of ignoring HTTP attributes.
 fn consequence(policy: &AuthorizationPolicy) -> &'static str {
-    let is_http = |clause: &Clause| matches!(clause.values, ClauseValues::Http(..));
-    let says_something = |term: &Term| !term.iter().all(is_http);
-    // A rule can match if each of its parts can.
-    let effective = |rule: &PolicyRule| {
-        let alternatives = [&rule.from, &rule.to].into_iter();
-        alternatives
-            .filter(|terms| !terms.is_empty())
-            .all(|terms| terms.iter().any(says_something))
-            && rule.when.iter().all(says_something)
-    };
     match policy.action {
-        PolicyAction::Deny if policy.rules.iter().any(effective) => {
+        PolicyAction::Deny if policy.rules.iter().any(can_match_connections) => {
             "DENY policy with HTTP attributes is enforced without the HTTP rules. This will be more \
              restrictive than requested."
         }
@@ -283,6 +301,16 @@ fn consequence(policy: &AuthorizationPolicy) -> &'static str {
     }
 }
 
+/// Whether each part of `rule` has an attribute left once those of HTTP are omitted.
+fn can_match_connections(rule: &PolicyRule) -> bool {
+    let any_can_match = |terms: &[Term]| terms.is_empty() || terms.iter().any(has_tcp_attribute);
+    any_can_match(&rule.from) && any_can_match(&rule.to) && rule.when.iter().all(has_tcp_attribute)
+}
+
+fn has_tcp_attribute(term: &Term) -> bool {
+    term.iter()
+        .any(|clause| !matches!(clause.values, ClauseValues::Http(..)))
+}
 /// HTTP attributes in a rule, as written.
 fn http_attributes(rule: &PolicyRule) -> impl Iterator<Item = &str> {
     clauses(rule).filter_map(|clause| match &clause.values {

@@ -17,8 +17,10 @@ use portcullis_store::objects::{Kind, MtlsMode, ObjectName, PeerAuthentication};
 use super::Mesh;
 use super::selections::selects;
 
+/// The PeerAuthentications that are in effect on each level.
 #[derive(Clone, Debug)]
 pub(super) struct Levels {
+    /// The name of the one policy that all workloads share if they are STRICT on every port.
     static_strict: ObjectName,
     /// There is at least one PeerAuthentication, effective or not.
     any: bool,
@@ -48,7 +50,7 @@ impl Selecting {
 }
 
 impl Levels {
-    /// Also reports objects without effect.
+    /// Sorts the objects into their levels, and reports those without effect.
     pub fn new(
         mesh: &Mesh,
         peer_authentications: &[PeerAuthentication],
@@ -60,57 +62,59 @@ impl Levels {
             namespaces: BTreeMap::new(),
             selecting: BTreeMap::new(),
         };
+
         let mut by_age: Vec<_> = peer_authentications.iter().collect();
-        by_age.sort_by_key(|pa| pa.metadata.age_order());
-        let ignored = by_age
-            .into_iter()
-            .filter_map(|pa| levels.add(mesh, pa))
-            .collect();
+        by_age.sort_by_key(|object| object.metadata.age_order());
+        let mut ignored = Vec::new();
+        for object in by_age {
+            ignored.extend(levels.add(mesh, object));
+        }
         (levels, ignored)
     }
 
-    /// Objects must be added in the order of age.
-    fn add(&mut self, mesh: &Mesh, pa: &PeerAuthentication) -> Option<Diagnostic> {
-        let namespace = &pa.metadata.name.namespace;
-        let counts = match (**namespace == *mesh.root_namespace, pa.selector.is_empty()) {
-            (true, true) => self.mesh.get_or_insert_with(|| pa.clone()),
-            (false, true) => self
-                .namespaces
-                .entry(namespace.clone())
-                .or_insert_with(|| pa.clone()),
-            (false, false) => {
-                self.selecting
-                    .entry(namespace.clone())
-                    .or_default()
-                    .push(Selecting::new(pa));
-                return None;
-            }
-            (true, false) => {
+    /// Objects must be added the oldest first. Returns a warning if `object` has no effect.
+    fn add(&mut self, mesh: &Mesh, object: &PeerAuthentication) -> Option<Diagnostic> {
+        let namespace = &object.metadata.name.namespace;
+        let is_in_root = **namespace == *mesh.root_namespace;
+
+        if !object.selector.is_empty() {
+            if is_in_root {
                 let message =
                     "selectors are not supported in the root namespace; the object is ignored";
                 return Some(ignored(
-                    pa,
+                    object,
                     "spec.selector",
                     Reason::SelectorIgnored,
                     message.into(),
                 ));
             }
+            // All are kept, because the labels of each workload decide which one wins.
+            let of_namespace = self.selecting.entry(namespace.clone()).or_default();
+            of_namespace.push(Selecting::new(object));
+            return None;
+        }
+
+        let oldest = if is_in_root {
+            self.mesh.get_or_insert_with(|| object.clone())
+        } else {
+            self.namespaces
+                .entry(namespace.clone())
+                .or_insert_with(|| object.clone())
         };
-        let counting = &counts.metadata.name;
-        (*counting != pa.metadata.name).then(|| {
-            let message = format!(
-                "the older {counting} applies to the same workloads; the object is ignored"
-            );
-            ignored(pa, "", Reason::Outranked, message)
-        })
+        let oldest = &oldest.metadata.name;
+        if *oldest == object.metadata.name {
+            return None;
+        }
+
+        let message =
+            format!("the older {oldest} applies to the same workloads; the object is ignored");
+        Some(ignored(object, "", Reason::Outranked, message))
     }
 
     pub fn transport(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Transport<'_> {
-        let own = self.selecting.get(namespace).into_iter().flatten();
-        self.resolve(
-            namespace,
-            own.clone().find(|it| selects(&it.object.selector, labels)),
-        )
+        let mut candidates = self.selecting.get(namespace).into_iter().flatten();
+        let oldest = candidates.find(|candidate| selects(&candidate.object.selector, labels));
+        self.resolve(namespace, oldest)
     }
 
     /// Namespaces with a PeerAuthentication for the whole namespace.
@@ -126,28 +130,27 @@ impl Levels {
         let converted = self
             .selecting
             .iter()
-            .flat_map(|(namespace, all)| all.iter().map(move |pa| (namespace, pa)))
-            .filter_map(|(namespace, pa)| self.resolve(namespace, Some(pa)).converted());
+            .flat_map(|(namespace, all)| all.iter().map(move |object| (namespace, object)))
+            .filter_map(|(namespace, object)| self.resolve(namespace, Some(object)).converted());
         strict.into_iter().chain(converted)
     }
 
     fn resolve<'a>(&'a self, namespace: &str, selecting: Option<&'a Selecting>) -> Transport<'a> {
-        let selected = selecting.map(|it| &it.object);
-        let set = |pa: &&PeerAuthentication| pa.mode != MtlsMode::Unset;
-        let parent = self
-            .namespaces
-            .get(namespace)
-            .filter(set)
-            .or(self.mesh.as_ref().filter(set));
-        let base = selected.filter(set).or(parent);
-        let strict = base.is_some_and(is_strict);
-        let has_exceptions = selecting.is_some_and(|it| {
-            if strict {
-                it.has_plaintext_port
-            } else {
-                it.has_strict_port
-            }
-        });
+        // The narrowest level that sets a mode decides.
+        let has_mode = |object: &&PeerAuthentication| object.mode != MtlsMode::Unset;
+        let selected = selecting.map(|selecting| &selecting.object);
+        let of_namespace = self.namespaces.get(namespace).filter(has_mode);
+        let of_mesh = self.mesh.as_ref().filter(has_mode);
+        let parent = of_namespace.or(of_mesh);
+        let base = selected.filter(has_mode).or(parent);
+
+        // The mode of a port matters only if it differs from that result.
+        let has_exceptions = match selecting {
+            Some(selecting) if base.is_some_and(is_strict) => selecting.has_plaintext_port,
+            Some(selecting) => selecting.has_strict_port,
+            None => false,
+        };
+
         Transport {
             static_strict: &self.static_strict,
             selected,
@@ -180,16 +183,18 @@ impl Transport<'_> {
 
     /// Ports with their own mode in ascending order, and the object that defines it.
     pub fn ports(&self) -> impl Iterator<Item = (&PeerAuthentication, u16, MtlsMode)> {
-        let ports = self
-            .selected
-            .into_iter()
-            .flat_map(|pa| pa.ports.iter().map(move |(port, mode)| (pa, *port, *mode)));
+        let ports = self.selected.into_iter().flat_map(|object| {
+            object
+                .ports
+                .iter()
+                .map(move |(port, mode)| (object, *port, *mode))
+        });
         ports.filter(|(_, _, mode)| *mode != MtlsMode::Unset)
     }
 
     pub(crate) fn has_own_mode(&self, port: u16) -> bool {
         self.selected
-            .and_then(|pa| pa.ports.get(&port))
+            .and_then(|object| object.ports.get(&port))
             .is_some_and(|mode| *mode != MtlsMode::Unset)
     }
 
@@ -225,9 +230,11 @@ impl Transport<'_> {
         if exceptions.is_empty() {
             return None;
         }
+
         let groups = if self.strict() {
             [self.strict_except(&exceptions)].into()
         } else {
+            // Plaintext is denied only on the STRICT ports.
             exceptions
                 .into_iter()
                 .map(|port| group([plaintext_to(port)]))
@@ -240,23 +247,30 @@ impl Transport<'_> {
     /// on the identity precedes the ports if it comes from the selected object, and follows them if it comes from the
     /// level above.
     fn strict_except(&self, exempt: &[u16]) -> Group {
-        let own = self.selected.is_some_and(is_strict).then(plaintext);
-        let inherited = self.parent.is_some_and(is_strict).then(plaintext);
-        group(
-            own.into_iter()
-                .chain(exempt.iter().map(|port| other_than(*port)))
-                .chain(inherited),
-        )
+        let mut rules = Vec::new();
+        if self.selected.is_some_and(is_strict) {
+            rules.push(plaintext());
+        }
+        rules.extend(exempt.iter().map(|port| other_than(*port)));
+        if self.parent.is_some_and(is_strict) {
+            rules.push(plaintext());
+        }
+        group(rules)
     }
 }
 
-fn ignored(pa: &PeerAuthentication, field: &str, reason: Reason, message: String) -> Diagnostic {
-    let object = ObjectRef::new(Kind::PeerAuthentication, &pa.metadata.name);
+fn ignored(
+    object: &PeerAuthentication,
+    field: &str,
+    reason: Reason,
+    message: String,
+) -> Diagnostic {
+    let object = ObjectRef::new(Kind::PeerAuthentication, &object.metadata.name);
     Diagnostic::new(Severity::Warning, object, field, reason, message)
 }
 
-fn is_strict(pa: &PeerAuthentication) -> bool {
-    pa.mode == MtlsMode::Strict
+fn is_strict(object: &PeerAuthentication) -> bool {
+    object.mode == MtlsMode::Strict
 }
 
 fn deny(name: ObjectName, groups: Box<[Group]>) -> Authorization {
@@ -296,6 +310,7 @@ fn other_than(port: u16) -> Rule {
     }])
 }
 
+/// Matches connections without mTLS, which have no principal.
 fn no_identity() -> Condition {
     Condition {
         negated: true,

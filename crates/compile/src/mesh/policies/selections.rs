@@ -13,6 +13,7 @@ type ByLabel = HashMap<String, HashMap<String, Vec<Arc<Selection>>>>;
 /// The policies of one namespace with the same selector.
 #[derive(Debug)]
 pub(super) struct Selection {
+    /// The name of the first policy, which identifies the selection.
     pub first: Arc<ObjectName>,
     pub group: PolicyGroup,
     selector: Labels,
@@ -21,7 +22,7 @@ pub(super) struct Selection {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Selections {
     by_policy: HashMap<ObjectName, Arc<Selection>>,
-    /// Those of the root namespace. In both indexes, a selection is under its rarest label.
+    /// The selections of the root namespace. In both indexes, each is under its rarest label.
     mesh_wide: ByLabel,
     by_namespace: HashMap<Arc<str>, ByLabel>,
 }
@@ -39,17 +40,22 @@ impl Selections {
                 .or_default()
                 .push(policy.clone());
         }
+
+        // A workload must have all labels of a selector, so any one of them can be its key. The
+        // rarest one leaves the fewest candidates to compare.
         let mut uses = HashMap::<_, usize>::new();
         for label in by_selector.keys().flat_map(|(_, selector)| *selector) {
             *uses.entry(label).or_default() += 1;
         }
+
         let mut all = Self::default();
         for ((namespace, selector), mut policies) in by_selector {
             policies.sort_by(|one, other| one.name.cmp(&other.name));
             let rarest = selector.iter().min_by_key(|label| uses.get(label));
-            let Some(((key, value), first)) = rarest.zip(policies.first()) else {
+            let (Some((key, value)), Some(first)) = (rarest, policies.first()) else {
                 continue;
             };
+
             let first = first.name.clone().into();
             let group = set.group(policies.iter().cloned());
             let selection = Arc::new(Selection {
@@ -57,11 +63,10 @@ impl Selections {
                 group,
                 selector: selector.clone(),
             });
-            all.by_policy.extend(
-                policies
-                    .iter()
-                    .map(|policy| (policy.name.clone(), selection.clone())),
-            );
+            for policy in &policies {
+                all.by_policy.insert(policy.name.clone(), selection.clone());
+            }
+
             let index = if **namespace == *root_namespace {
                 &mut all.mesh_wide
             } else {
@@ -81,7 +86,7 @@ impl Selections {
         self.by_policy.get(policy).map(Arc::as_ref)
     }
 
-    /// In no particular order.
+    /// The selections that apply to a workload, in no particular order.
     pub fn matching<'a>(
         &'a self,
         namespace: &str,

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, quoted};
 use portcullis_snapshot::mesh::policies::{
     Action, Authorization, Condition, Group, Match, MatchEffect, PathTemplate, Readings,
     RequestMatch, Rule, Scope, Values, canonical_network,
@@ -22,7 +22,9 @@ use portcullis_store::routes::gateway::GROUP;
 
 use super::Mesh;
 use super::authorization::{clauses, condition, string_match};
+use crate::report::Finding;
 
+/// An object in `targetRefs` for which a waypoint can enforce a policy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Target {
     Service(ObjectName),
@@ -30,11 +32,12 @@ pub enum Target {
     GatewayClass(Arc<str>),
 }
 
+/// An AuthorizationPolicy with `targetRefs`, compiled for HTTP requests and for other connections.
 #[derive(Debug)]
 pub struct TargetedPolicy {
     pub http: Arc<Authorization>,
     pub tcp: Arc<Authorization>,
-    /// To report if a waypoint of this gateway uses the policy.
+    /// These are reported only if a waypoint of this gateway uses the policy.
     pub diagnostics: Vec<Diagnostic>,
 }
 
@@ -49,31 +52,32 @@ impl Target {
         targets: &[Referent],
         found: &mut Vec<Diagnostic>,
     ) -> Vec<Self> {
-        let parsed = targets
-            .iter()
-            .map(|target| (target, Self::of(root_namespace, &policy.namespace, target)));
-        let invalid = parsed
-            .clone()
-            .filter_map(|(target, parsed)| Some((target, parsed.err()?)));
-        found.extend(invalid.take(MAX_REPORTED).map(|(target, why)| {
-            unenforced(
-                kind,
-                policy,
-                &format!(
-                    "the target {} has no effect: {why}",
-                    quoted(&target.name.name)
-                ),
-            )
-        }));
-        parsed.filter_map(|(_, parsed)| parsed.ok()).collect()
+        let mut valid = Vec::new();
+        let mut reported = 0;
+        for target in targets {
+            match Self::of(root_namespace, &policy.namespace, target) {
+                Ok(target) => valid.push(target),
+                Err(why) if reported < MAX_REPORTED => {
+                    let name = quoted(&target.name.name);
+                    let message = format!("the target {name} has no effect: {why}");
+                    found.push(unenforced(kind, policy, &message));
+                    reported += 1;
+                }
+                Err(_) => {}
+            }
+        }
+        valid
     }
 
     fn of(root_namespace: &str, namespace: &str, target: &Referent) -> Result<Self, &'static str> {
+        if *target.name.namespace != *namespace {
+            return Err("move the policy to the namespace of the target");
+        }
+        if !is_subdomain(&target.name.name) {
+            return Err("write the exact name of an object");
+        }
+
         match (&*target.group, &*target.kind) {
-            _ if *target.name.namespace != *namespace => {
-                Err("move the policy to the namespace of the target")
-            }
-            _ if !is_subdomain(&target.name.name) => Err("write the exact name of an object"),
             ("" | "core", "Service") => Ok(Self::Service(target.name.clone())),
             (GROUP, "Gateway") => Ok(Self::Gateway(target.name.clone())),
             (GROUP, "GatewayClass") if namespace == root_namespace => {
@@ -94,70 +98,78 @@ impl Target {
 /// The warning about a policy that does not apply to a target.
 pub(crate) fn unenforced(kind: Kind, policy: &ObjectName, message: &str) -> Diagnostic {
     let object = ObjectRef::new(kind, policy);
-    Diagnostic::new(
-        Severity::Warning,
-        object,
-        "spec.targetRefs",
-        Reason::UnenforcedPolicy,
-        message,
-    )
+    Finding::warning(Reason::UnenforcedPolicy, message).at(object, "spec.targetRefs")
 }
 
 impl TargetedPolicy {
     pub(super) fn new(mesh: &Mesh, policy: &AuthorizationPolicy) -> Self {
+        // The waypoint calls no provider, so CUSTOM denies what it matches.
         let action = if policy.action == PolicyAction::Allow {
             Action::Allow
         } else {
             Action::Deny
         };
-        let [http, tcp] = [true, false].map(|is_http| {
-            let compiler = Compiler {
-                mesh,
-                action,
-                is_http,
-            };
-            let groups = match policy.action {
-                PolicyAction::Audit => Box::default(),
-                PolicyAction::Deny | PolicyAction::Custom if policy.refused => {
-                    [Group::default()].into()
-                }
-                _ => policy
-                    .rules
-                    .iter()
-                    .filter_map(|rule| compiler.group(rule))
-                    .collect(),
-            };
-            let name = policy.metadata.name.clone();
-            let dry_run = policy.dry_run;
-            Arc::new(Authorization {
-                name,
-                scope: Scope::WorkloadSelector,
-                action,
-                groups,
-                dry_run,
-            })
-        });
+        let compiler = |traffic| Compiler {
+            mesh,
+            action,
+            traffic,
+        };
+
         Self {
-            http,
-            tcp,
+            http: Arc::new(compiler(Traffic::Http).compile(policy)),
+            tcp: Arc::new(compiler(Traffic::Tcp).compile(policy)),
             diagnostics: diagnose(policy),
         }
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Traffic {
+    Http,
+    Tcp,
+}
+
+/// Compiles one policy for one kind of traffic.
 struct Compiler<'a> {
     mesh: &'a Mesh,
     action: Action,
-    is_http: bool,
+    traffic: Traffic,
 }
 
 impl Compiler<'_> {
+    fn compile(&self, policy: &AuthorizationPolicy) -> Authorization {
+        let groups = match policy.action {
+            // A DENY without groups matches nothing.
+            PolicyAction::Audit => Box::default(),
+            // An invalid policy denies everything: a group without rules always matches.
+            PolicyAction::Deny | PolicyAction::Custom if policy.refused => {
+                [Group::default()].into()
+            }
+            _ => policy
+                .rules
+                .iter()
+                .filter_map(|rule| self.group(rule))
+                .collect(),
+        };
+
+        Authorization {
+            name: policy.metadata.name.clone(),
+            scope: Scope::WorkloadSelector,
+            action: self.action,
+            groups,
+            dry_run: policy.dry_run,
+        }
+    }
+
+    /// Returns `None` for an ALLOW rule with an attribute that cannot be evaluated.
     fn group(&self, rule: &PolicyRule) -> Option<Group> {
         if self.action == Action::Allow
             && clauses(rule).any(|clause| self.condition(clause).is_none())
         {
             return None;
         }
+
+        // The entries of `to` and of `from` are alternatives, but all entries of `when` must match.
         let parts = [rule.to.as_slice(), &rule.from]
             .into_iter()
             .chain(rule.when.chunks(1));
@@ -168,39 +180,54 @@ impl Compiler<'_> {
 
     /// `None` if the alternatives always match.
     fn rule(&self, alternatives: &[Term]) -> Option<Rule> {
-        let match_of = |term: &Term| {
+        if alternatives.is_empty() {
+            return None;
+        }
+
+        let mut matches = Vec::new();
+        for term in alternatives {
             let conditions: Box<[_]> = term
                 .iter()
                 .filter_map(|clause| self.condition(clause))
                 .collect();
-            (!conditions.is_empty()).then_some(Match { conditions })
-        };
-        let matches: Box<[_]> = alternatives.iter().map(match_of).collect::<Option<_>>()?;
-        (!matches.is_empty()).then_some(Rule { matches })
+            // Attributes that cannot be evaluated match, so this alternative always does.
+            if conditions.is_empty() {
+                return None;
+            }
+            matches.push(Match { conditions });
+        }
+        Some(Rule {
+            matches: matches.into(),
+        })
     }
 
     /// `None` if the attribute cannot be evaluated.
     fn condition(&self, clause: &Clause) -> Option<Condition> {
+        if unsupported(clause).is_some() {
+            return None;
+        }
         let ClauseValues::Http(_, values) = &clause.values else {
-            return condition(self.mesh, clause).filter(|_| unsupported(clause).is_none());
+            return condition(self.mesh, clause);
         };
-        let allows = (self.action == Action::Deny) == clause.negated;
-        let effect = if allows {
-            MatchEffect::Allows
-        } else {
-            MatchEffect::Denies
+
+        // A match works for the client in an ALLOW policy, and a negation reverses that.
+        let effect = match (self.action, clause.negated) {
+            (Action::Allow, false) | (Action::Deny, true) => MatchEffect::Allows,
+            (Action::Allow, true) | (Action::Deny, false) => MatchEffect::Denies,
         };
+
         let values = match values {
             HttpValues::RemoteIps(networks) => {
                 Values::SourceIps(networks.iter().copied().map(canonical_network).collect())
             }
             HttpValues::Unsupported => return None,
-            _ if !self.is_http => return None,
-            HttpValues::Hosts(texts) => each(texts, |text| {
+            // All further attributes need a request.
+            _ if self.traffic == Traffic::Tcp => return None,
+            HttpValues::Hosts(texts) => request_values(texts, |text| {
                 RequestMatch::Host(string_match(&text.to_ascii_lowercase()), effect)
             }),
             HttpValues::Methods(texts) => {
-                each(texts, |text| RequestMatch::Method(string_match(text)))
+                request_values(texts, |text| RequestMatch::Method(string_match(text)))
             }
             HttpValues::Paths(texts) => Values::Request(
                 texts
@@ -208,21 +235,22 @@ impl Compiler<'_> {
                     .flat_map(|text| path_matches(text, effect))
                     .collect(),
             ),
-            HttpValues::Header(name, texts) => each(texts, |text| RequestMatch::Header {
+            HttpValues::Header(name, texts) => request_values(texts, |text| RequestMatch::Header {
                 name: name.clone(),
                 value: string_match(text),
                 effect,
             }),
-            HttpValues::TokenPrincipals(texts) => each(texts, |text| {
+            HttpValues::TokenPrincipals(texts) => request_values(texts, |text| {
                 RequestMatch::TokenPrincipal(string_match(text), effect)
             }),
             HttpValues::Claim(path, texts) => {
                 let path: Arc<[_]> = path.as_slice().into();
-                each(texts, |text| {
+                request_values(texts, |text| {
                     RequestMatch::Claim(path.clone(), string_match(text))
                 })
             }
         };
+
         Some(Condition {
             negated: clause.negated,
             values,
@@ -230,7 +258,7 @@ impl Compiler<'_> {
     }
 }
 
-fn each(texts: &[String], compile: impl Fn(&str) -> RequestMatch) -> Values {
+fn request_values(texts: &[String], compile: impl Fn(&str) -> RequestMatch) -> Values {
     Values::Request(texts.iter().map(|text| compile(text)).collect())
 }
 
@@ -238,13 +266,19 @@ fn each(texts: &[String], compile: impl Fn(&str) -> RequestMatch) -> Values {
 /// stay: without its empty one, `//*` would match every path.
 fn path_matches(text: &str, effect: MatchEffect) -> impl Iterator<Item = RequestMatch> {
     // The operators of a template must stay unescaped.
-    let segments = text.split('/').map(|it| match it {
-        "{*}" | "{**}" => it.into(),
-        _ => normalise_escapes(it).unwrap_or_else(|_| it.into()),
+    let segments = text.split('/').map(|segment| match segment {
+        "{*}" | "{**}" => segment.into(),
+        _ => normalise_escapes(segment).unwrap_or_else(|_| segment.into()),
     });
     let text = segments.collect::<Vec<String>>().join("/");
     let readings = Readings::of(&text, effect);
-    let unescaped = unescape_reserved(&text).filter(|_| effect == MatchEffect::Denies);
+
+    // A pattern that denies also matches the spelling without escapes.
+    let unescaped = if effect == MatchEffect::Denies {
+        unescape_reserved(&text)
+    } else {
+        None
+    };
     [text]
         .into_iter()
         .chain(unescaped)
@@ -284,17 +318,13 @@ fn unsupported(clause: &Clause) -> Option<&str> {
     }
 }
 
+/// Reports the parts of a policy that a waypoint cannot enforce as written.
 fn diagnose(policy: &AuthorizationPolicy) -> Vec<Diagnostic> {
     let warning = |field, message: &str| {
         let object = ObjectRef::new(Kind::AuthorizationPolicy, &policy.metadata.name);
-        Diagnostic::new(
-            Severity::Warning,
-            object,
-            field,
-            Reason::UnsupportedValue,
-            message,
-        )
+        Finding::warning(Reason::UnsupportedValue, message).at(object, field)
     };
+
     let consequence = match policy.action {
         PolicyAction::Allow => "rules with it allow nothing",
         PolicyAction::Deny => "rules with it deny regardless of its value",
@@ -311,30 +341,24 @@ fn diagnose(policy: &AuthorizationPolicy) -> Vec<Diagnostic> {
             )];
         }
     };
-    let all = policy.rules.iter().flat_map(clauses);
-    let about = |name| {
-        warning(
-            "spec.rules",
-            &format!("the waypoint cannot evaluate {name} or one of its values: {consequence}"),
-        )
-    };
-    let paths = all.clone().flat_map(|clause| match &clause.values {
+
+    let mut found = Vec::new();
+    let all_clauses = policy.rules.iter().flat_map(clauses);
+    let attributes: BTreeSet<_> = all_clauses.clone().filter_map(unsupported).collect();
+    for name in attributes {
+        let message =
+            format!("the waypoint cannot evaluate {name} or one of its values: {consequence}");
+        found.push(warning("spec.rules", &message));
+    }
+
+    let paths = all_clauses.flat_map(|clause| match &clause.values {
         ClauseValues::Http(_, HttpValues::Paths(texts)) => texts.as_slice(),
         _ => &[],
     });
-    let about_path = |text: &String| {
-        let why = unmatchable(text)?;
-        Some(warning(
-            "spec.rules",
-            &format!("the path {} matches no request: {why}", quoted(text)),
-        ))
-    };
-    let attributes = all
-        .filter_map(unsupported)
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .map(about);
-    attributes
-        .chain(paths.filter_map(about_path).take(MAX_REPORTED))
-        .collect()
+    let unmatchable_paths = paths.filter_map(|path| Some((path, unmatchable(path)?)));
+    for (path, why) in unmatchable_paths.take(MAX_REPORTED) {
+        let message = format!("the path {} matches no request: {why}", quoted(path));
+        found.push(warning("spec.rules", &message));
+    }
+    found
 }

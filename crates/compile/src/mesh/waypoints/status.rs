@@ -31,6 +31,7 @@ impl AllAssessments {
             None if Arc::ptr_eq(others, &self.others) => return,
             None => {}
         }
+
         self.others = others.clone();
         let mut merged = Assessments::clone(others);
         merged.classes.extend(self.waypoints.classes.clone());
@@ -46,6 +47,7 @@ impl Waypoints {
             .as_ref()
             .and_then(|name| store.service(name));
         let addresses = service.map_or(&[][..], |service| &service.addresses);
+
         let classes = classes(store, settings).map(|class| {
             let assessment = ClassAssessment {
                 features: &[],
@@ -54,10 +56,11 @@ impl Waypoints {
             };
             (class.metadata.name.clone(), Arc::new(assessment))
         });
+
         let gateways = self
             .0
             .iter()
-            .map(|(name, it)| (name.clone(), Arc::new(it.assessment(addresses))));
+            .map(|(name, candidate)| (name.clone(), Arc::new(candidate.assessment(addresses))));
         Assessments {
             classes: classes.collect(),
             gateways: gateways.collect(),
@@ -79,6 +82,7 @@ impl Candidate {
             }
             Ok(_) => [ACCEPTED, PROGRAMMED].map(Condition::holds),
         };
+
         GatewayAssessment {
             generation: self.gateway.generation,
             is_final: true,
@@ -93,7 +97,7 @@ impl Candidate {
                 .gateway
                 .listeners
                 .iter()
-                .map(|it| listener_assessment(it, &programmed))
+                .map(|listener| listener_assessment(listener, &programmed))
                 .collect(),
             conditions: vec![accepted, programmed],
             sets: 0,
@@ -113,6 +117,7 @@ fn listener_assessment(listener: &ListenerSpec, gateway: &Condition) -> Listener
         ],
         (true, true) => [ACCEPTED, PROGRAMMED].map(Condition::holds),
     };
+
     let conditions = vec![accepted, programmed, Condition::holds(RESOLVED_REFS)];
     ListenerAssessment {
         name: listener.name.clone(),

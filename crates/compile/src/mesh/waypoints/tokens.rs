@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::authentication::AuthRule;
 use portcullis_snapshot::access::providers::Provider;
@@ -17,29 +17,31 @@ use portcullis_store::objects::{Kind, ObjectName, RequestAuthentication};
 use crate::access::providers;
 use crate::mesh::policies::Target;
 use crate::mesh::workloads;
+use crate::report::Finding;
 
-/// For one Service, of all objects together. Each request is searched for the tokens of all of them.
+/// Limit for the `jwtRules` of all objects that apply to one Service. Each request is searched for
+/// the tokens of all of them.
 const MAX_RULES: usize = 64;
 
-/// `None` closes the targets.
+/// The `jwtRules` of one object. `None` stands for an unusable object, which closes its targets.
 type Rules = Option<Arc<[(Arc<Provider>, TokenUsage)]>>;
 
+/// The compiled RequestAuthentications, by target.
 #[derive(Clone, Default)]
 pub(crate) struct Authentications(Arc<BTreeMap<Target, Vec<(ObjectName, Rules)>>>);
 
-/// Those that apply to a Service.
+/// The RequestAuthentications that apply to one Service.
 pub(super) struct Applicable<'a>(BTreeMap<&'a ObjectName, &'a Rules>);
 
 impl Authentications {
     pub(super) fn new(store: &Store, settings: &Settings, found: &mut Vec<Diagnostic>) -> Self {
-        let (objects, mut by_target) = (
-            store.request_authentications(),
-            BTreeMap::<_, Vec<_>>::new(),
-        );
+        let objects = store.request_authentications();
         found.extend(workloads::outdated(
             Kind::RequestAuthentication,
             objects.outdated(),
         ));
+
+        let mut by_target = BTreeMap::<_, Vec<_>>::new();
         for object in objects.active() {
             let name = &object.metadata.name;
             let rules = compile(object, store, settings, found);
@@ -74,55 +76,51 @@ impl<'a> Applicable<'a> {
     }
 
     pub fn diagnose(&self, service: &ObjectName) -> Option<Diagnostic> {
-        let name = self
-            .0
-            .keys()
-            .next_back()
-            .filter(|_| self.has_too_many_rules())?;
+        if !self.has_too_many_rules() {
+            return None;
+        }
+
+        let name = self.0.keys().next_back()?;
         let message = format!(
             "Service {service} has more than {MAX_RULES} jwtRules in all, so its requests get 503: merge the rules \
              of an issuer, or target single Services"
         );
-        Some(about(
-            name,
-            Severity::Error,
-            "spec.jwtRules",
-            Reason::OverBudget,
-            &message,
-        ))
+        let object = ObjectRef::new(Kind::RequestAuthentication, name);
+        Some(Finding::error(Reason::OverBudget, message).at(object, "spec.jwtRules"))
     }
 
-    /// `usual` with the rules. `None` if there is no object.
+    /// The `usual` routes with the verification of tokens added. `None` if no object applies.
     pub fn routes(&self, usual: &WaypointRoutes) -> Option<WaypointRoutes> {
-        self.0.first_key_value()?;
-        let all = self
-            .0
-            .values()
-            .map(|rules| rules.as_deref())
-            .collect::<Option<Vec<_>>>();
-        let tokens = all
-            .filter(|_| !self.has_too_many_rules())
-            .map(|all| Arc::new(MeshTokens::new(all.concat().into())));
-        let [http1, http2] = [&usual.http1, &usual.http2].map(|route| {
-            let closure = || Cause::Object.of(ObjectRef::new(route.kind, &route.owner));
-            let action = if tokens.is_some() {
-                route.action.clone()
-            } else {
-                closure().into()
-            };
-            let mut policy = RoutePolicy::clone(&route.policy);
-            tokens.iter().for_each(|tokens| {
-                policy
+        if self.0.is_empty() {
+            return None;
+        }
+
+        let tokens = self.tokens();
+        let [http1, http2] = [&usual.http1, &usual.http2].map(|usual| {
+            let mut route = Route::clone(usual);
+            let mut policy = RoutePolicy::clone(&usual.policy);
+            match &tokens {
+                Some(tokens) => policy
                     .authentication
-                    .set(AuthRule::MeshToken(tokens.clone()))
-            });
-            Arc::new(Route {
-                action,
-                policy: policy.into(),
-                ..Route::clone(route)
-            })
+                    .set(AuthRule::MeshToken(tokens.clone())),
+                None => {
+                    let closure = Cause::Object.of(ObjectRef::new(usual.kind, &usual.owner));
+                    route.action = closure.into();
+                }
+            }
+            route.policy = policy.into();
+            Arc::new(route)
         });
         Some(WaypointRoutes { http1, http2 })
+    }
+
+    /// The rules of all objects together, or `None` if they cannot be enforced.
+    fn tokens(&self) -> Option<Arc<MeshTokens>> {
+        if self.has_too_many_rules() {
+            return None;
+        }
+        let all: Option<Vec<_>> = self.0.values().map(|rules| rules.as_deref()).collect();
+        Some(Arc::new(MeshTokens::new(all?.concat().into())))
     }
 
     fn has_too_many_rules(&self) -> bool {
@@ -144,43 +142,23 @@ fn compile(
     let mut close = |field: &str, reason, problem: &dyn std::fmt::Display| {
         let message =
             format!("{problem}. Requests for its targets get 503 until this is corrected.");
-        found.push(about(
-            &object.metadata.name,
-            Severity::Error,
-            field,
-            reason,
-            &message,
-        ));
+        let object = ObjectRef::new(Kind::RequestAuthentication, &object.metadata.name);
+        found.push(Finding::error(reason, message).at(object, field));
     };
     if object.refused {
         close("spec", Reason::Invalid, &"The object is invalid");
         return None;
     }
-    let rules = object
-        .rules
-        .iter()
-        .enumerate()
-        .map(|(at, (provider, usage))| {
-            let provider = providers::resolve(provider, store, settings);
-            let provider = provider
-                .map_err(|error| close(&format!("spec.jwtRules[{at}]"), error.reason(), &error));
-            Some((provider.ok()?, usage.clone()))
-        });
-    rules.collect()
-}
 
-fn about(
-    name: &ObjectName,
-    severity: Severity,
-    field: &str,
-    reason: Reason,
-    message: &str,
-) -> Diagnostic {
-    Diagnostic::new(
-        severity,
-        ObjectRef::new(Kind::RequestAuthentication, name),
-        field,
-        reason,
-        message,
-    )
+    let mut rules = Vec::new();
+    for (index, (provider, usage)) in object.rules.iter().enumerate() {
+        match providers::resolve(provider, store, settings) {
+            Ok(provider) => rules.push((provider, usage.clone())),
+            Err(error) => {
+                close(&format!("spec.jwtRules[{index}]"), error.reason(), &error);
+                return None;
+            }
+        }
+    }
+    Some(rules.into())
 }

@@ -3,22 +3,29 @@
 use std::collections::BTreeSet;
 
 use portcullis_base::diagnostics::Diagnostic;
+use portcullis_settings::Settings;
 use portcullis_store::Store;
 use portcullis_store::objects::{Kind, ObjectName};
 
-use crate::Compiled;
-use crate::mesh::policies::{Target, unenforced};
+use super::Waypoints;
+use super::tokens::Authentications;
+use crate::mesh::policies::{Policies, Target, unenforced};
 
-impl Compiled {
-    /// The targets of all AuthorizationPolicies and RequestAuthentications.
+/// All objects with `targetRefs`: AuthorizationPolicies and RequestAuthentications.
+pub(super) struct TargetedObjects<'a> {
+    pub policies: &'a Policies,
+    pub authentications: &'a Authentications,
+}
+
+impl TargetedObjects<'_> {
     fn policy_targets(&self) -> impl Iterator<Item = &Target> {
         self.policies
-            .policies()
             .targets()
             .chain(self.authentications.targets())
     }
 
-    pub(super) fn targeted_services(&self) -> BTreeSet<ObjectName> {
+    /// The Services among the targets.
+    pub(super) fn services(&self) -> BTreeSet<ObjectName> {
         let service = |target: &Target| {
             if let Target::Service(name) = target {
                 Some(name.clone())
@@ -29,7 +36,7 @@ impl Compiled {
         self.policy_targets().filter_map(service).collect()
     }
 
-    /// For a Service that is missing or uses no waypoint.
+    /// Reports the policies for a Service that is missing or uses no waypoint.
     pub(super) fn unenforced_at_service(
         &self,
         store: &Store,
@@ -46,19 +53,25 @@ impl Compiled {
         })
     }
 
-    /// For the Gateways of this controller other than waypoints.
-    pub(super) fn unenforced_at_gateways(&self, store: &Store) -> Vec<Diagnostic> {
-        let controller = &self.snapshot.settings.gateway_controller;
+    /// Reports the policies for Gateways of this controller other than waypoints.
+    pub(super) fn unenforced_at_gateways(
+        &self,
+        store: &Store,
+        settings: &Settings,
+        waypoints: &Waypoints,
+    ) -> Vec<Diagnostic> {
+        let controller = &settings.gateway_controller;
         let classes = store
             .gateways()
             .classes()
-            .filter(|it| it.controller == *controller);
+            .filter(|class| class.controller == *controller);
         let classes: BTreeSet<_> = classes.map(|class| &*class.metadata.name.name).collect();
+
         let mut found = Vec::new();
         for gateway in store.gateways().gateways() {
             let name = &gateway.metadata.name;
             let class = gateway.class.as_str();
-            if classes.contains(class) && !self.waypoints.0.contains_key(name) {
+            if classes.contains(class) && !waypoints.0.contains_key(name) {
                 let targets = [
                     Target::Gateway(name.clone()),
                     Target::GatewayClass(class.into()),
@@ -74,19 +87,20 @@ impl Compiled {
         found
     }
 
-    /// For Gateways and GatewayClasses that do not exist.
+    /// Reports the policies for Gateways and GatewayClasses that do not exist.
     pub(super) fn unenforced_at_missing_gateways(&self, store: &Store) -> Vec<Diagnostic> {
         let gateways: BTreeSet<_> = store
             .gateways()
             .gateways()
             .into_iter()
-            .map(|it| &it.metadata.name)
+            .map(|gateway| &gateway.metadata.name)
             .collect();
         let classes: BTreeSet<_> = store
             .gateways()
             .classes()
-            .map(|it| &it.metadata.name.name)
+            .map(|class| &class.metadata.name.name)
             .collect();
+
         let mut found = Vec::new();
         for target in self.policy_targets().collect::<BTreeSet<_>>() {
             let missing = match target {
@@ -103,7 +117,7 @@ impl Compiled {
     }
 
     fn report_policies(&self, targets: &[Target], message: impl Fn() -> String) -> Vec<Diagnostic> {
-        let policies = self.policies.policies().targeting(targets).into_keys();
+        let policies = self.policies.targeting(targets).into_keys();
         let tokens = self.authentications.targeting(targets).names().into_iter();
         let policies = policies.map(|name| (Kind::AuthorizationPolicy, name));
         let all = policies.chain(tokens.map(|name| (Kind::RequestAuthentication, name)));

@@ -10,7 +10,6 @@ use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
-use portcullis_snapshot::access::reserved_fields::ReservedFields;
 use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snapshot::routing::hosts::{Host, Passthrough, Route, Tenure};
 use portcullis_snapshot::routing::paths::PathMatch;
@@ -19,6 +18,7 @@ use portcullis_store::routes::gateway::GatewayRoute;
 use portcullis_store::routes::{Owner, RouteSet};
 use portcullis_telemetry::route_stats::RouteStats;
 
+use super::GatewayCompiler;
 use super::attach::ByHost;
 use super::listener_precedence::{self, Cession};
 use super::parents::Parent;
@@ -26,9 +26,10 @@ use super::rules::{Candidate, RouteBuilder, RuleTarget};
 use super::sharing;
 use super::state::{self, Attachment, Dirty, GatewayState, HostState, ListenerRoutes, MatchKey};
 use super::unattached::Unattached;
-use crate::Compiled;
 use crate::access::outranked::guarded::GuardedHost;
 use crate::access::reserved_fields;
+use crate::phase::Input;
+use crate::rechecks::earliest;
 use crate::report::Subject;
 use crate::routing::classes::Classes;
 use crate::routing::host_ingresses::HostIngresses;
@@ -38,27 +39,15 @@ use crate::tls::client_auth::ClientAuths;
 
 const HOSTNAMES: &str = "spec.hostnames";
 
-impl Compiled {
+impl GatewayCompiler<'_> {
     /// Compiles the dirty hosts. `added` replaces the attachments of the dirty routes.
-    pub(super) fn compile_gateway_hosts(
-        &mut self,
-        store: &Store,
-        classes: &Classes<'_>,
-        mut added: ByHost,
-        dirty: &mut Dirty,
-        now: i64,
-    ) {
-        let Self {
-            snapshot,
-            gateways: state,
-            report,
-            rechecks,
-            ..
-        } = self;
-        let mut routes = RouteBuilder::new(store, snapshot);
+    pub(super) fn update_hosts(&mut self, input: Input<'_>, mut added: ByHost, dirty: &mut Dirty) {
+        let state = &mut *self.state;
+        let mut routes = RouteBuilder::new(input.store, self.snapshot);
         let mut reserved = Vec::new();
         let mut contested = Vec::new();
         let unattached = state.unattached.clone();
+
         // All are cleared first: if a listener changes, the hostname of a route can move to another host.
         let cleared: Vec<_> = dirty
             .hosts
@@ -69,7 +58,7 @@ impl Compiled {
             let unchanged = previous
                 .attachments
                 .iter()
-                .filter(|it| !dirty.routes.contains(&it.route.key()));
+                .filter(|attachment| !dirty.routes.contains(&attachment.route.key()));
             let mut attachments: Vec<_> = unchanged
                 .cloned()
                 .chain(added.remove(host).unwrap_or_default())
@@ -77,78 +66,44 @@ impl Compiled {
             attachments.sort_by(|a, b| order(a).cmp(&order(b)));
             let objects = attachments
                 .iter()
-                .map(|it| (&it.route.owner, &**it.route.effects()));
+                .map(|attachment| (&attachment.route.owner, &**attachment.route.effects()));
             reserved.push((host, reserved_fields::of(objects)));
+
+            // If the process crashes here, the route with the most rules is the suspect.
             let largest = attachments
                 .iter()
-                .map(|it| &it.route)
+                .map(|attachment| &attachment.route)
                 .max_by_key(|route| route.rules.len());
             let _mark =
                 largest.map(|route| mark(route.owner.kind, &route.owner.name, Blame::Partial));
-            let mut builder = HostBuilder {
-                store,
-                snapshot,
-                routes: &mut routes,
-                unattached: &unattached,
-                now,
-                previous_stats: previous.stats.iter().cloned().collect(),
-                stats: HashMap::new(),
-                guarded: Vec::new(),
-                found: Vec::new(),
-                recheck_at: None,
-            };
-            let mut new = builder.add_to_listeners(state, classes, host, &attachments);
-            let HostBuilder {
-                stats,
-                guarded,
-                mut found,
-                recheck_at,
-                ..
-            } = builder;
-            found.sort();
-            found.dedup();
-            new.conflicts = found
-                .iter()
-                .filter(|it| [Reason::HostNotOwned, Reason::HostContested].contains(&it.reason))
-                .cloned()
-                .collect();
+            let mut builder =
+                HostBuilder::new(input, self.snapshot, &mut routes, &unattached, &previous);
+            let mut new = builder.add_to_listeners(state, input.classes, host, &attachments);
+            new.attachments = attachments.into();
+            let subject = Subject::GatewayHost(host.clone());
+            self.rechecks.set(subject.clone(), builder.recheck_at);
+            self.report.set(subject, builder.finish(&mut new));
+
             if previous.is_contested() || new.is_contested() {
-                contested.extend(attachments.iter().map(|it| it.route.key()));
+                contested.extend(new.attachments.iter().map(|attached| attached.route.key()));
             }
-            let attached = previous
-                .attachments
-                .iter()
-                .chain(&attachments)
-                .map(|it| &it.listener);
-            let affected = attached.chain(&previous.ceding).chain(&new.ceding);
             dirty
                 .parents
-                .extend(affected.map(|listener| listener.parent.clone()));
-            report.set(Subject::GatewayHost(host.clone()), found);
-            rechecks.set(Subject::GatewayHost(host.clone()), recheck_at);
-            let new = HostState {
-                attachments: attachments.into(),
-                stats: stats.into_iter().collect(),
-                guarded: guarded.into(),
-                ..new
-            };
-            state::set(
-                &mut state.hosts,
-                host,
-                Some(new).filter(|new| !new.attachments.is_empty()),
-            );
+                .extend(previous.parents().chain(new.parents()).cloned());
+            let is_served = !new.attachments.is_empty();
+            state::set(&mut state.hosts, host, is_served.then_some(new));
         }
-        let ReservedFields {
-            of_routes, hosts, ..
-        } = &mut snapshot.reserved_fields;
-        reserved
-            .into_iter()
-            .for_each(|(host, new)| reserved_fields::set(of_routes, hosts, host, new));
-        // Their conditions name the other claims to the host.
+
+        let fields = &mut self.snapshot.reserved_fields;
+        for (host, new) in reserved {
+            reserved_fields::set(&mut fields.of_routes, &mut fields.hosts, host, new);
+        }
+        // The conditions of these routes name the other claims to their host.
         dirty.routes.extend(contested);
     }
 }
 
+/// Sorts by listener, and the oldest route of each listener first.
 fn order(attachment: &Attachment) -> impl Ord {
     (
         &attachment.listener,
@@ -191,7 +146,45 @@ struct HostBuilder<'a, 'b> {
     recheck_at: Option<i64>,
 }
 
-impl HostBuilder<'_, '_> {
+impl<'a, 'b> HostBuilder<'a, 'b> {
+    fn new(
+        input: Input<'a>,
+        snapshot: &'a Snapshot,
+        routes: &'b mut RouteBuilder<'a>,
+        unattached: &'b Unattached,
+        previous: &HostState,
+    ) -> Self {
+        Self {
+            store: input.store,
+            snapshot,
+            routes,
+            unattached,
+            now: input.now,
+            previous_stats: previous.stats.iter().cloned().collect(),
+            stats: HashMap::new(),
+            guarded: Vec::new(),
+            found: Vec::new(),
+            recheck_at: None,
+        }
+    }
+
+    /// Moves what the next compile needs to `state`, and returns the diagnostics.
+    fn finish(mut self, state: &mut HostState) -> Vec<Diagnostic> {
+        self.found.sort();
+        self.found.dedup();
+        state.conflicts = self
+            .found
+            .iter()
+            .filter(|found| matches!(found.reason, Reason::HostNotOwned | Reason::HostContested))
+            .cloned()
+            .collect();
+        state.stats = self.stats.into_iter().collect();
+        state.guarded = self.guarded.into();
+        self.found
+    }
+
+    /// Adds the host to each listener, unless a wider listener or an Ingress keeps it.
+    ///
     /// `attachments` are sorted by [`order`]. The result has only the outcome of conflicts.
     fn add_to_listeners(
         &mut self,
@@ -208,17 +201,20 @@ impl HostBuilder<'_, '_> {
         {
             self.cede(state, &cession, attachments, &mut outcome);
         }
+
         let ingresses = HostIngresses::of(self.store, classes, settings, host);
         for attachments in attachments.chunk_by(|a, b| a.listener == b.listener) {
             let Some(oldest) = sharing::oldest(attachments.iter()) else {
                 continue;
             };
-            let found = state::find(&parents, &oldest.listener);
-            let Some((parent, listener)) =
-                found.filter(|_| !outcome.ceding.contains(&oldest.listener))
-            else {
+            let Some((parent, listener)) = state::find(&parents, &oldest.listener) else {
                 continue;
             };
+            if outcome.ceding.contains(&oldest.listener) {
+                continue;
+            }
+
+            // Ingresses compete for the host only on the shared ports.
             let served = state.routes_of(&listener.id);
             if listener.is_shared()
                 && let Some(ingress) = self.keeper(&ingresses, parent, oldest, attachments)
@@ -227,21 +223,22 @@ impl HostBuilder<'_, '_> {
                 outcome.is_kept = true;
                 continue;
             }
+
+            // The namespace of the oldest route owns the host on this listener.
             let ownership = Ownership {
                 host,
                 oldest: &oldest.route.owner,
             };
-            let is_allowed = |it: &Arc<Attachment>| {
-                settings.allow_shared_hosts || !ownership.is_guest(&it.route.owner)
+            let is_allowed = |attachment: &Arc<Attachment>| {
+                settings.allow_shared_hosts || !ownership.is_guest(&attachment.route.owner)
             };
             let (allowed, excluded): (Vec<_>, Vec<_>) =
                 attachments.iter().cloned().partition(is_allowed);
-            self.found.extend(
-                excluded
-                    .iter()
-                    .flat_map(|it| ownership.report_excluded(&it.route.owner, HOSTNAMES)),
-            );
+            self.found.extend(excluded.iter().flat_map(|attachment| {
+                ownership.report_excluded(&attachment.route.owner, HOSTNAMES)
+            }));
             outcome.unserved.extend(excluded);
+
             let client_certificate = parent.gateway.client_certificate.first();
             let target = RuleTarget {
                 host,
@@ -249,11 +246,12 @@ impl HostBuilder<'_, '_> {
                 client_certificate,
                 options: &HostWide::default(),
             };
-            self.add(served, target, ownership, &allowed);
+            self.add_hostnames(served, target, ownership, &allowed);
         }
         outcome
     }
 
+    /// Leaves the host to a wider listener, and reports the listener and the routes that lose it.
     fn cede(
         &mut self,
         state: &mut GatewayState,
@@ -278,13 +276,17 @@ impl HostBuilder<'_, '_> {
             Severity::Warning,
             consequence,
         );
+
         state
             .routes_of(&listener.id)
             .ceded
             .insert(keeper.host.clone(), reports[0].message.clone());
         self.found.extend(reports);
         outcome.ceding.push(listener.id.clone());
-        for attachment in attachments.iter().filter(|it| it.listener == listener.id) {
+        for attachment in attachments
+            .iter()
+            .filter(|attachment| attachment.listener == listener.id)
+        {
             let route = attachment.route.owner.object();
             self.found
                 .extend(ownership.report(route, HOSTNAMES, Severity::Error, consequence));
@@ -302,8 +304,9 @@ impl HostBuilder<'_, '_> {
     ) -> Option<&'i Arc<RouteSet>> {
         let host = ingresses.host;
         let claims = sharing::claims(ingresses);
-        let routes = || attachments.iter().map(|it| &it.route.owner);
+        let routes = || attachments.iter().map(|attachment| &attachment.route.owner);
         let keeper = sharing::keeper(&claims, parent, oldest, attachments);
+
         if let Some(keeper) = keeper {
             let ownership = Ownership {
                 host,
@@ -342,7 +345,8 @@ impl HostBuilder<'_, '_> {
         keeper
     }
 
-    fn add(
+    /// Adds one entry to the listener for each hostname by which routes name this host.
+    fn add_hostnames(
         &mut self,
         served: &mut ListenerRoutes,
         target: RuleTarget<'_>,
@@ -358,28 +362,35 @@ impl HostBuilder<'_, '_> {
         }
         let oversized: Vec<_> = attachments
             .iter()
-            .filter(|it| it.is_oversized)
+            .filter(|attachment| attachment.is_oversized)
             .map(|it| &it.route.owner)
             .collect();
+
         for (hostname, routes) in by_hostname {
             let owners = routes.iter().map(|route| &route.owner);
-            let exposed = owners.filter(|it| self.unattached.closes(&it.name.namespace, hostname));
+            let exposed =
+                owners.filter(|owner| self.unattached.closes(&owner.name.namespace, hostname));
             let closed: Vec<_> = exposed.chain(oversized.iter().copied()).collect();
+
             if routes.iter().all(|route| route.is_http()) {
                 // A handshake uses the most specific hostname, so that of a guest needs the options of the owner.
                 let is_of_guests = routes.iter().all(|route| ownership.is_guest(&route.owner));
-                let own = attachments.iter().map(|it| &*it.route);
+                let own = attachments.iter().map(|attachment| &*attachment.route);
                 let own = own.filter(|route| is_of_guests && !ownership.is_guest(&route.owner));
                 let sets: Vec<_> = own
                     .chain(routes.iter().copied())
-                    .flat_map(|it| &it.annotated)
+                    .flat_map(|route| &route.annotated)
                     .collect();
-                let host = Arc::new(self.host(target, ownership, &sets, &routes, &closed));
+                let host = Arc::new(self.build_host(target, ownership, &sets, &routes, &closed));
                 self.note_guards(target, &host, &routes);
                 served.hosts.insert(hostname.clone(), host);
             } else if let Some(first) = routes.iter().copied().flat_map(Candidate::all).next() {
+                // A connection has no path to choose by, so the oldest route gets all of them.
                 let mut backend = self.passthrough(target, first);
-                if let Some(refused) = closed.iter().find(|it| it.is_beside(&first.route.owner)) {
+                if let Some(refused) = closed
+                    .iter()
+                    .find(|owner| owner.is_beside(&first.route.owner))
+                {
                     backend
                         .closed_by
                         .get_or_insert(Cause::Object.of(refused.object()));
@@ -392,7 +403,7 @@ impl HostBuilder<'_, '_> {
 
     /// `routes` are sorted, the oldest first. `sets` are the annotations for the host. The namespaces of `closed`
     /// have a refused route, whose paths could have restricted those of their other routes.
-    fn host(
+    fn build_host(
         &mut self,
         target: RuleTarget<'_>,
         ownership: Ownership<'_>,
@@ -415,23 +426,13 @@ impl HostBuilder<'_, '_> {
             None,
             &mut self.found,
         );
-        closed
-            .iter()
-            .for_each(|route| options.close(Cause::Object.of(route.object())));
-        self.recheck_at = self.recheck_at.into_iter().chain(options.recheck_at).min();
-        let is_rest = |Candidate { matched, .. }: Candidate<'_>| {
-            (matched.kind, &*matched.path) == (PathMatch::Prefix, "/")
-                && matched.conditions.is_empty()
-        };
-        let tenure = routes
-            .iter()
-            .any(|route| !sharing::is_solver_route(route))
-            .then(|| Tenure {
-                namespace: ownership.oldest.name.namespace.clone(),
-                since: ownership.oldest.age_order().0,
-                is_exclusive: !settings.allow_shared_hosts,
-                has_all_paths: routes.iter().copied().flat_map(Candidate::all).any(is_rest),
-            });
+        for route in closed {
+            options.close(Cause::Object.of(route.object()));
+        }
+        self.recheck_at = earliest(self.recheck_at, options.recheck_at);
+
+        let tenure = self.tenure(ownership, routes);
+
         let routes = self.paths(
             RuleTarget {
                 options: &options,
@@ -440,8 +441,8 @@ impl HostBuilder<'_, '_> {
             ownership,
             routes,
         );
-        let location_route = options.location_route(target.host, &routes, self.store, |it| {
-            self.routes.with_refusal(it)
+        let location_route = options.location_route(target.host, &routes, self.store, |policy| {
+            self.routes.with_refusal(policy)
         });
         let of_listener = target
             .listener
@@ -449,6 +450,7 @@ impl HostBuilder<'_, '_> {
             .as_ref()
             .map(|clients| clients.auth.clone());
         let client_auth = of_listener.or(options.client_auth);
+
         Host {
             has_tls: target.listener.terminates_tls(),
             tls: options.tls,
@@ -459,8 +461,30 @@ impl HostBuilder<'_, '_> {
         }
     }
 
+    /// The owner's claim to the host. Routes that only solve ACME challenges make none.
+    fn tenure(&self, ownership: Ownership<'_>, routes: &[&GatewayRoute]) -> Option<Tenure> {
+        if routes.iter().all(|route| sharing::is_solver_route(route)) {
+            return None;
+        }
+
+        let mut candidates = routes.iter().copied().flat_map(Candidate::all);
+        let has_all_paths = candidates.any(|Candidate { matched, .. }| {
+            matched.kind == PathMatch::Prefix
+                && &*matched.path == "/"
+                && matched.conditions.is_empty()
+        });
+        Some(Tenure {
+            namespace: ownership.oldest.name.namespace.clone(),
+            since: ownership.oldest.age_order().0,
+            is_exclusive: !self.snapshot.settings.allow_shared_hosts,
+            has_all_paths,
+        })
+    }
+
     fn passthrough(&mut self, target: RuleTarget<'_>, candidate: Candidate<'_>) -> Passthrough {
         let route = Arc::new(self.route(target, candidate));
+
+        // The gateway reads no requests here, so any guard that needs one closes the route.
         let requires_http = |name| Cause::RequiresHttp(name).of(candidate.route.owner.object());
         let closed_by = route
             .action
@@ -469,6 +493,7 @@ impl HostBuilder<'_, '_> {
             .or_else(|| candidate.route.http_restriction().map(requires_http))
             .or_else(|| target.listener.for_routes.as_ref()?.http_restriction())
             .or_else(|| snippets::restricting_setting(&self.snapshot.settings).map(requires_http));
+
         let proxy_header = candidate
             .route
             .annotated
@@ -481,6 +506,7 @@ impl HostBuilder<'_, '_> {
         }
     }
 
+    /// Builds the route for one match. Its counters continue from the previous snapshot.
     fn route(&mut self, target: RuleTarget<'_>, candidate: Candidate<'_>) -> Route {
         let key = (
             candidate.route.key(),

@@ -6,34 +6,40 @@ use portcullis_base::diagnostics::ObjectRef;
 use portcullis_certs::map::{Binding, HostCertificates};
 use portcullis_store::routes::gateway::ObjectKey;
 
-use crate::Compiled;
+use super::GatewayCompiler;
+use super::state::GatewayState;
+use crate::rechecks::earliest;
 use crate::report::Subject;
 
-impl Compiled {
-    /// Certificates in use that the Secrets of listeners and Gateways no longer provide, each with its listener.
-    pub fn last_good_of_gateways(&self) -> impl Iterator<Item = &(String, Binding)> {
-        self.gateways.last_good.values().flatten()
+impl GatewayState {
+    /// Certificates in use that their Secrets no longer provide, each with its listener.
+    pub(crate) fn last_good_certificates(&self) -> impl Iterator<Item = &(String, Binding)> {
+        self.last_good.values().flatten()
     }
 
     /// Adds a certificate of the previous generation, as a fallback for the first compile.
-    pub fn hand_on_to_gateways(&mut self, listener: String, binding: Binding) {
-        self.gateways
-            .inherited
+    pub(crate) fn inherit_certificate(&mut self, listener: String, binding: Binding) {
+        let certificates = Arc::new(HostCertificates::new(binding, []));
+        self.inherited
             .entry(listener)
             .or_default()
-            .push(Arc::new(HostCertificates::new(binding, [])));
+            .push(certificates);
     }
+}
 
-    /// Records what the certificates of a parent need besides its status.
+impl GatewayCompiler<'_> {
+    /// Records the diagnostics, the recheck and the last good certificates of a parent.
     pub(super) fn track_certificates(&mut self, key: &ObjectKey) {
-        let parent = self.gateways.parents.get(key);
+        let parent = self.state.parents.get(key);
         let listeners = parent
             .into_iter()
-            .flat_map(|it| &it.listeners)
-            .map(|it| (Some(&it.id), &it.certificates));
+            .flat_map(|parent| &parent.listeners)
+            .map(|listener| (Some(&listener.id), &listener.certificates));
+        // The client certificate belongs to the Gateway itself, and has no listener.
         let client = parent
-            .filter(|it| key.1 == *it.gateway_name())
-            .map(|it| (None, &it.gateway.client_certificate));
+            .filter(|parent| key.1 == *parent.gateway_name())
+            .map(|parent| (None, &parent.gateway.client_certificate));
+
         let mut last_good = Vec::new();
         let mut diagnostics = Vec::new();
         let mut recheck_at = None;
@@ -41,22 +47,19 @@ impl Compiled {
             let served = certificates.served.iter();
             let is_unsettled = served
                 .clone()
-                .any(|it| it.first().hold.is_some() || !it.awaited().is_empty());
+                .any(|served| served.first().hold.is_some() || !served.awaited().is_empty());
             if is_unsettled || certificates.resolved.is_err() {
-                last_good.extend(served.map(|it| {
-                    (
-                        id.map(ToString::to_string).unwrap_or_default(),
-                        it.first().clone(),
-                    )
-                }));
+                let listener = id.map(ToString::to_string).unwrap_or_default();
+                last_good.extend(served.map(|served| (listener.clone(), served.first().clone())));
             }
             diagnostics.extend_from_slice(&certificates.diagnostics);
-            recheck_at = certificates.recheck_at.into_iter().chain(recheck_at).min();
+            recheck_at = earliest(recheck_at, certificates.recheck_at);
         }
+
         if last_good.is_empty() {
-            self.gateways.last_good.remove(key);
+            self.state.last_good.remove(key);
         } else {
-            self.gateways.last_good.insert(key.clone(), last_good);
+            self.state.last_good.insert(key.clone(), last_good);
         }
         let subject = Subject::Listeners(ObjectRef::new(key.0, &key.1));
         self.report.set(subject.clone(), diagnostics);

@@ -21,7 +21,7 @@ use super::certificates::{Certificates, despite, key_pair, secret_of};
 use super::hostnames::intersection;
 use super::listener_id::ListenerId;
 use crate::tls::certificates::gate::{RECHECK, is_issued};
-use crate::tls::certificates::{Gate, compile_reference, date};
+use crate::tls::certificates::{Predecessors, RenewalGate, compile_reference, date};
 use crate::tls::cipher_suites;
 
 /// Previous certificates that one listener keeps for single names.
@@ -33,7 +33,7 @@ pub(super) type Inherited = BTreeMap<String, Vec<Arc<HostCertificates>>>;
 
 /// Checks the listeners of one Gateway or ListenerSet.
 pub(super) struct ListenerCertificates<'a> {
-    gate: &'a Gate<'a>,
+    gate: &'a RenewalGate<'a>,
     snapshot: &'a Snapshot,
     /// By the name of the listener.
     previous: HashMap<&'a str, &'a Certificates>,
@@ -45,7 +45,7 @@ pub(super) struct ListenerCertificates<'a> {
 impl<'a> ListenerCertificates<'a> {
     /// `previous` are the names and certificates of the listeners in the last compile.
     pub fn new(
-        gate: &'a Gate<'a>,
+        gate: &'a RenewalGate<'a>,
         snapshot: &'a Snapshot,
         previous: impl Iterator<Item = (&'a str, &'a Certificates)> + Clone,
         inherited: &'a Inherited,
@@ -77,8 +77,15 @@ impl<'a> ListenerCertificates<'a> {
             .flatten();
         let own = previous.map(|it| &it.served).or(inherited);
         let predecessors = own.is_none().then(|| {
-            self.gate
-                .predecessors_of_listener(sites, &spec.host, spec.uses_default_certificate())
+            self.gate.predecessors_of_listener(
+                sites,
+                &spec.host,
+                if spec.uses_default_certificate() {
+                    Predecessors::Referenced
+                } else {
+                    Predecessors::All
+                },
+            )
         });
         let was_referenced = previous.map_or(inherited.is_none(), |it| !it.are_files);
         let mut before: Vec<_> = own

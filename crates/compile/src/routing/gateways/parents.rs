@@ -26,7 +26,7 @@ use super::for_routes::CheckedForRoutes;
 use super::listener_certificates::{Inherited, ListenerCertificates};
 use super::listeners::{CheckedListener, Clients};
 use super::protocol::Protocol;
-use crate::tls::certificates::Gate;
+use crate::tls::certificates::RenewalGate;
 
 pub(super) type Parents = OrdMap<ObjectKey, Arc<Parent>>;
 
@@ -126,7 +126,7 @@ fn without_parameters(has_parameters: bool, field: &str) -> ConditionResult {
 }
 
 pub(super) fn check_all(
-    gate: &Gate<'_>,
+    gate: &RenewalGate<'_>,
     snapshot: &Snapshot,
     previous: &Parents,
     inherited: &Inherited,
@@ -183,7 +183,7 @@ pub(super) fn check_all(
 /// A ListenerSet without regard to other listeners. `None` if it or its Gateway does not exist, or if that belongs to
 /// another controller.
 pub(super) fn check_set(
-    gate: &Gate<'_>,
+    gate: &RenewalGate<'_>,
     snapshot: &Snapshot,
     parents: &Parents,
     name: &ObjectName,
@@ -204,7 +204,7 @@ pub(super) fn check_set(
 }
 
 struct Checker<'a> {
-    gate: &'a Gate<'a>,
+    gate: &'a RenewalGate<'a>,
     store: &'a Store,
     snapshot: &'a Snapshot,
     previous: &'a Parents,

@@ -12,13 +12,13 @@ use portcullis_store::routes::gateway::ObjectKey;
 use super::listeners::CheckedListener;
 use super::parents::{self, Parent};
 use super::state::{self, GatewayState};
-use crate::tls::certificates::Gate;
+use crate::tls::certificates::RenewalGate;
 
 impl GatewayState {
     /// The new versions of the `changed` sets. `None` if all listeners must be checked.
     pub(super) fn check_sets(
         &self,
-        gate: &Gate<'_>,
+        gate: &RenewalGate<'_>,
         snapshot: &Snapshot,
         changed: &HashSet<ObjectName>,
     ) -> Option<Vec<(ObjectKey, Option<Parent>)>> {

@@ -4,33 +4,37 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
+use portcullis_certs::map::HostCertificates;
 use portcullis_snapshot::backends::clusters::ClusterMap;
 use portcullis_snapshot::routing::gateways::{Listener, ListenerMode, SiteKey, UdpListener};
 use portcullis_snapshot::routing::hosts::{Host, RouteAction};
 use portcullis_snapshot::routing::paths::PathMap;
 use portcullis_store::Store;
 
+use super::GatewayCompiler;
 use super::listeners::CheckedListener;
-use super::parents::Parents;
+use super::parents::{Parent, Parents};
 use super::protocol::Protocol;
 use super::sharing;
 use super::state::{self, Dirty, ListenerRoutes};
-use crate::Compiled;
 use crate::backends::clusters::compile_datagram_cluster;
-use crate::tls::staples::StapleChanges;
+use crate::tls::staples::LeafChanges;
 
-impl Compiled {
+impl GatewayCompiler<'_> {
+    /// Returns the hostnames whose listener may have been added, replaced or removed.
     pub(super) fn update_sites(
         &mut self,
         store: &Store,
         before: &Parents,
-        staples: &mut StapleChanges,
+        leaves: &mut LeafChanges,
         dirty: &mut Dirty,
-    ) {
+    ) -> Arc<[(SiteKey, HostPattern)]> {
+        // Listeners with solvers are built again, so that finished challenges leave them.
         dirty
             .parents
-            .extend(std::mem::take(&mut self.gateways.with_solvers));
-        let after = self.gateways.parents.clone();
+            .extend(std::mem::take(&mut self.state.with_solvers));
+        let after = self.state.parents.clone();
+
         // All are removed first, because a hostname can move from one object to another.
         for listener in listeners(before, dirty) {
             self.remove_listener(listener);
@@ -39,26 +43,16 @@ impl Compiled {
             self.add_listener(store, listener);
         }
         for key in &dirty.parents {
-            let [old, new] = [before, &after].map(|parents| parents.get(key));
-            if old.map(Arc::as_ptr) == new.map(Arc::as_ptr) {
-                continue;
-            }
-            let [old, new] = [old, new].map(|parent| {
-                let served = parent
-                    .into_iter()
-                    .flat_map(|it| &it.listeners)
-                    .filter(|it| !it.sites.is_empty());
-                served.flat_map(|listener| &listener.certificates.served)
-            });
-            new.for_each(|certificates| self.replace_leaves(staples, None, Some(certificates)));
-            old.for_each(|certificates| self.replace_leaves(staples, Some(certificates), None));
+            replace_leaves(leaves, before.get(key), after.get(key));
         }
-        for host in self.gateways.challenged.clone() {
+
+        for host in self.state.challenged.clone() {
             self.add_solver(store, SiteKey::Http, &host);
             self.add_solver(store, SiteKey::Https, &host);
         }
+
         let solving = self
-            .gateways
+            .state
             .with_solvers
             .iter()
             .filter_map(|key| after.get(key));
@@ -71,17 +65,17 @@ impl Compiled {
                     .iter()
                     .map(|site| (*site, listener.spec.host.clone()))
             });
-        self.replaced_listeners = BTreeSet::from_iter(replaced).into_iter().collect();
+        BTreeSet::from_iter(replaced).into_iter().collect()
     }
 
     fn remove_listener(&mut self, listener: &CheckedListener) {
         if self
-            .gateways
+            .state
             .listeners
             .get(&listener.id)
-            .is_some_and(|it| it.attached == 0 && it.ceded.is_empty())
+            .is_some_and(|routes| routes.attached == 0 && routes.ceded.is_empty())
         {
-            self.gateways.listeners.remove(&listener.id);
+            self.state.listeners.remove(&listener.id);
         }
         match listener.protocol {
             Some(Protocol::Udp) => self.set_udp_listener(listener, None),
@@ -91,7 +85,7 @@ impl Compiled {
 
     fn add_listener(&mut self, store: &Store, listener: &CheckedListener) {
         let routes = self
-            .gateways
+            .state
             .listeners
             .get(&listener.id)
             .cloned()
@@ -102,23 +96,24 @@ impl Compiled {
             Some(Protocol::TlsTerminate) => ListenerMode::TlsTerminate,
             Some(Protocol::Tcp) => ListenerMode::Tcp,
             Some(Protocol::Udp) => {
-                return self
-                    .set_udp_listener(listener, Some(self.udp_listener(store, listener, &routes)));
+                let served = self.udp_listener(store, listener, &routes);
+                self.set_udp_listener(listener, Some(served));
+                return;
             }
             None => return,
+        };
+
+        let is_accepted = listener.accepted.is_ok();
+        let certificates: &[_] = if is_accepted {
+            &listener.certificates.served
+        } else {
+            &[]
         };
         let served = Listener {
             id: listener.id.to_string().into(),
             hosts: routes.hosts.clone(),
-            certificates: listener
-                .certificates
-                .served
-                .iter()
-                .filter(|_| listener.accepted.is_ok())
-                .cloned()
-                .collect(),
-            uses_default_certificate: listener.accepted.is_ok()
-                && listener.spec.uses_default_certificate(),
+            certificates: certificates.into(),
+            uses_default_certificate: is_accepted && listener.spec.uses_default_certificate(),
             tls: listener
                 .clients
                 .as_ref()
@@ -126,11 +121,11 @@ impl Compiled {
             mode,
             backends: routes.backends.clone(),
             ceded: (!routes.ceded.is_empty())
-                .then(|| routes.ceded.keys().map(|it| (it.clone(), ())).collect()),
+                .then(|| routes.ceded.keys().map(|host| (host.clone(), ())).collect()),
             guards: listener
                 .for_routes
                 .as_ref()
-                .and_then(|it| it.guards().cloned()),
+                .and_then(|options| options.guards().cloned()),
             filters: listener
                 .filters
                 .as_ref()
@@ -173,6 +168,7 @@ impl Compiled {
             RouteAction::Split(split) => split.routes().map(|leg| &leg.action).collect(),
             action => vec![action],
         });
+
         let clusters = actions.filter_map(|action| {
             let RouteAction::Forward(key) = action else {
                 return None;
@@ -196,7 +192,7 @@ impl Compiled {
             .snapshot
             .hosts
             .get(host)
-            .filter(|it| sharing::is_solver(it))?
+            .filter(|host| sharing::is_solver(host))?
             .pattern
             .to_string();
         let current = self.snapshot.gateways.site(site)?.listener(Some(&name))?;
@@ -204,16 +200,19 @@ impl Compiled {
             .hosts
             .covering(Some(&name))
             .next()
-            .filter(|it| it.pattern != *host)?;
+            .filter(|wider| wider.pattern != *host)?;
+
+        // The snapshot has only the name of the listener. The wider host leads back to its object.
         let mut ids = self
-            .gateways
+            .state
             .hosts
             .get(&wider.pattern)?
             .attachments
             .iter()
-            .map(|it| &it.listener);
-        let parents = self.gateways.parents.clone();
+            .map(|attachment| &attachment.listener);
+        let parents = self.state.parents.clone();
         let (_, listener) = state::find(&parents, ids.find(|id| id.to_string() == *current.id)?)?;
+
         let routes = PathMap::new(sharing::challenges(
             store,
             &self.snapshot.hosts,
@@ -232,16 +231,39 @@ impl Compiled {
                 wider.snippet.clone(),
             )
         };
+
         let mut served = Listener::clone(current);
         served.hosts.insert(host.clone(), challenges.into());
         self.set_listener(listener, Some(served.into()));
-        self.gateways
-            .with_solvers
-            .insert(listener.id.parent.clone());
+        self.state.with_solvers.insert(listener.id.parent.clone());
         Some(())
     }
 }
 
+/// Replaces the certificates of a parent among those that get staples and revocation checks.
+fn replace_leaves(leaves: &mut LeafChanges, old: Option<&Arc<Parent>>, new: Option<&Arc<Parent>>) {
+    if old.map(Arc::as_ptr) == new.map(Arc::as_ptr) {
+        return;
+    }
+    for certificates in served_certificates(new) {
+        leaves.add(certificates);
+    }
+    for certificates in served_certificates(old) {
+        leaves.remove(certificates);
+    }
+}
+
+fn served_certificates(
+    parent: Option<&Arc<Parent>>,
+) -> impl Iterator<Item = &Arc<HostCertificates>> {
+    parent
+        .into_iter()
+        .flat_map(|parent| &parent.listeners)
+        .filter(|listener| !listener.sites.is_empty())
+        .flat_map(|listener| &listener.certificates.served)
+}
+
+/// The listeners of the dirty parents.
 fn listeners<'a>(
     parents: &'a Parents,
     dirty: &'a Dirty,

@@ -22,6 +22,7 @@ use super::parents::{Parent, Parents};
 use super::unattached::Unattached;
 use crate::access::outranked::guarded::GuardedHost;
 
+/// The compiled Gateways, ListenerSets and routes, with the indexes between them.
 #[derive(Clone, Default)]
 pub(crate) struct GatewayState {
     pub(super) parents: Parents,
@@ -33,7 +34,7 @@ pub(crate) struct GatewayState {
     pub(super) unattached: Unattached,
     pub(super) hosts: OrdMap<HostPattern, Arc<HostState>>,
     pub(super) listeners: OrdMap<Arc<ListenerId>, Arc<ListenerRoutes>>,
-    /// By Gateway.
+    /// The accepted ListenerSets of each Gateway.
     pub(super) accepted_sets: OrdMap<ObjectName, OrdSet<ObjectName>>,
     /// Hosts for which Ingresses have HTTP-01 challenges.
     pub(super) challenged: OrdSet<HostPattern>,
@@ -70,6 +71,7 @@ impl Attachment {
 /// A route with the indexes of a rule and of one of its matches.
 pub(super) type MatchKey = (ObjectKey, usize, usize);
 
+/// One host across all listeners that have routes for it.
 #[derive(Default)]
 pub(super) struct HostState {
     pub attachments: Box<[Arc<Attachment>]>,
@@ -87,12 +89,21 @@ pub(super) struct HostState {
 }
 
 impl HostState {
+    /// The Gateways and ListenerSets whose listeners serve or cede the host.
+    pub fn parents(&self) -> impl Iterator<Item = &ObjectKey> {
+        let attached = self.attachments.iter().map(|attached| &attached.listener);
+        attached
+            .chain(&self.ceding)
+            .map(|listener| &listener.parent)
+    }
+
     /// Whether the conditions of its routes depend on other objects of the host.
     pub fn is_contested(&self) -> bool {
         self.is_kept || !self.conflicts.is_empty()
     }
 }
 
+/// The compiled routes of one listener.
 #[derive(Clone, Default)]
 pub(super) struct ListenerRoutes {
     /// Number of routes.

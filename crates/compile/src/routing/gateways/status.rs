@@ -11,19 +11,20 @@ use portcullis_store::Store;
 use portcullis_store::annotations::{OWN_PREFIX, field_of};
 use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey};
 
+use super::GatewayCompiler;
 use super::assessments::{
     ACCEPTED, Assessments, ClassAssessment, Condition, ListenerAssessment, PolicyAssessment,
     RouteAssessment, condition,
 };
 use super::backend_tls;
+use super::listeners::CheckedListener;
 use super::parents::{CheckedGateway, Parents, check_class};
 use super::state::{self, Dirty};
-use crate::Compiled;
 use crate::backends::backend_tls::without_client_auth;
-use crate::report::Subject;
+use crate::report::{Finding, Subject};
 use crate::routing::contents;
 
-impl Compiled {
+impl GatewayCompiler<'_> {
     pub(super) fn update_class_status(&mut self, store: &Store) {
         let controller = &self.snapshot.settings.gateway_controller;
         let classes = store
@@ -48,37 +49,40 @@ impl Compiled {
         let mut gateways = BTreeSet::new();
         let mut tls_policies = dirty.tls_policies.clone();
         for key in &dirty.parents {
-            let [old, new] = [before, &self.gateways.parents]
-                .map(|all| Some(all.get(key)?.gateway_name().clone()));
-            let parents = [before, &self.gateways.parents]
+            let versions = [before.get(key), self.state.parents.get(key)];
+
+            // The status of a BackendTLSPolicy lists the Gateways whose filters use its Service.
+            let filters = versions
                 .into_iter()
-                .filter_map(|all| all.get(key));
-            let filters = parents
-                .flat_map(|it| &it.listeners)
-                .flat_map(|it| &it.spec.filters);
+                .flatten()
+                .flat_map(|parent| &parent.listeners)
+                .flat_map(|listener| &listener.spec.filters);
             let policies =
                 filters.flat_map(|filter| store.gateways().tls_policies_of(&filter.backend.name));
             tls_policies.extend(policies.map(|policy| policy.metadata.name.clone()));
+
+            let [old, new] = versions.map(|parent| Some(parent?.gateway_name().clone()));
             if key.0 == Kind::ListenerSet {
                 self.update_set_status(key, old.as_ref(), new.as_ref());
             }
             gateways.extend(old.into_iter().chain(new));
         }
-        gateways
-            .iter()
-            .for_each(|name| self.update_gateway_status(store, name));
+
+        // Gateways follow their ListenerSets, because they count the accepted ones.
+        for name in &gateways {
+            self.update_gateway_status(store, name);
+        }
         let mut last = None;
-        dirty
-            .routes
-            .iter()
-            .for_each(|key| self.update_route_status(store, key, &mut last));
-        tls_policies
-            .iter()
-            .for_each(|name| self.update_policy_status(store, name));
+        for key in &dirty.routes {
+            self.update_route_status(store, key, &mut last);
+        }
+        for name in &tls_policies {
+            self.update_policy_status(store, name);
+        }
     }
 
     fn assessments(&mut self) -> &mut Assessments {
-        Arc::make_mut(&mut self.gateways.assessments)
+        Arc::make_mut(&mut self.state.assessments)
     }
 
     /// `old` and `new` are the Gateways of the set.
@@ -88,17 +92,21 @@ impl Compiled {
         old: Option<&ObjectName>,
         new: Option<&ObjectName>,
     ) {
-        let state = &mut self.gateways;
+        let state = &mut self.state;
         let name = &key.1;
         let assessment = state
             .parents
             .get(key)
             .map(|parent| state.set_assessment(parent));
+
         if let Some(sets) = old.and_then(|gateway| state.accepted_sets.get_mut(gateway)) {
             sets.remove(name);
         }
-        if let Some((gateway, assessment)) = new.zip(assessment.as_ref())
-            && assessment.conditions.iter().all(|it| it.holds)
+        if let (Some(gateway), Some(assessment)) = (new, &assessment)
+            && assessment
+                .conditions
+                .iter()
+                .all(|condition| condition.holds)
         {
             state
                 .accepted_sets
@@ -106,42 +114,38 @@ impl Compiled {
                 .or_default()
                 .insert(name.clone());
         }
+
         let object = ObjectRef::new(Kind::ListenerSet, name);
         let diagnostics = assessment
             .as_ref()
-            .map(|it| about_parent(&object, &it.conditions, &it.listeners));
+            .map(|set| about_parent(&object, &set.conditions, &set.listeners));
         self.report
             .set(Subject::Object(object), diagnostics.unwrap_or_default());
-        if differs(&self.gateways.assessments.sets, name, assessment.as_ref()) {
+        if differs(&self.state.assessments.sets, name, assessment.as_ref()) {
             state::set(&mut self.assessments().sets, name, assessment);
         }
     }
 
     fn update_gateway_status(&mut self, store: &Store, name: &ObjectName) {
-        let state = &mut self.gateways;
+        let state = &mut self.state;
         let object = ObjectRef::new(Kind::Gateway, name);
         let parent = state.parents.get(&(Kind::Gateway, name.clone()));
-        let assessment = parent.map(|it| state.gateway_assessment(store, it));
-        let warning = parent.and_then(|it| about_client_certificate(&object, &it.gateway));
+        let assessment = parent.map(|parent| state.gateway_assessment(store, parent));
         if assessment.is_none() {
             state.accepted_sets.remove(name);
         }
-        let diagnostics = assessment
-            .iter()
-            .flat_map(|it| about_parent(&object, &it.conditions, &it.listeners));
-        let of_annotations = parent
-            .and_then(|it| it.gateway.for_routes.as_ref())
-            .map(|it| it.diagnostics.clone());
-        let diagnostics = diagnostics
-            .chain(warning)
-            .chain(of_annotations.unwrap_or_default())
-            .collect();
+
+        let mut diagnostics = Vec::new();
+        if let (Some(parent), Some(status)) = (parent, &assessment) {
+            diagnostics = about_parent(&object, &status.conditions, &status.listeners);
+            diagnostics.extend(about_client_certificate(&object, &parent.gateway));
+            if let Some(annotations) = &parent.gateway.for_routes {
+                diagnostics.extend_from_slice(&annotations.diagnostics);
+            }
+        }
         self.report.set(Subject::Object(object), diagnostics);
-        if differs(
-            &self.gateways.assessments.gateways,
-            name,
-            assessment.as_ref(),
-        ) {
+
+        if differs(&self.state.assessments.gateways, name, assessment.as_ref()) {
             state::set(&mut self.assessments().gateways, name, assessment);
         }
     }
@@ -156,50 +160,64 @@ impl Compiled {
         let route = store.gateways().route(key);
         let object = ObjectRef::new(key.0, &key.1);
         let assessment = route.map(|route| {
-            self.gateways
+            self.state
                 .route_assessment(store, &self.snapshot.settings, route)
         });
+
         let mut diagnostics = Vec::new();
-        if let Some((route, assessment)) = route
-            .zip(assessment.as_ref())
-            .filter(|(_, it)| !it.parents.is_empty())
+        if let (Some(route), Some(assessment)) = (route, &assessment)
+            && !assessment.parents.is_empty()
         {
             diagnostics.extend(about_route(&object, assessment));
             diagnostics.extend(self.about_annotations(store, route));
             diagnostics.extend(self.about_guards_of_gateway(&object, route));
             diagnostics.extend(store.refusal(key).or_else(|| store.removed_guard(key)));
         } else if let Some(route) = route {
-            let is_shared = self.snapshot.settings.source.capabilities().shared;
-            diagnostics.extend(self.without_parent(&object, route).filter(|_| !is_shared));
-            // A parent that exists belongs to another controller.
-            let mut parents = route
-                .parents
-                .iter()
-                .filter_map(|parent| route.parent_key(parent));
-            let exists = |(_, name): ObjectKey| {
-                store.gateways().gateway(&name).is_some()
-                    || store.gateways().listener_set(&name).is_some()
-            };
-            diagnostics.extend(store.removed_guard(key).filter(|_| !parents.any(exists)));
+            diagnostics = self.about_unserved_route(store, &object, route);
         }
         self.report.set(Subject::Object(object), diagnostics);
-        if differs(&self.gateways.assessments.routes, key, assessment.as_ref()) {
-            *last = assessment.map(|new| {
-                last.take()
-                    .filter(|last| **last == new)
-                    .unwrap_or_else(|| new.into())
-            });
-            match last {
-                Some(assessment) => self
-                    .assessments()
-                    .routes
-                    .insert(key.clone(), assessment.clone()),
-                None => self.assessments().routes.remove(key),
-            };
+
+        if !differs(&self.state.assessments.routes, key, assessment.as_ref()) {
+            return;
         }
+        if last.as_deref() != assessment.as_ref() {
+            *last = assessment.map(Arc::new);
+        }
+        let routes = &mut self.assessments().routes;
+        match last {
+            Some(assessment) => routes.insert(key.clone(), assessment.clone()),
+            None => routes.remove(key),
+        };
     }
 
-    /// In a cluster, such a route belongs to another controller.
+    /// The diagnostics of a route that has no parent of this controller.
+    fn about_unserved_route(
+        &self,
+        store: &Store,
+        object: &ObjectRef,
+        route: &GatewayRoute,
+    ) -> Vec<Diagnostic> {
+        let mut found = Vec::new();
+        // In a cluster, such a route belongs to another controller.
+        if !self.snapshot.settings.source.capabilities().shared {
+            found.extend(self.without_parent(object, route));
+        }
+
+        // A parent that exists belongs to another controller.
+        let objects = store.gateways();
+        let has_parent = route
+            .parents
+            .iter()
+            .filter_map(|parent| route.parent_key(parent))
+            .any(|(_, name)| {
+                objects.gateway(&name).is_some() || objects.listener_set(&name).is_some()
+            });
+        if !has_parent {
+            found.extend(store.removed_guard(&route.key()));
+        }
+        found
+    }
+
     fn without_parent(&self, object: &ObjectRef, route: &GatewayRoute) -> Option<Diagnostic> {
         let (kind, name) = route
             .parents
@@ -219,20 +237,22 @@ impl Compiled {
         ))
     }
 
+    /// Reports a route without HTTP that is closed because a guard of its Gateway needs requests.
     fn about_guards_of_gateway(
         &self,
         object: &ObjectRef,
         route: &GatewayRoute,
     ) -> Option<Diagnostic> {
-        let attachments = self
-            .gateways
-            .routes
-            .get(&route.key())
-            .filter(|_| !route.is_http())?;
+        if route.is_http() {
+            return None;
+        }
+        let attachments = self.state.routes.get(&route.key())?;
         let mut parents = attachments
             .iter()
-            .filter_map(|it| self.gateways.parents.get(&it.listener.parent));
-        let closure = parents.find_map(|it| it.gateway.for_routes.as_ref()?.http_restriction())?;
+            .filter_map(|attachment| self.state.parents.get(&attachment.listener.parent));
+        let closure =
+            parents.find_map(|parent| parent.gateway.for_routes.as_ref()?.http_restriction())?;
+
         let name = closure.cause.name();
         let gateway = closure.object;
         let message = format!(
@@ -252,107 +272,117 @@ impl Compiled {
             return Vec::new();
         };
         let attachments = self
-            .gateways
+            .state
             .routes
             .get(&route.key())
             .into_iter()
             .flat_map(|all| all.iter());
-        let mut listeners =
-            attachments.filter_map(|it| state::find(&self.gateways.parents, &it.listener));
-        let mut gateways: Vec<_> = listeners
-            .clone()
-            .map(|(_, it)| it.for_routes.as_ref().map(|it| it.effects()))
+        let listeners: Vec<_> = attachments
+            .filter_map(|attachment| state::find(&self.state.parents, &attachment.listener))
+            .map(|(_, listener)| listener)
             .collect();
-        gateways.dedup_by_key(|it| it.map(Arc::as_ptr));
-        gateways.resize(gateways.len().max(1), None);
-        let unenforced = if route.is_http() {
-            let conflicts = route.requires_client_certificates()
-                && listeners.any(|(_, it)| it.clients.is_some());
-            conflicts.then_some((
-                "auth-tls-secret",
-                "The Gateway validates client certificates too, so requests get 503",
-            ))
-        } else {
-            route.http_restriction().map(|name| {
-                (
-                    name,
-                    "The annotation requires HTTP, so connections are closed",
-                )
-            })
-        };
-        let unenforced = unenforced.map(|(name, problem)| {
-            let field = field_of(name, &[], OWN_PREFIX);
+
+        // The annotations are checked under the defaults of each Gateway, and at least once.
+        let mut gateways: Vec<_> = listeners
+            .iter()
+            .map(|listener| Some(listener.for_routes.as_ref()?.effects()))
+            .collect();
+        gateways.dedup_by_key(|defaults| defaults.map(Arc::as_ptr));
+        if gateways.is_empty() {
+            gateways.push(None);
+        }
+        let mut about_contents = Vec::new();
+        for defaults in gateways {
+            for found in contents::diagnose_under(defaults, set, store, &self.snapshot.settings) {
+                if !about_contents.contains(&found) {
+                    about_contents.push(found);
+                }
+            }
+        }
+
+        let mut found = set.diagnostics.to_vec();
+        found.extend(about_contents);
+        if let Some((name, problem)) = unenforced_annotation(route, &listeners) {
             let message = format!("{problem}: remove the annotation.");
-            Diagnostic::new(
-                Severity::Error,
-                set.object(),
-                field,
-                Reason::UnsupportedAnnotation,
-                message,
-            )
-        });
-        let contents = gateways
-            .iter()
-            .flat_map(|it| contents::diagnose_under(*it, set, store, &self.snapshot.settings));
-        let contents = contents.fold(Vec::new(), |mut all, next| {
-            all.extend((!all.contains(&next)).then_some(next));
-            all
-        });
-        set.diagnostics
-            .iter()
-            .cloned()
-            .chain(contents)
-            .chain(unenforced)
-            .collect()
+            let finding = Finding::error(Reason::UnsupportedAnnotation, message);
+            found.push(finding.at(set.object(), field_of(name, &[], OWN_PREFIX)));
+        }
+        found
     }
 
     fn update_policy_status(&mut self, store: &Store, name: &ObjectName) {
-        let objects = store.gateways();
-        let state = &self.gateways;
-        let assessment = objects.tls_policy(name).map(|policy| {
+        let assessment = store.gateways().tls_policy(name).map(|policy| {
             let services: BTreeSet<_> = policy
                 .services()
-                .map(|it| (Kind::Service, it.object.name.clone()))
-                .collect();
-            let routes = services
-                .iter()
-                .flat_map(|service| objects.routes_using(service))
-                .collect::<BTreeSet<_>>()
-                .into_iter();
-            let attachments = routes
-                .filter_map(|key| state.routes.get(&key))
-                .flat_map(|all| all.iter());
-            let parents = attachments.filter_map(|it| state.parents.get(&it.listener.parent));
-            let filtering = services
-                .iter()
-                .flat_map(|service| objects.parents_using(service));
-            let filtering = filtering
-                .filter_map(|key| state.parents.get(&key))
-                .filter(|it| !it.listeners.is_empty());
-            let gateways = parents
-                .chain(filtering)
-                .map(|parent| parent.gateway_name().clone())
+                .map(|target| (Kind::Service, target.object.name.clone()))
                 .collect();
             PolicyAssessment {
                 generation: policy.generation,
-                gateways,
+                gateways: self.gateways_using(store, &services),
                 conditions: backend_tls::conditions(store, policy),
             }
         });
+
         let object = ObjectRef::new(Kind::BackendTlsPolicy, name);
         let diagnostic = assessment
             .as_ref()
-            .and_then(|it| first_problem(&object, "spec.validation", &it.conditions));
+            .and_then(|policy| first_problem(&object, "spec.validation", &policy.conditions));
         self.report
             .set(Subject::Object(object), diagnostic.into_iter().collect());
         if differs(
-            &self.gateways.assessments.tls_policies,
+            &self.state.assessments.tls_policies,
             name,
             assessment.as_ref(),
         ) {
             state::set(&mut self.assessments().tls_policies, name, assessment);
         }
     }
+
+    /// The Gateways that reach one of `services`, through a route or the filter of a listener.
+    fn gateways_using(
+        &self,
+        store: &Store,
+        services: &BTreeSet<ObjectKey>,
+    ) -> BTreeSet<ObjectName> {
+        let objects = store.gateways();
+        let state = &self.state;
+
+        let routes: BTreeSet<_> = services
+            .iter()
+            .flat_map(|service| objects.routes_using(service))
+            .collect();
+        let through_routes = routes
+            .iter()
+            .filter_map(|key| state.routes.get(key))
+            .flat_map(|attachments| attachments.iter())
+            .filter_map(|attachment| state.parents.get(&attachment.listener.parent));
+        let through_filters = services
+            .iter()
+            .flat_map(|service| objects.parents_using(service))
+            .filter_map(|key| state.parents.get(&key))
+            .filter(|parent| !parent.listeners.is_empty());
+
+        through_routes
+            .chain(through_filters)
+            .map(|parent| parent.gateway_name().clone())
+            .collect()
+    }
+}
+
+/// An annotation that closes `route` on its listeners, and the reason.
+fn unenforced_annotation(
+    route: &GatewayRoute,
+    listeners: &[&CheckedListener],
+) -> Option<(&'static str, &'static str)> {
+    if !route.is_http() {
+        let problem = "The annotation requires HTTP, so connections are closed";
+        return Some((route.http_restriction()?, problem));
+    }
+
+    let conflicts = route.requires_client_certificates()
+        && listeners.iter().any(|listener| listener.clients.is_some());
+    let problem = "The Gateway validates client certificates too, so requests get 503";
+    conflicts.then_some(("auth-tls-secret", problem))
 }
 
 /// Unchanged assessments keep their `Arc`, so that the status writer does not wake up.
@@ -367,10 +397,14 @@ fn differs<K: Ord, V: PartialEq>(
 /// The first problem is the cause of the others, such as that of `Programmed`.
 fn first_problem(object: &ObjectRef, field: &str, conditions: &[Condition]) -> Option<Diagnostic> {
     // The decoder reports unsupported values in rules, with their field, and hosts report their conflicts.
-    let is_reported = |it: &Condition| {
-        it.message.starts_with("Dropped Rule") || it.reason == Some(Reason::HostNotOwned)
+    let is_reported = |condition: &Condition| {
+        condition.message.starts_with("Dropped Rule")
+            || condition.reason == Some(Reason::HostNotOwned)
     };
-    let first = conditions.iter().find(|it| !it.holds && !is_reported(it))?;
+    let first = conditions
+        .iter()
+        .find(|condition| !condition.holds && !is_reported(condition))?;
+
     let severity = if first.reason? == Reason::Pending {
         Severity::Info
     } else {
@@ -403,50 +437,36 @@ fn about_parent(
     conditions: &[Condition],
     listeners: &[ListenerAssessment],
 ) -> Vec<Diagnostic> {
-    let listeners = listeners.iter().enumerate();
-    let listeners = listeners.filter_map(|(index, listener)| {
+    let mut found = Vec::new();
+    for (index, listener) in listeners.iter().enumerate() {
         let field = format!("spec.listeners[{index}]");
-        first_problem(object, &field, &listener.conditions).or_else(|| {
-            let message = &listener
-                .conditions
-                .iter()
-                .find(|it| it.reason == Some(Reason::HostContested))?
-                .message;
-            Some(Diagnostic::new(
-                Severity::Warning,
-                object.clone(),
-                field,
-                Reason::HostContested,
-                message,
-            ))
-        })
-    });
-    listeners
-        .chain(first_problem(object, "spec", conditions))
-        .collect()
+        let is_contested = |condition: &&Condition| condition.reason == Some(Reason::HostContested);
+        if let Some(problem) = first_problem(object, &field, &listener.conditions) {
+            found.push(problem);
+        } else if let Some(contested) = listener.conditions.iter().find(is_contested) {
+            let finding = Finding::warning(Reason::HostContested, &contested.message);
+            found.push(finding.at(object.clone(), field));
+        }
+    }
+
+    found.extend(first_problem(object, "spec", conditions));
+    found
 }
 
-fn about_route(
-    object: &ObjectRef,
-    assessment: &RouteAssessment,
-) -> impl Iterator<Item = Diagnostic> {
-    assessment.parents.iter().flat_map(|parent| {
-        let kept = parent
-            .conditions
-            .first()
-            .filter(|accepted| accepted.holds && !accepted.message.is_empty());
-        let kept = kept.map(|it| {
-            Diagnostic::new(
-                Severity::Warning,
-                object.clone(),
-                "spec.hostnames",
-                Reason::HostOfIngress,
-                it.message.clone(),
-            )
-        });
+fn about_route(object: &ObjectRef, assessment: &RouteAssessment) -> Vec<Diagnostic> {
+    let mut found = Vec::new();
+    for parent in &assessment.parents {
         let field = format!("spec.parentRefs[{}]", parent.index);
-        first_problem(object, &field, &parent.conditions)
-            .into_iter()
-            .chain(kept)
-    })
+        found.extend(first_problem(object, &field, &parent.conditions));
+
+        // An accepted route has a message if an Ingress keeps some of its hosts.
+        if let Some(accepted) = parent.conditions.first()
+            && accepted.holds
+            && !accepted.message.is_empty()
+        {
+            let finding = Finding::warning(Reason::HostOfIngress, &accepted.message);
+            found.push(finding.at(object.clone(), "spec.hostnames"));
+        }
+    }
+    found
 }

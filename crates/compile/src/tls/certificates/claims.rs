@@ -1,7 +1,8 @@
 //! Resolution of claims. A claim is a reference to a Secret as the certificate of a host.
 //!
 //! The result is the certificate of the Secret, or the previous one if the Secret is missing, invalid, does not cover
-//! the host or does not pass the gate. Each problem is reported.
+//! the host or does not pass the gate. Each problem is reported. Start reading at
+//! [`ClaimResolver::resolve`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,12 +13,15 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::{Choice, Flaw};
 use portcullis_certs::keys::{Algorithm, KeyPair};
 use portcullis_certs::map::{Awaited, Binding, Certificate, Hold, HostCertificates};
-use portcullis_store::Unreadable;
-use portcullis_store::objects::{Kind, Secret, SecretOrigin};
+use portcullis_store::objects::{Kind, SecretOrigin};
 use portcullis_store::routes::RouteSet;
 
-use super::gate::{Gate, RECHECK, is_issued};
+use super::gate::{RECHECK, RenewalGate, is_issued};
 use super::validity::{date, limiting_certificate, validity_at};
+use crate::rechecks::earliest;
+
+/// Limit for the DNS names of a certificate in one message.
+const MAX_SHOWN_NAMES: usize = 5;
 
 /// Origin of the reference.
 #[derive(Clone, Copy)]
@@ -33,6 +37,7 @@ pub(super) enum Claimant<'a> {
     Default,
 }
 
+/// A reference to a Secret as the certificate of a host.
 pub(super) struct Claim<'a> {
     pub claimant: Claimant<'a>,
     /// `None` if the name is invalid.
@@ -40,6 +45,18 @@ pub(super) struct Claim<'a> {
 }
 
 impl Claim<'_> {
+    /// The claim of the setting `default-ssl-certificate`, or of a listener.
+    pub fn direct(secret: &ObjectName) -> Self {
+        Self {
+            claimant: Claimant::Default,
+            secret: Some(secret.clone()),
+        }
+    }
+
+    fn is_pem_pair(&self) -> bool {
+        matches!(self.claimant, Claimant::PemPair)
+    }
+
     fn ingress(&self) -> Option<&ObjectName> {
         match self.claimant {
             Claimant::Routes { set, .. } => Some(set.name()),
@@ -57,7 +74,6 @@ impl Claim<'_> {
     }
 }
 
-/// For messages.
 impl fmt::Display for Claim<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.secret {
@@ -68,10 +84,44 @@ impl fmt::Display for Claim<'_> {
 }
 
 /// Why the certificate of a Secret cannot be used for the host.
-struct Refusal {
+struct LookupError {
     cause: Cause,
     reason: Reason,
     message: String,
+}
+
+impl LookupError {
+    fn missing(claim: &Claim<'_>) -> Self {
+        let message = if claim.secret.as_ref().is_some_and(is_issued) {
+            "the host no longer needs an issued certificate".into()
+        } else if claim.is_pem_pair() {
+            format!("the PEM pair of {claim} does not exist")
+        } else {
+            format!("the {claim} does not exist")
+        };
+        Self {
+            cause: Cause::Missing,
+            reason: Reason::SecretNotFound,
+            message,
+        }
+    }
+
+    fn unusable(reason: Reason, message: String) -> Self {
+        Self {
+            cause: Cause::Unusable,
+            reason,
+            message,
+        }
+    }
+
+    fn other_host(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> Self {
+        let names = names_of(pair);
+        Self {
+            cause: Cause::OtherHost,
+            reason: Reason::HostMismatch,
+            message: format!("the certificate of {claim} does not cover {host}: {names}"),
+        }
+    }
 }
 
 #[derive(PartialEq, Eq)]
@@ -83,36 +133,36 @@ enum Cause {
 }
 
 /// Resolves all claims for one host, or for the default certificate, and collects diagnostics.
-pub(super) struct Resolver<'a> {
-    pub gate: &'a Gate<'a>,
+pub(super) struct ClaimResolver<'a> {
+    pub gate: &'a RenewalGate<'a>,
     /// `None` if the names of the certificates do not matter.
     host: Option<&'a HostPattern>,
+    /// The certificates that the host serves until this compile is published.
     pub previous: Option<&'a Arc<HostCertificates>>,
-    /// Those that may provide certificates for the host.
+    /// The route sets that may provide certificates for the host.
     sets: &'a [&'a Arc<RouteSet>],
     /// How many seconds the certificate of a deleted Secret stays in use; `None` is unlimited.
     grace: Option<i64>,
+    /// New certificates that are not served yet, but whose status or issuer must be fetched.
     awaited: Vec<Awaited>,
     pub diagnostics: Vec<Diagnostic>,
     pub recheck_at: Option<i64>,
 }
 
-impl<'a> Resolver<'a> {
+impl<'a> ClaimResolver<'a> {
     pub fn new(
-        gate: &'a Gate<'a>,
+        gate: &'a RenewalGate<'a>,
         host: Option<&'a HostPattern>,
         previous: Option<&'a Arc<HostCertificates>>,
     ) -> Self {
-        let awaited = Vec::new();
-        let diagnostics = Vec::new();
         Self {
             gate,
             host,
             previous,
             sets: &[],
             grace: host.map(|_| gate.grace()),
-            awaited,
-            diagnostics,
+            awaited: Vec::new(),
+            diagnostics: Vec::new(),
             recheck_at: None,
         }
     }
@@ -121,64 +171,63 @@ impl<'a> Resolver<'a> {
         Self { sets, ..self }
     }
 
-    /// Whether a claim without this host applies to it: the certificate covers the host, or was used for it before. If
-    /// the claim is `meant` for the host, an invalid Secret counts too.
-    pub fn fits(&self, claim: &Claim<'_>, meant: bool) -> bool {
-        let served_before = || match &claim.secret {
+    /// Whether a claim that does not name this host applies to it: the certificate covers the host,
+    /// or was used for it before. If the claim `is_intended` for the host, a missing or invalid
+    /// Secret applies too.
+    pub fn applies(&self, claim: &Claim<'_>, is_intended: bool) -> bool {
+        let Err(error) = self.look_up(claim) else {
+            return true;
+        };
+        match error.cause {
+            // The DNS names of a PEM file changed on purpose.
+            Cause::OtherHost if claim.is_pem_pair() => false,
+            Cause::OtherHost => self.was_served(claim),
+            Cause::Missing | Cause::Unusable => is_intended || self.was_served(claim),
+        }
+    }
+
+    fn was_served(&self, claim: &Claim<'_>) -> bool {
+        match &claim.secret {
             Some(secret) => self.served(secret).next().is_some(),
             None => !self.last_good(claim).is_empty(),
-        };
-        match (
-            self.look_up(claim).map_err(|refusal| refusal.cause),
-            claim.claimant,
-        ) {
-            (Ok(_), _) => true,
-            // The DNS names of a PEM file changed on purpose.
-            (Err(Cause::OtherHost), Claimant::PemPair) => false,
-            (Err(Cause::OtherHost), _) => served_before(),
-            (Err(Cause::Missing | Cause::Unusable), _) => meant || served_before(),
         }
     }
 
     /// The key type of the claim's certificate if that covers `host`, otherwise of its previous one.
     pub fn algorithm_for(&self, claim: &Claim<'_>, host: &HostPattern) -> Option<Algorithm> {
-        let secret = claim.secret.as_ref()?;
-        let current = self
-            .gate
-            .store
-            .secret(secret)
-            .and_then(|secret| secret.key_pair());
-        let previous = || {
-            self.served(secret)
-                .next()
-                .map(|binding| &binding.certificate.pair)
-        };
-        current
-            .filter(|pair| pair.covers(host))
-            .or_else(previous)
-            .map(|pair| pair.algorithm)
+        let name = claim.secret.as_ref()?;
+        if let Some(secret) = self.gate.store.secret(name)
+            && let Some(pair) = secret.key_pair()
+            && pair.covers(host)
+        {
+            return Some(pair.algorithm);
+        }
+
+        let previous = self.served(name).next()?;
+        Some(previous.certificate.pair.algorithm)
     }
 
-    /// At most one certificate, unless several previous ones are the fallback. Empty if other claims keep the host.
+    /// Decides what the host serves for `claim`: the Secret's certificate, or the previous ones.
+    ///
+    /// The result is empty if the certificate cannot be served and the claim has no previous one.
     pub fn resolve(&mut self, claim: &Claim<'_>) -> Vec<Binding> {
         let (secret, pair) = match self.look_up(claim) {
             Ok(found) => found,
-            Err(refusal) => return self.keep_despite(claim, &refusal),
+            Err(error) => return self.fall_back(claim, &error),
         };
-        let fresh = self.bind(claim, pair);
+        let mut candidate = self.bind(claim, pair);
         if self.gate.now < pair.accepted_from {
             self.recheck(pair.accepted_from);
         }
-        if self
-            .bindings()
-            .any(|binding| Arc::ptr_eq(&binding.certificate, &fresh.certificate))
-        {
+
+        // The gate judges only replacements, so a certificate that is in use stays.
+        if self.is_served(&candidate.certificate) {
             let is_stale = self.gate.store.unreadable().secrets.contains(secret);
-            return vec![Binding {
-                hold: is_stale.then_some(Hold::Unreadable),
-                ..fresh
-            }];
+            candidate.hold = is_stale.then_some(Hold::Unreadable);
+            return vec![candidate];
         }
+
+        // Only a certificate that clients still accept can hold back its successor.
         let mut kept = self.last_good(claim);
         kept.retain(|binding| self.gate.is_good(binding));
         let choice = if kept.is_empty() {
@@ -186,59 +235,50 @@ impl<'a> Resolver<'a> {
         } else {
             self.gate.choose(&kept, secret, pair)
         };
-        let (flaw, until) = match choice {
-            Choice::Hold { flaw, until } => (flaw, until),
-            Choice::Serve(_) if self.waits(claim, &fresh, &kept) => return kept,
-            Choice::Serve(flaw) => {
-                flaw.zip(kept.first())
-                    .into_iter()
-                    .for_each(|(flaw, it)| self.gate.raise(flaw, &it.certificate.pair, pair));
-                return vec![fresh];
+        let warning = match choice {
+            Choice::Serve(warning) => warning,
+            Choice::Hold { flaw, until } => {
+                self.record_hold(claim, secret, &candidate, flaw, until);
+                let hold = Hold::Replacement(flaw.reason());
+                return kept.into_iter().map(|binding| binding.held(hold)).collect();
             }
         };
-        // Otherwise its status would be dropped, or its issuer not downloaded.
-        if matches!(
-            flaw,
-            Flaw::Revoked | Flaw::IntermediateMissing | Flaw::UnknownIssuer
-        ) {
-            self.awaited.push(Awaited {
-                since: self.waiting_since(&fresh),
-                certificate: fresh.certificate,
-            });
+
+        // A first certificate never waits, because there is nothing to serve meanwhile.
+        let Some(previous) = kept.first() else {
+            return vec![candidate];
+        };
+        if let Some(until) = self.end_of_wait(&candidate) {
+            self.record_wait(claim, &candidate, until);
+            return kept;
         }
-        self.recheck(until.saturating_add(1));
-        let what = describe(flaw, claim, pair);
-        let advice = self.gate.advice(secret);
-        let message = format!(
-            "{what}: the previous certificate stays in use until {}; {advice}",
-            date(until)
-        );
-        self.report(claim, Severity::Error, flaw.reason(), message);
-        kept.into_iter()
-            .map(|binding| binding.held(Hold::Replacement(flaw.reason())))
-            .collect()
+
+        if let Some(flaw) = warning {
+            self.gate
+                .record_warning(flaw, &previous.certificate.pair, pair);
+        }
+        vec![candidate]
     }
 
-    /// For a claim that has served nothing yet, while other ones have. Among those, the valid ones win anyway, and they
-    /// may well have different roots and keys.
+    /// Asks the gate about a claim that has served nothing yet, while other claims may have.
     fn choose_beside_others(
         &self,
         claim: &Claim<'_>,
         secret: &ObjectName,
         pair: &KeyPair,
     ) -> Choice {
-        let namespace = |ingress: Option<&ObjectName>| ingress.map(|it| it.namespace.clone());
-        let is_of_owner = |it: &&Binding| {
-            namespace(it.ingress.as_ref())
-                .zip(namespace(claim.ingress()))
-                .is_none_or(|(a, b)| a == b)
+        let is_of_same_owner = |other: &Binding| match (&other.ingress, claim.ingress()) {
+            (Some(theirs), Some(ours)) => theirs.namespace == ours.namespace,
+            _ => true,
         };
         let others: Vec<_> = self
             .bindings()
-            .filter(is_of_owner)
-            .filter(|it| self.gate.is_good(it))
+            .filter(|other| is_of_same_owner(other) && self.gate.is_good(other))
             .cloned()
             .collect();
+
+        // Only a flaw of the certificate itself counts. Other claims may well have different roots
+        // and keys, and a valid certificate wins over an expired one anyway.
         match self.gate.choose(&others, secret, pair) {
             hold @ Choice::Hold { flaw, .. }
                 if flaw == Flaw::Revoked || Flaw::inherent(pair) == Some(flaw) =>
@@ -249,23 +289,46 @@ impl<'a> Resolver<'a> {
         }
     }
 
-    /// Whether `kept` stay while `fresh` is checked.
-    fn waits(&mut self, claim: &Claim<'_>, fresh: &Binding, kept: &[Binding]) -> bool {
-        let pair = &fresh.certificate.pair;
-        let since = self.waiting_since(fresh);
-        let until = kept
-            .first()
-            .and_then(|_| self.gate.wait_of(pair))
-            .map(|wait| since.saturating_add(wait));
-        let Some(until) = until.filter(|until| self.gate.now < *until) else {
-            return false;
-        };
+    /// Reports that the gate holds back `candidate`, and schedules the end of the hold.
+    fn record_hold(
+        &mut self,
+        claim: &Claim<'_>,
+        secret: &ObjectName,
+        candidate: &Binding,
+        flaw: Flaw,
+        until: i64,
+    ) {
+        // Unless it is awaited, its revocation would be forgotten, or its issuer not downloaded.
+        if matches!(
+            flaw,
+            Flaw::Revoked | Flaw::IntermediateMissing | Flaw::UnknownIssuer
+        ) {
+            self.add_awaited(candidate);
+        }
+        self.recheck(until.saturating_add(1));
+
+        let what = describe(flaw, claim, &candidate.certificate.pair);
+        let advice = self.gate.advice(secret);
+        let message = format!(
+            "{what}: the previous certificate stays in use until {}; {advice}",
+            date(until)
+        );
+        self.report(claim, Severity::Error, flaw.reason(), message);
+    }
+
+    /// The time until which `candidate` waits for its first checks, or `None` if it can be served.
+    fn end_of_wait(&self, candidate: &Binding) -> Option<i64> {
+        let delay = self.gate.rotation_delay(&candidate.certificate.pair)?;
+        let until = self.waiting_since(candidate).saturating_add(delay);
+        (self.gate.now < until).then_some(until)
+    }
+
+    fn record_wait(&mut self, claim: &Claim<'_>, candidate: &Binding, until: i64) {
         self.recheck(until);
-        self.awaited.push(Awaited {
-            certificate: fresh.certificate.clone(),
-            since,
-        });
-        if pair.must_staple {
+        self.add_awaited(candidate);
+
+        // All other waits end within seconds.
+        if candidate.certificate.pair.must_staple {
             let until = date(until);
             let message = format!(
                 "the certificate of {claim} requires an OCSP staple (must-staple) and waits for it: the previous \
@@ -273,41 +336,51 @@ impl<'a> Resolver<'a> {
             );
             self.report(claim, Severity::Info, Reason::AwaitingStaple, message);
         }
-        true
     }
 
-    fn waiting_since(&self, fresh: &Binding) -> i64 {
-        let mut before = self
-            .awaited_before()
-            .filter(|it| it.certificate.secret == fresh.certificate.secret);
-        // The successor of a revoked certificate gets its own time.
-        let waiting = before.find(|it| {
-            Arc::ptr_eq(&it.certificate, &fresh.certificate)
-                || !self.gate.store.is_revoked(&it.certificate.pair.fingerprint)
+    fn add_awaited(&mut self, candidate: &Binding) {
+        self.awaited.push(Awaited {
+            certificate: candidate.certificate.clone(),
+            since: self.waiting_since(candidate),
         });
-        waiting.map_or(self.gate.now, |awaited| awaited.since)
+    }
+
+    /// The start of the wait. It belongs to the Secret, so a further renewal does not restart it.
+    fn waiting_since(&self, candidate: &Binding) -> i64 {
+        for Awaited { certificate, since } in self.awaited_before() {
+            if certificate.secret != candidate.certificate.secret {
+                continue;
+            }
+            // The successor of a revoked certificate gets its own time.
+            let is_same = Arc::ptr_eq(certificate, &candidate.certificate);
+            if is_same || !self.gate.store.is_revoked(&certificate.pair.fingerprint) {
+                return *since;
+            }
+        }
+        self.gate.now
     }
 
     /// Combines certificates for a host. Invalid ones are used only if there is no valid one. Returns the previous
     /// `Arc` if nothing changed.
-    pub fn settle(
+    pub fn combine(
         &mut self,
         first: Binding,
         others: impl IntoIterator<Item = Binding>,
     ) -> Arc<HostCertificates> {
         let mut bindings: Vec<_> = std::iter::once(first.clone()).chain(others).collect();
-        bindings
-            .iter()
-            .for_each(|binding| self.watch_validity(&binding.certificate));
+        for binding in &bindings {
+            self.watch_validity(&binding.certificate);
+        }
         if bindings.iter().any(|binding| self.is_valid(binding)) {
             bindings.retain(|binding| self.is_valid(binding));
         }
+
         let mut bindings = bindings.into_iter();
-        let settled = HostCertificates::new(bindings.next().unwrap_or(first), bindings);
-        let settled = settled.awaiting(std::mem::take(&mut self.awaited));
+        let combined = HostCertificates::new(bindings.next().unwrap_or(first), bindings);
+        let combined = combined.awaiting(std::mem::take(&mut self.awaited));
         match self.previous {
-            Some(previous) if previous.is_same(&settled) => previous.clone(),
-            _ => Arc::new(settled),
+            Some(previous) if previous.is_same(&combined) => previous.clone(),
+            _ => Arc::new(combined),
         }
     }
 
@@ -315,18 +388,17 @@ impl<'a> Resolver<'a> {
     pub fn generated(&self, pair: &Arc<KeyPair>) -> Binding {
         let known = self
             .bindings()
-            .find(|b| b.certificate.secret.is_none() && Arc::ptr_eq(&b.certificate.pair, pair));
-        let new = || {
-            Arc::new(Certificate {
+            .map(|binding| &binding.certificate)
+            .find(|known| known.secret.is_none() && Arc::ptr_eq(&known.pair, pair));
+        let certificate = match known {
+            Some(known) => known.clone(),
+            None => Arc::new(Certificate {
                 pair: pair.clone(),
                 secret: None,
                 handshakes: Arc::default(),
-            })
+            }),
         };
-        Binding::new(
-            known.map_or_else(new, |known| known.certificate.clone()),
-            None,
-        )
+        Binding::new(certificate, None)
     }
 
     /// PEM files whose certificates the host uses now.
@@ -341,168 +413,170 @@ impl<'a> Resolver<'a> {
         binding.certificate.pair.is_accepted_at(self.gate.now)
     }
 
-    fn look_up(&self, claim: &Claim<'_>) -> Result<(&'a ObjectName, &'a Arc<KeyPair>), Refusal> {
-        let secret = claim
-            .secret
-            .as_ref()
-            .and_then(|name| self.gate.store.secret(name));
-        // By now, a Secret from a manifest may have this name, but it is not used for its DNS names.
-        let is_meant = |secret: &&Arc<Secret>| {
-            !matches!(claim.claimant, Claimant::PemPair) || secret.origin == SecretOrigin::PemPair
+    /// Finds the claim's Secret and its key pair, which must cover the host.
+    fn look_up(
+        &self,
+        claim: &Claim<'_>,
+    ) -> Result<(&'a ObjectName, &'a Arc<KeyPair>), LookupError> {
+        let store = self.gate.store;
+        let Some(secret) = claim.secret.as_ref().and_then(|name| store.secret(name)) else {
+            return Err(LookupError::missing(claim));
         };
-        let secret = secret.filter(is_meant);
-        let (cause, reason, message) =
-            match secret.map(|secret| (&secret.metadata.name, &secret.pair)) {
-                Some((name, Some(Ok(pair)))) => match self.host {
-                    Some(host) if !is_for(claim, pair, host) => {
-                        let names = names_of(pair);
-                        let message =
-                            format!("the certificate of {claim} does not cover {host}: {names}");
-                        (Cause::OtherHost, Reason::HostMismatch, message)
-                    }
-                    _ => return Ok((name, pair)),
-                },
-                Some((_, Some(Err(error)))) => (
-                    Cause::Unusable,
-                    error.reason(),
-                    format!("{claim} is invalid: {error}"),
-                ),
-                Some((_, None)) => {
-                    let message =
-                        format!("{claim} has no certificate: tls.crt and tls.key are missing");
-                    (Cause::Unusable, Reason::KeyPairMissing, message)
-                }
-                None if claim.secret.as_ref().is_some_and(is_issued) => (
-                    Cause::Missing,
-                    Reason::SecretNotFound,
-                    "the host no longer needs an issued certificate".into(),
-                ),
-                None => {
-                    let what = if matches!(claim.claimant, Claimant::PemPair) {
-                        "PEM pair of "
-                    } else {
-                        ""
-                    };
-                    (
-                        Cause::Missing,
-                        Reason::SecretNotFound,
-                        format!("the {what}{claim} does not exist"),
-                    )
-                }
-            };
-        Err(Refusal {
-            cause,
-            reason,
-            message,
-        })
+        // By now, a Secret from a manifest may have this name, but it is not used for its DNS
+        // names.
+        if claim.is_pem_pair() && secret.origin != SecretOrigin::PemPair {
+            return Err(LookupError::missing(claim));
+        }
+
+        let pair = match &secret.pair {
+            Some(Ok(pair)) => pair,
+            Some(Err(error)) => {
+                let message = format!("{claim} is invalid: {error}");
+                return Err(LookupError::unusable(error.reason(), message));
+            }
+            None => {
+                let message =
+                    format!("{claim} has no certificate: tls.crt and tls.key are missing");
+                return Err(LookupError::unusable(Reason::KeyPairMissing, message));
+            }
+        };
+
+        if let Some(host) = self.host
+            && !covers(claim, pair, host)
+        {
+            return Err(LookupError::other_host(claim, pair, host));
+        }
+        Ok((&secret.metadata.name, pair))
     }
 
-    /// Reuses the `Arc` if the Secret still has the same certificate, for example after a change of labels.
+    /// Reuses the `Arc` if the Secret still has the same certificate, for example after a change of
+    /// labels.
     fn bind(&self, claim: &Claim<'_>, pair: &Arc<KeyPair>) -> Binding {
+        let ingress = claim.ingress().cloned();
         let served = self.bindings().map(|binding| &binding.certificate);
         let awaited = self.awaited_before().map(|awaited| &awaited.certificate);
-        let of_the_secret = served
-            .chain(awaited)
-            .filter(|known| known.secret == claim.secret);
-        let mut before = None;
-        let known = of_the_secret
-            .inspect(|known| before = Some(*known))
-            .find(|it| it.pair.digest == pair.digest);
-        let certificate = known.cloned().unwrap_or_else(|| {
-            let handshakes = before
-                .map(|before| before.handshakes.clone())
-                .unwrap_or_default();
-            Arc::new(Certificate {
-                pair: pair.clone(),
-                secret: claim.secret.clone(),
-                handshakes,
-            })
-        });
-        Binding::new(certificate, claim.ingress().cloned())
+
+        // The count of handshakes continues across the renewals of a Secret.
+        let mut handshakes = None;
+        for known in served.chain(awaited) {
+            if known.secret != claim.secret {
+                continue;
+            }
+            if known.pair.digest == pair.digest {
+                return Binding::new(known.clone(), ingress);
+            }
+            handshakes = Some(&known.handshakes);
+        }
+
+        let certificate = Certificate {
+            pair: pair.clone(),
+            secret: claim.secret.clone(),
+            handshakes: handshakes.cloned().unwrap_or_default(),
+        };
+        Binding::new(Arc::new(certificate), ingress)
     }
 
-    fn keep_despite(&mut self, claim: &Claim<'_>, refusal: &Refusal) -> Vec<Binding> {
+    /// Returns the previous certificates of a claim whose Secret cannot be used, and reports why.
+    fn fall_back(&mut self, claim: &Claim<'_>, error: &LookupError) -> Vec<Binding> {
         let mut kept = self.last_good(claim);
-        if refusal.cause == Cause::OtherHost
-            && claim
-                .secret
-                .as_ref()
-                .is_some_and(|it| self.gate.accepts_current(it))
+
+        // By accepting the new certificate, the operator confirms that it drops this host.
+        if error.cause == Cause::OtherHost
+            && let Some(secret) = &claim.secret
+            && self.gate.accepts_current(secret)
         {
             kept.clear();
         }
         for binding in &mut kept {
-            let hold = match refusal.cause {
-                Cause::Missing if binding.certificate.secret == claim.secret => self
-                    .is_in_unreadable_file(binding)
-                    .then_some(Hold::Unreadable),
-                _ => Some(Hold::Replacement(refusal.reason)),
-            };
-            binding.hold = hold.filter(|_| self.gate.is_good(binding));
+            binding.hold = self.hold_of_fallback(claim, error, binding);
         }
-        if refusal.cause == Cause::Missing {
-            kept.retain_mut(|binding| self.is_within_grace(claim, binding));
-        } else if let (Claimant::PemPair, Some(grace)) = (claim.claimant, self.grace) {
+
+        if error.cause == Cause::Missing {
+            kept.retain_mut(|binding| self.apply_grace_period(claim, binding));
+        } else if claim.is_pem_pair()
+            && let Some(grace) = self.grace
+        {
             // An unreadable file is in no index, so there is no event when it is deleted.
             self.recheck(self.gate.now.saturating_add(grace));
         }
+
+        self.report_fallback(claim, error, &kept);
+        kept
+    }
+
+    fn hold_of_fallback(
+        &self,
+        claim: &Claim<'_>,
+        error: &LookupError,
+        binding: &Binding,
+    ) -> Option<Hold> {
+        if !self.gate.is_good(binding) {
+            return None;
+        }
+
+        // A deleted Secret has no replacement to hold back. Its grace period applies instead.
+        let is_deleted =
+            error.cause == Cause::Missing && binding.certificate.secret == claim.secret;
+        if !is_deleted {
+            Some(Hold::Replacement(error.reason))
+        } else if self.is_in_unreadable_file(binding) {
+            Some(Hold::Unreadable)
+        } else {
+            None
+        }
+    }
+
+    fn report_fallback(&mut self, claim: &Claim<'_>, error: &LookupError, kept: &[Binding]) {
         let until = kept
             .iter()
             .find_map(|binding| Some(binding.missing_since?.saturating_add(self.grace?)));
-        let rest = match (kept.is_empty(), until) {
+        let consequence = match (kept.is_empty(), until) {
             (true, _) => "it is not used".to_owned(),
             (false, None) => "the previous certificate stays in use".to_owned(),
             (false, Some(until)) => format!("its certificate stays in use until {}", date(until)),
         };
+
         let severity = match (claim.claimant, until) {
             (Claimant::Routes { .. } | Claimant::Default, _) => Severity::Error,
             // Deleting a file is no problem, and problems of existing files are reported for the Secret itself.
             (Claimant::PemPair, Some(_)) => Severity::Info,
-            (Claimant::PemPair, None) => return kept,
+            (Claimant::PemPair, None) => return,
         };
-        let advice = if refusal.cause == Cause::OtherHost {
+
+        let advice = if error.cause == Cause::OtherHost {
             ": correct the host, or get a certificate for it"
         } else {
             ""
         };
-        self.report(
-            claim,
-            severity,
-            refusal.reason,
-            format!("{}; {rest}{advice}", refusal.message),
-        );
-        kept
+        let message = format!("{}; {consequence}{advice}", error.message);
+        self.report(claim, severity, error.reason, message);
     }
 
     /// Whether the missing Secret of a previous certificate may be in a file that this generation has never read.
     fn is_in_unreadable_file(&self, binding: &Binding) -> bool {
-        let Unreadable {
-            secrets,
-            has_manifests,
-        } = self.gate.store.unreadable();
-        let is_named = binding
-            .certificate
-            .secret
-            .as_ref()
-            .is_some_and(|secret| secrets.contains(secret));
-        binding.hold == Some(Hold::Unreadable) && (is_named || *has_manifests)
+        let unreadable = self.gate.store.unreadable();
+        let secret = binding.certificate.secret.as_ref();
+        let is_named = secret.is_some_and(|secret| unreadable.secrets.contains(secret));
+        binding.hold == Some(Hold::Unreadable) && (is_named || unreadable.has_manifests)
     }
 
-    /// Records when the Secret was deleted and returns whether its certificate may still be used. A certificate that
-    /// the claimant used before it switched to this Secret stays until this Secret is valid.
-    fn is_within_grace(&mut self, claim: &Claim<'_>, binding: &mut Binding) -> bool {
-        let own = claim
-            .secret
-            .as_ref()
-            .filter(|secret| binding.certificate.secret.as_ref() == Some(secret));
+    /// Records when the Secret was deleted, and returns whether its certificate may still be used.
+    fn apply_grace_period(&mut self, claim: &Claim<'_>, binding: &mut Binding) -> bool {
         if binding.hold == Some(Hold::Unreadable) {
             // The deletion of such a file is no event.
             self.recheck(self.gate.now.saturating_add(RECHECK));
             return true;
         }
-        let (Some(secret), Some(grace)) = (own, self.grace) else {
+
+        let (Some(secret), Some(grace)) = (&claim.secret, self.grace) else {
             return true;
         };
+        // A certificate that the claimant used before it switched to this Secret stays until this
+        // Secret is valid.
+        if binding.certificate.secret.as_ref() != Some(secret) {
+            return true;
+        }
+
         // A new generation adds the issued certificates after its first compile.
         let grace = if is_issued(secret) {
             grace.max(1)
@@ -511,16 +585,18 @@ impl<'a> Resolver<'a> {
         };
         let served = self
             .served(secret)
-            .find(|b| Arc::ptr_eq(&b.certificate, &binding.certificate));
+            .find(|served| Arc::ptr_eq(&served.certificate, &binding.certificate));
         let since = served
             .and_then(|served| served.missing_since)
             .unwrap_or(self.gate.now);
-        let end = since.saturating_add(grace);
         binding.missing_since = Some(since);
-        if self.gate.now < end {
-            self.recheck(end);
+
+        let end = since.saturating_add(grace);
+        if self.gate.now >= end {
+            return false;
         }
-        self.gate.now < end
+        self.recheck(end);
+        true
     }
 
     /// Fallback certificates: the previous one of the same Secret, otherwise those that the claimant, or an Ingress
@@ -532,28 +608,47 @@ impl<'a> Resolver<'a> {
             .flat_map(|secret| self.served(secret))
             .collect();
         if good.is_empty() {
-            let dropped = |b: &&Binding| {
-                let Some(secret) = &b.certificate.secret else {
-                    return false;
-                };
-                match (&b.ingress, claim.ingress()) {
-                    (before, now) if before.as_ref() == now => claim.has_dropped(secret),
-                    (Some(before), Some(now)) => {
-                        before.namespace == now.namespace
-                            && self.sets.iter().all(|set| set.name() != before)
-                    }
-                    // Naming a Secret ends the request for an issued certificate.
-                    (None, Some(_)) => is_issued(secret),
-                    (_, None) => false,
-                }
-            };
-            good = self.bindings().filter(dropped).collect();
+            good.extend(
+                self.bindings()
+                    .filter(|binding| self.is_replaced_by(binding, claim)),
+            );
         }
+
+        // A leftover that a claim takes over is no leftover any more.
         let rebind = |binding: &Binding| Binding {
-            hold: binding.hold.filter(|_| !binding.is_leftover()),
+            hold: if binding.is_leftover() {
+                None
+            } else {
+                binding.hold
+            },
             ..Binding::new(binding.certificate.clone(), claim.ingress().cloned())
         };
         good.into_iter().map(rebind).collect()
+    }
+
+    /// Whether `claim` takes the place of the reference that `binding` was served for.
+    fn is_replaced_by(&self, binding: &Binding, claim: &Claim<'_>) -> bool {
+        let Some(secret) = &binding.certificate.secret else {
+            return false;
+        };
+
+        match (binding.ingress.as_ref(), claim.ingress()) {
+            // The same claimant may have switched to another Secret.
+            (before, now) if before == now => claim.has_dropped(secret),
+            // The host may have moved to another Ingress of the same namespace.
+            (Some(before), Some(now)) => {
+                before.namespace == now.namespace
+                    && self.sets.iter().all(|set| set.name() != before)
+            }
+            // Naming a Secret ends the request for an issued certificate.
+            (None, Some(_)) => is_issued(secret),
+            (_, None) => false,
+        }
+    }
+
+    fn is_served(&self, certificate: &Arc<Certificate>) -> bool {
+        self.bindings()
+            .any(|binding| Arc::ptr_eq(&binding.certificate, certificate))
     }
 
     /// Current certificates of the host from this Secret.
@@ -562,6 +657,7 @@ impl<'a> Resolver<'a> {
             .filter(move |binding| binding.certificate.secret.as_ref() == Some(secret))
     }
 
+    /// All current certificates of the host.
     pub fn bindings(&self) -> impl Iterator<Item = &'a Binding> + use<'a> {
         self.previous
             .into_iter()
@@ -580,15 +676,15 @@ impl<'a> Resolver<'a> {
         let Some(secret) = &certificate.secret else {
             return;
         };
+
         let validity = validity_at(&certificate.pair, self.gate.now);
         if let Some(change) = validity.next_change {
             self.recheck(change);
         }
-        if let Some((severity, reason, what)) = validity.diagnostic {
+        if let Some(finding) = validity.finding {
             let object = ObjectRef::new(Kind::Secret, secret);
             let field = self.gate.store.certificate_field(secret);
-            self.diagnostics
-                .push(Diagnostic::new(severity, object, field, reason, what));
+            self.diagnostics.push(finding.at(object, field));
         }
     }
 
@@ -608,12 +704,12 @@ impl<'a> Resolver<'a> {
     }
 
     pub fn recheck(&mut self, at: i64) {
-        self.recheck_at = Some(self.recheck_at.map_or(at, |known| known.min(at)));
+        self.recheck_at = earliest(self.recheck_at, Some(at));
     }
 }
 
 /// The DNS names of a PEM file are compared literally: a wildcard certificate is used for the wildcard host only.
-fn is_for(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> bool {
+fn covers(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> bool {
     match claim.claimant {
         Claimant::PemPair => {
             pair.names.contains(host) || pair.names.is_empty() && pair.covers(host)
@@ -649,7 +745,7 @@ fn names_of(pair: &KeyPair) -> String {
     let shown: Vec<_> = pair
         .names
         .iter()
-        .take(5)
+        .take(MAX_SHOWN_NAMES)
         .map(HostPattern::to_string)
         .collect();
     match (pair.names.len(), shown.len()) {

@@ -8,12 +8,14 @@ use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::{KeyPair, Lineage};
 use serde::{Deserialize, Serialize};
 
-/// In seconds.
+/// How many seconds a warning lasts.
 const DURATION: i64 = 24 * 3600;
 
-/// By the fingerprint of the leaf.
+/// The current warnings, by the fingerprint of the leaf.
 pub type Doubts = OrdMap<[u8; 32], Doubt>;
 
+/// A warning about a renewal that is served although some clients may reject it.
+///
 /// Generations exchange it, so the names of its fields must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Doubt {
@@ -21,9 +23,9 @@ pub struct Doubt {
     /// [`KeyPair::digest`]: a completed chain is judged again.
     pub(crate) chain: [u8; 32],
     pub(super) flaw: Flaw,
-    /// Of the certificate that it replaced.
+    /// The lineage of the certificate that was replaced.
     pub(super) before: Lineage,
-    /// In Unix seconds.
+    /// The end of the warning, in Unix seconds.
     pub(crate) until: i64,
 }
 

@@ -33,7 +33,8 @@ struct Index {
 }
 
 impl TlsEntries {
-    /// In the order of `spec.tls`. `previous` are the current certificates of `host`.
+    /// The entries to try for `host`, in the order of `spec.tls`. `previous` are its current
+    /// certificates.
     pub(super) fn candidates<'a>(
         &mut self,
         store: &Store,
@@ -44,10 +45,12 @@ impl TlsEntries {
         if set.tls.len() <= MAX_SEARCHED {
             return set.tls.iter().collect();
         }
+
         let index = self
             .0
             .entry(set.name().clone())
             .or_insert_with(|| Index::new(store, set));
+
         let wildcard = host.wildcard();
         let covering = wildcard
             .iter()
@@ -57,13 +60,16 @@ impl TlsEntries {
             .iter()
             .chain([&HostPattern::Any])
             .filter_map(|name| index.unusable.get(name));
+
+        // An entry that has served the host stays a candidate, whatever its Secret has now.
         let served = previous
             .into_iter()
             .flat_map(|all| all.iter())
-            .map(|it| &it.certificate.secret);
+            .map(|binding| &binding.certificate.secret);
         let served = served
             .chain([&None])
             .filter_map(|secret| index.by_secret.get(secret));
+
         let mut positions: Vec<_> = covering.chain(unusable).flatten().chain(served).collect();
         positions.sort_unstable();
         positions.dedup();
@@ -83,6 +89,7 @@ impl Index {
             .iter()
             .enumerate()
             .filter(|(_, entry)| entry.secret != TlsSecret::Default);
+
         for (position, entry) in named {
             let name = entry.secret.name();
             index.by_secret.entry(name.cloned()).or_insert(position);
@@ -95,6 +102,7 @@ impl Index {
                         MAX_COVERING,
                     );
                 }
+                // An earlier entry has the same certificate.
                 Some(_) => {}
                 None => {
                     let wildcards = entry

@@ -4,7 +4,6 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::{self, Candidate, Choice, Flaw};
@@ -18,23 +17,29 @@ use portcullis_store::objects::{ACCEPT_CERTIFICATE, SecretOrigin};
 
 use super::doubts::{Doubt, Doubts};
 use super::validity::date;
+use crate::report::Finding;
 
 /// Seconds between two checks of a hold that depends on routes.
 pub(crate) const RECHECK: i64 = 60;
 
-/// For one compile.
-pub struct Gate<'a> {
+/// Decides, during one compile, whether a new certificate may replace those in use.
+///
+/// The rules are those of [`gate::choose`].
+pub struct RenewalGate<'a> {
     pub store: &'a Store,
     pub settings: &'a Settings,
     /// In Unix seconds.
     pub now: i64,
     pub(super) previous: Option<&'a Snapshot>,
+    /// The warnings of earlier compiles.
     doubts: Doubts,
-    raised: RefCell<Vec<Doubt>>,
+    /// The warnings of this compile.
+    new_warnings: RefCell<Vec<Doubt>>,
+    /// All hosts with routes. Listing them is linear in their number, so it is done on demand.
     routed: OnceCell<BTreeSet<HostPattern>>,
 }
 
-impl<'a> Gate<'a> {
+impl<'a> RenewalGate<'a> {
     /// `doubts` are those of the previous compile.
     pub fn new(store: &'a Store, settings: &'a Settings, doubts: Doubts, now: i64) -> Self {
         Self {
@@ -43,12 +48,12 @@ impl<'a> Gate<'a> {
             now,
             previous: None,
             doubts,
-            raised: RefCell::default(),
+            new_warnings: RefCell::default(),
             routed: OnceCell::new(),
         }
     }
 
-    /// With the result of the previous compile, whose certificates follow their hosts to new objects.
+    /// Adds the previous snapshot, whose certificates follow their hosts to new objects.
     pub(crate) fn after(self, previous: &'a Snapshot) -> Self {
         Self {
             previous: Some(previous),
@@ -64,7 +69,8 @@ impl<'a> Gate<'a> {
             && !self.store.is_revoked(&pair.fingerprint)
     }
 
-    /// `pair` is that of `secret`, and `serving` must be [good](Self::is_good).
+    /// Decides whether `pair`, which is from `secret`, replaces `serving`. Those certificates must
+    /// be [good](Self::is_good).
     pub(super) fn choose(
         &self,
         serving: &[Binding],
@@ -74,6 +80,7 @@ impl<'a> Gate<'a> {
         if serving.is_empty() || self.accepts(secret, pair) {
             return Choice::Serve(None);
         }
+
         let pairs: Vec<_> = serving
             .iter()
             .map(|binding| &*binding.certificate.pair)
@@ -82,28 +89,31 @@ impl<'a> Gate<'a> {
             pair,
             is_revoked: self.store.is_revoked(&pair.fingerprint),
         };
-        let is_strict = self.settings.strict_renewals;
-        let mut doubts = pairs
+
+        // A rollback after a warning changes the root or key type again, but only back to what
+        // clients accepted before. So it is neither held for that change nor warned about.
+        let reverts = pairs
             .iter()
-            .filter_map(|it| self.doubts.get(&it.fingerprint));
-        let reverts = doubts.any(|doubt| Flaw::between(&doubt.before, &pair.lineage).is_none());
-        match gate::choose(&pairs, candidate, is_strict && !reverts, self.now) {
+            .filter_map(|served| self.doubts.get(&served.fingerprint))
+            .any(|doubt| Flaw::between(&doubt.before, &pair.lineage).is_none());
+        let is_strict = self.settings.strict_renewals && !reverts;
+        match gate::choose(&pairs, candidate, is_strict, self.now) {
             Choice::Serve(_) if reverts => Choice::Serve(None),
             choice => choice,
         }
     }
 
     /// Records that `pair` replaces `before` despite `flaw`.
-    pub(super) fn raise(&self, flaw: Flaw, before: &KeyPair, pair: &KeyPair) {
-        let mut raised = self.raised.borrow_mut();
+    pub(super) fn record_warning(&self, flaw: Flaw, before: &KeyPair, pair: &KeyPair) {
+        let mut warnings = self.new_warnings.borrow_mut();
         // The hosts of one certificate mostly follow each other.
-        if raised.last().is_none_or(|last| last.chain != pair.digest) {
-            raised.push(Doubt::new(flaw, before, pair, self.now));
+        if warnings.last().is_none_or(|last| last.chain != pair.digest) {
+            warnings.push(Doubt::new(flaw, before, pair, self.now));
         }
     }
 
-    pub(crate) fn take_raised(&self) -> Vec<Doubt> {
-        self.raised.take()
+    pub(crate) fn take_warnings(&self) -> Vec<Doubt> {
+        self.new_warnings.take()
     }
 
     /// Whether the operator has accepted `pair`, which is from `secret`.
@@ -111,16 +121,17 @@ impl<'a> Gate<'a> {
         let annotation = self
             .store
             .secret(secret)
-            .and_then(|it| it.metadata.annotations.get(ACCEPT_CERTIFICATE));
+            .and_then(|secret| secret.metadata.annotations.get(ACCEPT_CERTIFICATE));
         let annotation = annotation.and_then(|text| Serial::parse(text));
         let mut serials = annotation.iter().chain(&self.settings.accept_certificates);
         serials.any(|serial| Serial::parse(&pair.serial).as_ref() == Some(serial))
     }
 
+    /// Whether the operator has accepted the certificate that `secret` has now.
     pub(crate) fn accepts_current(&self, secret: &ObjectName) -> bool {
         self.store
             .secret(secret)
-            .and_then(|it| it.key_pair())
+            .and_then(|secret| secret.key_pair())
             .is_some_and(|pair| self.accepts(secret, pair))
     }
 
@@ -129,10 +140,11 @@ impl<'a> Gate<'a> {
         let Some((secret, pair)) = self
             .store
             .secret(secret)
-            .and_then(|it| Some((it, it.key_pair()?)))
+            .and_then(|secret| Some((secret, secret.key_pair()?)))
         else {
             return "replace it".into();
         };
+
         let place = match secret.origin {
             SecretOrigin::Object => format!("the annotation {ACCEPT_CERTIFICATE}"),
             SecretOrigin::PemPair => "the setting accept-certificates".into(),
@@ -140,29 +152,29 @@ impl<'a> Gate<'a> {
         format!("replace it, or accept it with {place}: \"{}\"", pair.serial)
     }
 
-    /// The reason and the message of the warning about `pair`, which is served from `secret`.
+    /// The warning about `pair`, which is served from `secret`.
     pub(crate) fn warning(
         &self,
         secret: &ObjectName,
         pair: &KeyPair,
         doubt: Option<&Doubt>,
-    ) -> Option<(Reason, String)> {
+    ) -> Option<Finding> {
         let doubt = doubt.filter(|doubt| doubt.chain == pair.digest);
-        let flaw = Flaw::inherent(pair)
-            .or(doubt.map(|doubt| doubt.flaw))
-            .filter(|_| !self.accepts(secret, pair))?;
-        let end = doubt
-            .filter(|doubt| doubt.flaw == flaw)
-            .map(|it| format!(". The warning ends on {}", date(it.until)));
+        let flaw = Flaw::inherent(pair).or(doubt.map(|doubt| doubt.flaw))?;
+        if self.accepts(secret, pair) {
+            return None;
+        }
+
         let what = flaw.predicate();
         let advice = self.advice(secret);
-        Some((
-            flaw.reason(),
-            format!(
-                "the certificate is served, but it {what}: {advice}{}",
-                end.unwrap_or_default()
-            ),
-        ))
+        let end = match doubt {
+            Some(doubt) if doubt.flaw == flaw => {
+                format!(". The warning ends on {}", date(doubt.until))
+            }
+            _ => String::new(),
+        };
+        let message = format!("the certificate is served, but it {what}: {advice}{end}");
+        Some(Finding::warning(flaw.reason(), message))
     }
 
     /// Whether a host with routes would get the certificate for the name `pattern`.
@@ -177,16 +189,20 @@ impl<'a> Gate<'a> {
                 .chain(self.store.gateways().hosts_without_secret().cloned())
                 .collect()
         });
+
+        if routed.contains(pattern) {
+            return true;
+        }
+
         let inherits = |host: &HostPattern| {
             host.wildcard().as_ref() == Some(pattern) && served.get(host).is_none()
         };
-        routed.contains(pattern)
-            || match pattern {
-                HostPattern::Exact(_) => pattern
-                    .wildcard()
-                    .is_some_and(|wildcard| routed.contains(&wildcard)),
-                HostPattern::Wildcard(_) | HostPattern::Any => routed.iter().any(inherits),
-            }
+        match pattern {
+            HostPattern::Exact(_) => pattern
+                .wildcard()
+                .is_some_and(|wildcard| routed.contains(&wildcard)),
+            HostPattern::Wildcard(_) | HostPattern::Any => routed.iter().any(inherits),
+        }
     }
 
     /// How many seconds the certificate of a deleted Secret stays in use.
@@ -196,7 +212,7 @@ impl<'a> Gate<'a> {
 }
 
 /// The certificates of a host that has none of its own.
-pub(crate) fn inherited<'a>(
+pub(crate) fn fallback_of<'a>(
     served: &'a CertificateMap,
     host: &HostPattern,
 ) -> &'a Arc<HostCertificates> {

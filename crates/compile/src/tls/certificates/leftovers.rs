@@ -2,88 +2,106 @@
 
 use std::sync::Arc;
 
-use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::diagnostics::{ObjectRef, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::map::{Binding, CertificateMap, Hold};
 use portcullis_store::objects::{Kind, SecretOrigin};
 use portcullis_store::routes::RouteSet;
 
-use super::claims::Resolver;
-use super::gate::{Gate, RECHECK, inherited, is_issued};
+use super::claims::ClaimResolver;
+use super::gate::{RECHECK, RenewalGate, fallback_of, is_issued};
 use super::validity::date;
+use crate::report::Finding;
 
+/// Returns the previous certificates that `host` keeps.
+///
 /// `requester` names `host` without a Secret. `served` are the certificates of all names.
 pub(super) fn keep(
-    resolver: &mut Resolver<'_>,
+    resolver: &mut ClaimResolver<'_>,
     host: &HostPattern,
     requester: Option<&Arc<RouteSet>>,
     served: &CertificateMap,
 ) -> Vec<Binding> {
     let gate = resolver.gate;
-    let covers = |it: &Binding| gate.is_good(it) && it.certificate.pair.covers(host);
+    let covers =
+        |fallback: &Binding| gate.is_good(fallback) && fallback.certificate.pair.covers(host);
+
     let mut kept = Vec::new();
-    for binding in resolver
-        .bindings()
-        .filter(|it| gate.is_good(it) && it.missing_since.is_none())
-    {
-        let Some(secret) = binding.certificate.secret.as_ref() else {
+    for binding in resolver.bindings() {
+        if !gate.is_good(binding) || binding.missing_since.is_some() {
             continue;
-        };
-        if inherited(served, host).iter().any(covers) {
+        }
+        if fallback_of(served, host).iter().any(covers) {
             break;
         }
-        let until = date(binding.certificate.pair.accepted_until);
-        if let Some(ingress) = &binding.ingress {
-            let is_moving = |set: &&Arc<RouteSet>| set.name().namespace == ingress.namespace;
-            let Some(set) = requester
-                .filter(is_moving)
-                .filter(|_| gate.settings.issues_certificates())
-            else {
-                continue;
-            };
-            let message = format!(
-                "{host} keeps its previous certificate until one is issued, at most until {until}"
-            );
-            resolver.diagnostics.push(Diagnostic::new(
-                Severity::Info,
-                set.object(),
-                "spec.tls",
-                Reason::AwaitingCertificate,
-                message,
-            ));
-            kept.push(binding.clone().held(Hold::Moving));
-        } else if let Some(source) =
-            source_of(gate, secret).filter(|_| gate.is_needed(host, served))
-        {
-            let message = format!(
-                "the certificate of Secret {source} does not cover {host}: the previous certificate stays in use for \
-                 that name until {until}; {}",
-                gate.advice(source)
-            );
-            let object = ObjectRef::new(Kind::Secret, source);
-            resolver.diagnostics.push(Diagnostic::new(
-                Severity::Error,
-                object,
-                "",
-                Reason::HostMismatch,
-                message,
-            ));
-            resolver.recheck(gate.now.saturating_add(RECHECK));
-            kept.push(binding.clone().held(Hold::NameLost));
-        }
+
+        kept.extend(match binding.ingress {
+            Some(_) => keep_until_issued(resolver, host, binding, requester),
+            None => keep_for_lost_name(resolver, host, binding, served),
+        });
     }
     kept
 }
 
+/// Keeps the certificate of an Ingress whose namespace now requests an issued one for the host.
+fn keep_until_issued(
+    resolver: &mut ClaimResolver<'_>,
+    host: &HostPattern,
+    binding: &Binding,
+    requester: Option<&Arc<RouteSet>>,
+) -> Option<Binding> {
+    let requester = requester?;
+    let is_same_namespace = requester.name().namespace == binding.ingress.as_ref()?.namespace;
+    if !is_same_namespace || !resolver.gate.settings.issues_certificates() {
+        return None;
+    }
+
+    let until = date(binding.certificate.pair.accepted_until);
+    let message =
+        format!("{host} keeps its previous certificate until one is issued, at most until {until}");
+    let finding = Finding::info(Reason::AwaitingCertificate, message);
+    resolver
+        .diagnostics
+        .push(finding.at(requester.object(), "spec.tls"));
+    Some(binding.clone().held(Hold::Moving))
+}
+
+/// Keeps a PEM file's or the default certificate for a name that its renewal lacks, as long as
+/// routes need that name.
+fn keep_for_lost_name(
+    resolver: &mut ClaimResolver<'_>,
+    host: &HostPattern,
+    binding: &Binding,
+    served: &CertificateMap,
+) -> Option<Binding> {
+    let gate = resolver.gate;
+    let source = source_of(gate, binding.certificate.secret.as_ref()?)?;
+    if !gate.is_needed(host, served) {
+        return None;
+    }
+
+    let until = date(binding.certificate.pair.accepted_until);
+    let message = format!(
+        "the certificate of Secret {source} does not cover {host}: the previous certificate stays in use for \
+                 that name until {until}; {}",
+        gate.advice(source)
+    );
+    let object = ObjectRef::new(Kind::Secret, source);
+    resolver
+        .diagnostics
+        .push(Finding::error(Reason::HostMismatch, message).at(object, ""));
+    resolver.recheck(gate.now.saturating_add(RECHECK));
+    Some(binding.clone().held(Hold::NameLost))
+}
+
 /// The file or default certificate that has replaced the one of `secret`. `None` after a withdrawal or an acceptance.
-fn source_of<'a>(gate: &Gate<'a>, secret: &'a ObjectName) -> Option<&'a ObjectName> {
-    let source = match gate
-        .store
-        .secret(secret)
-        .filter(|_| !is_issued(secret))?
-        .origin
-    {
+fn source_of<'a>(gate: &RenewalGate<'a>, secret: &'a ObjectName) -> Option<&'a ObjectName> {
+    if is_issued(secret) {
+        return None;
+    }
+
+    let source = match gate.store.secret(secret)?.origin {
         SecretOrigin::PemPair => secret,
         SecretOrigin::Object => gate.settings.default_ssl_certificate.as_ref()?,
     };

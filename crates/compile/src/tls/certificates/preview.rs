@@ -11,7 +11,8 @@ use portcullis_store::{Changes, Store};
 use super::waits::FIRST_ANSWER;
 use crate::{Compiled, compile};
 
-/// Besides those of a [`Flaw`] or an unusable Secret. Their messages name no object except the Secret.
+/// The reasons to report besides those of a [`Flaw`] or an unusable Secret. Their messages name no
+/// object except the Secret.
 const REASONS: [Reason; 4] = [
     Reason::HostMismatch,
     Reason::InvalidCertificateRef,
@@ -37,32 +38,30 @@ pub fn preview(
             now + FIRST_ANSWER,
         );
     }
+
     let secrets = changes.secrets.iter().filter_map(|name| store.secret(name));
-    let errors: Vec<_> = secrets
-        .filter_map(|it| Some(it.pair.as_ref()?.as_ref().err()?.reason()))
+    let mut reasons: Vec<_> = secrets
+        .filter_map(|secret| Some(secret.pair.as_ref()?.as_ref().err()?.reason()))
         .collect();
-    let is_wanted = |it: &&Diagnostic| {
-        let is_about_secret = it
-            .object
-            .as_ref()
-            .is_some_and(|object| object.kind == Kind::Secret);
-        let mut reasons = Flaw::ALL
-            .iter()
-            .map(|flaw| flaw.reason())
-            .chain(REASONS)
-            .chain(errors.iter().copied());
-        it.severity > Severity::Info
-            && it.reason != Reason::HostConflict
-            && (is_about_secret || reasons.any(|reason| reason == it.reason))
-    };
+    reasons.extend(Flaw::ALL.iter().map(|flaw| flaw.reason()));
+    reasons.extend(REASONS);
+
     let mut found: Vec<_> = next
         .report
         .new_since(&previous.report)
         .into_iter()
-        .filter(is_wanted)
+        .filter(|diagnostic| is_certificate_problem(diagnostic, &reasons))
         .cloned()
         .collect();
     found.sort();
     found.dedup();
     found
+}
+
+fn is_certificate_problem(diagnostic: &Diagnostic, reasons: &[Reason]) -> bool {
+    let object = diagnostic.object.as_ref();
+    let is_about_secret = object.is_some_and(|object| object.kind == Kind::Secret);
+    diagnostic.severity > Severity::Info
+        && diagnostic.reason != Reason::HostConflict
+        && (is_about_secret || reasons.contains(&diagnostic.reason))
 }

@@ -189,7 +189,7 @@ impl World {
     }
 
     fn compile(&mut self) -> Outcome {
-        let gate = Gate::new(&self.store, &SETTINGS, doubts::Doubts::new(), self.now);
+        let gate = RenewalGate::new(&self.store, &SETTINGS, doubts::Doubts::new(), self.now);
         let compile = |previous| {
             let mut all = self.store.routes_for(&self.host);
             all.retain(|set| !set.tls.is_empty());
@@ -495,7 +495,7 @@ fn ingresses_of_other_classes_are_ignored() {
     world
         .secret("s", &pair(1, &["www.foo.test"]))
         .ingress("i", 1, &[(&[], "s")]);
-    let gate = Gate::new(&world.store, &SETTINGS, doubts::Doubts::new(), NOW);
+    let gate = RenewalGate::new(&world.store, &SETTINGS, doubts::Doubts::new(), NOW);
     let outcome = compile_host_certificates(
         &gate,
         &world.host,
@@ -702,7 +702,7 @@ fn the_default_certificate_can_be_rotated() {
             default_ssl_certificate: default.cloned(),
             ..Settings::default()
         };
-        let gate = Gate::new(&world.store, &settings, doubts::Doubts::new(), world.now);
+        let gate = RenewalGate::new(&world.store, &settings, doubts::Doubts::new(), world.now);
         let outcome = compile_default_certificate(&gate, &generated, world.served.as_ref());
         let again = compile_default_certificate(&gate, &generated, Some(&outcome.certificates));
         assert!(Arc::ptr_eq(&outcome.certificates, &again.certificates));

@@ -1,13 +1,16 @@
 //! Diagnostics about the validity period of certificates.
 
-use portcullis_base::diagnostics::{Reason, Severity};
+use portcullis_base::diagnostics::Reason;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::warning_time;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use crate::report::Finding;
+
+/// What to report about the validity period of a chain at one time.
 pub(crate) struct Validity {
-    pub diagnostic: Option<(Severity, Reason, String)>,
+    pub finding: Option<Finding>,
     /// When the diagnostic changes, in seconds since the Unix epoch.
     pub next_change: Option<i64>,
 }
@@ -18,30 +21,30 @@ pub(crate) fn validity_at(pair: &KeyPair, now: i64) -> Validity {
     let soon = warning_time(pair);
     let starts = limiting_certificate(from > pair.not_before);
     let ends = limiting_certificate(to < pair.not_after);
-    let (next_change, diagnostic) = if now > to {
-        let what = format!("{ends} expired on {}", date(to));
-        (
-            None,
-            Some((Severity::Error, Reason::CertificateExpired, what)),
-        )
+
+    if now > to {
+        let message = format!("{ends} expired on {}", date(to));
+        Validity {
+            finding: Some(Finding::error(Reason::CertificateExpired, message)),
+            next_change: None,
+        }
     } else if now < from {
-        let what = format!("{starts} is not valid before {}", date(from));
-        (
-            Some(from),
-            Some((Severity::Warning, Reason::CertificateNotYetValid, what)),
-        )
+        let message = format!("{starts} is not valid before {}", date(from));
+        Validity {
+            finding: Some(Finding::warning(Reason::CertificateNotYetValid, message)),
+            next_change: Some(from),
+        }
     } else if now >= soon {
-        let what = format!("{ends} expires on {}", date(to));
-        (
-            Some(to.saturating_add(1)),
-            Some((Severity::Warning, Reason::CertificateExpiring, what)),
-        )
+        let message = format!("{ends} expires on {}", date(to));
+        Validity {
+            finding: Some(Finding::warning(Reason::CertificateExpiring, message)),
+            next_change: Some(to.saturating_add(1)),
+        }
     } else {
-        (Some(soon), None)
-    };
-    Validity {
-        diagnostic,
-        next_change,
+        Validity {
+            finding: None,
+            next_change: Some(soon),
+        }
     }
 }
 

@@ -7,17 +7,20 @@
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::ocsp::OcspState;
 
-use super::gate::Gate;
+use super::gate::RenewalGate;
 
-/// In seconds. A response or a failure of OCSP ends it early, and so does a completed chain.
+/// How many seconds a rotation waits for a server. A response or a failure of OCSP ends the wait
+/// early, and so does a completed chain.
 pub(super) const FIRST_ANSWER: i64 = 2;
 
-impl Gate<'_> {
+impl RenewalGate<'_> {
     /// Total delay of a rotation to `pair` in seconds; `None` if it need not wait.
-    pub(super) fn wait_of(&self, pair: &KeyPair) -> Option<i64> {
+    pub(super) fn rotation_delay(&self, pair: &KeyPair) -> Option<i64> {
         let Self {
             settings, store, ..
         } = self;
+
+        // OCSP and CRLs require the issuer, so only its download is worth waiting for.
         if pair.issuer().is_none() {
             return (settings.enable_ssl_chain_completion && pair.issuer_url.is_some())
                 .then_some(FIRST_ANSWER);
@@ -25,13 +28,16 @@ impl Gate<'_> {
         if !settings.enable_ocsp {
             return None;
         }
+
+        // Without a responder, only a CRL can show that the certificate is revoked.
         if pair.ocsp_responder.is_none() {
             let is_checked = store
                 .revocation(&pair.fingerprint)
-                .is_some_and(|it| it.crl_answer().is_some());
+                .is_some_and(|status| status.crl_answer().is_some());
             return (pair.has_crl && settings.enable_crl_checks && !is_checked)
                 .then_some(FIRST_ANSWER);
         }
+
         let state = match store.staple(&pair.fingerprint) {
             Some(status) if status.staple.is_some() => return None,
             Some(status) => status.state,

@@ -1,5 +1,6 @@
 //! Decisions at a waypoint, for the cases in Istio's references of AuthorizationPolicy and of its conditions.
 
+use portcullis_base::diagnostics::Severity;
 use portcullis_snapshot::mesh::policies::{RequestAttributes, RequestPath};
 use portcullis_tokens::claims::Claims;
 

@@ -1,0 +1,144 @@
+//! The mesh phases of a compile, and the state that they continue from.
+
+use std::sync::Arc;
+
+use portcullis_certs::keys::KeyPair;
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_store::Changes;
+use portcullis_tls::hbone::HboneTls;
+use portcullis_tls::policy::TlsPolicy;
+
+use super::closed_hosts::ClosedBackends;
+use super::waypoints::{self, WaypointState};
+use super::workloads::{self, WorkloadTable};
+use super::{mesh_services, trust};
+use crate::phase::{Input, Output};
+use crate::rechecks::earliest;
+use crate::report::Subject;
+use crate::routing::gateways::GatewayState;
+
+/// The results about the mesh that the snapshot does not hold. Clones share structure.
+#[derive(Clone)]
+pub(crate) struct MeshState {
+    pub workloads: WorkloadTable,
+    pub waypoints: WaypointState,
+    /// The last usable mesh certificate of the gateway.
+    pub own_certificate: Option<Arc<KeyPair>>,
+    closed_backends: ClosedBackends,
+}
+
+/// Whether there are changes that only the mesh needs.
+pub(crate) fn has_changes(changes: &Changes, settings: &Settings) -> bool {
+    waypoints::has_mesh_port(settings)
+        && !(changes.mesh_services.is_empty() && changes.namespaces.is_empty())
+}
+
+impl MeshState {
+    pub fn new(settings: &Settings) -> Self {
+        Self {
+            workloads: WorkloadTable::new(settings),
+            waypoints: WaypointState::default(),
+            own_certificate: None,
+            closed_backends: ClosedBackends::default(),
+        }
+    }
+
+    /// Compiles the policies, and then the workloads that they apply to.
+    pub fn compile_workloads(&mut self, input: Input<'_>, out: &mut Output<'_>) {
+        let store = input.store;
+        let workloads = &mut out.snapshot.workloads;
+        if input.scope.policies {
+            let found = self.workloads.recompile(store, input.settings);
+            self.workloads.compile_all(store, workloads);
+            out.report.set(Subject::Policies, found);
+        }
+
+        for address in &input.changes.pods {
+            self.workloads.compile_address(store, workloads, *address);
+        }
+        for address in &input.changes.services {
+            workloads::compile_service_address(store, workloads, *address);
+        }
+    }
+
+    /// Compiles the roots and the gateway's own certificate. The previous ones stay in use if the
+    /// new ones are unusable.
+    pub fn compile_trust(&mut self, input: Input<'_>, out: &mut Output<'_>) {
+        if !input.scope.trust {
+            return;
+        }
+        let Input {
+            store,
+            settings,
+            now,
+            ..
+        } = input;
+
+        let (roots, mut found) =
+            trust::compile_trust(store, settings, out.snapshot.trust.take(), now);
+        // Expired roots that stay in use for lack of a replacement need no recheck.
+        let next_root_expiry = roots
+            .as_ref()
+            .map(|roots| roots.next_expiry())
+            .filter(|end| now < *end && *end < i64::MAX);
+        out.snapshot.trust = roots;
+
+        let (own, about_own) =
+            trust::compile_own_certificate(store, settings, self.own_certificate.take());
+        let (about_validity, next_change) = trust::validity_of_own(settings, own.as_deref(), now);
+        found.extend(about_own);
+        found.extend(about_validity);
+        self.own_certificate = own;
+
+        self.configure_tls(out.snapshot);
+        out.report.set(Subject::Trust, found);
+        out.rechecks
+            .set(Subject::Trust, earliest(next_root_expiry, next_change));
+    }
+
+    /// Builds the TLS configurations of the mesh port, the HBONE port and outgoing tunnels.
+    ///
+    /// After an error, a port keeps its previous configuration. The other ports use the same TLS
+    /// settings, so the error is already reported.
+    fn configure_tls(&self, snapshot: &mut Snapshot) {
+        let settings = &snapshot.settings;
+        let roots = &snapshot.trust;
+        let own = &self.own_certificate;
+
+        let policy = roots.clone().map(|roots| TlsPolicy::mesh(settings, roots));
+        if let Ok(policy) = policy.transpose() {
+            snapshot.mesh = policy.map(Arc::new);
+        }
+
+        let hbone = match (roots, own) {
+            (Some(roots), Some(own)) => HboneTls::new(settings, roots.clone(), own).map(Some),
+            _ => Ok(None),
+        };
+        if let Ok(hbone) = hbone {
+            snapshot.hbone = hbone.map(Arc::new);
+        }
+
+        snapshot.hbone_client = trust::compile_client(roots, own, snapshot.hbone_client.take());
+    }
+
+    /// Compiles the Services of the mesh with their waypoints, and reports the public hosts that
+    /// the policies close.
+    pub fn compile_services(
+        &mut self,
+        input: Input<'_>,
+        gateways: &GatewayState,
+        out: &mut Output<'_>,
+    ) {
+        if input.settings.hbone_port.is_some() {
+            mesh_services::compile(input, &mut out.snapshot.mesh_services);
+        }
+
+        let policies = self.workloads.policies();
+        self.waypoints
+            .compile(input, policies, &gateways.assessments, out);
+        if let Some(found) = self.closed_backends.update(input, policies, out.snapshot) {
+            out.report.set(Subject::ClosedHosts, found);
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! What each phase of a compile reads and writes, besides its own state.
+
+use std::sync::Arc;
+
+use portcullis_settings::Settings;
+use portcullis_snapshot::Snapshot;
+use portcullis_store::{Changes, Store};
+
+use crate::rechecks::Rechecks;
+use crate::report::Report;
+use crate::routing::classes::Classes;
+use crate::scope::Scope;
+
+/// The arguments of a compile, and the values that follow from them.
+#[derive(Clone, Copy)]
+pub(crate) struct Input<'a> {
+    pub store: &'a Store,
+    pub changes: &'a Changes,
+    pub settings: &'a Arc<Settings>,
+    pub scope: &'a Scope,
+    pub classes: &'a Classes<'a>,
+    /// In Unix seconds.
+    pub now: i64,
+}
+
+/// The next revision. It starts as a copy of the previous one, and each phase replaces only the
+/// entries that are in its scope.
+pub(crate) struct Output<'a> {
+    pub snapshot: &'a mut Snapshot,
+    pub report: &'a mut Report,
+    pub rechecks: &'a mut Rechecks,
+}

@@ -1,0 +1,166 @@
+//! The routing phases of a compile, and the state that they continue from.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use portcullis_base::crash_marks::{Blame, mark};
+use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
+use portcullis_base::names::HostPattern;
+use portcullis_settings::Settings;
+use portcullis_store::Store;
+use portcullis_store::objects::{Kind, ObjectName};
+use portcullis_store::routes::effects::RouteDefaults;
+
+use super::gateways::GatewayState;
+use super::hosts::policies::PolicyDefaults;
+use super::hosts::{Hosts, passthrough};
+use super::subrequests::{self, SubrequestIndex};
+use super::{contents, traces};
+use crate::access::outranked::DisplacedHosts;
+use crate::access::{misplaced, reserved_fields};
+use crate::phase::{Input, Output};
+use crate::report::Subject;
+use crate::same;
+
+/// The results about Ingresses and Gateways that the snapshot does not hold. Clones share
+/// structure.
+#[derive(Clone)]
+pub(crate) struct RoutingState {
+    pub gateways: GatewayState,
+    ingress_defaults: Arc<PolicyDefaults>,
+    subrequests: SubrequestIndex,
+    displaced: DisplacedHosts,
+}
+
+impl RoutingState {
+    pub fn new(store: &Store, settings: &Settings) -> Self {
+        Self {
+            gateways: GatewayState::default(),
+            ingress_defaults: ingress_defaults(store, settings),
+            subrequests: SubrequestIndex::default(),
+            displaced: DisplacedHosts::default(),
+        }
+    }
+
+    /// Updates what each changed object determines alone: its diagnostics and its tracing options.
+    pub fn compile_objects(&self, input: Input<'_>, out: &mut Output<'_>) {
+        let store = input.store;
+        for name in &input.scope.ingresses {
+            let _mark = mark(Kind::Ingress, name, Blame::Full);
+            let subject = Subject::Object(ObjectRef::new(Kind::Ingress, name));
+            out.report.set(subject, diagnose_ingress(input, name));
+            traces::compile_options(store, name, out.snapshot);
+        }
+
+        for key @ (kind, name) in &input.changes.refusals {
+            let mut found = Vec::from_iter(store.refusal(key));
+            if self.gateways.has_parent(key) {
+                found.extend(store.removed_guard(key));
+            }
+            out.report
+                .set(Subject::Refusal(ObjectRef::new(*kind, name)), found);
+        }
+
+        misplaced::report(input, out);
+    }
+
+    /// Compiles the defaults that the settings give all Ingresses, and then the changed hosts.
+    pub fn compile_ingress_hosts(&mut self, input: Input<'_>, out: &mut Output<'_>) {
+        let Input {
+            store,
+            settings,
+            scope,
+            ..
+        } = input;
+        if !scope.route_defaults && scope.hosts.is_empty() {
+            return;
+        }
+
+        if scope.route_defaults {
+            self.ingress_defaults = ingress_defaults(store, settings);
+            out.snapshot.hosts.default_headers = self.ingress_defaults.headers();
+            let found = contents::diagnose_defaults(store, settings);
+            out.report.set(Subject::RouteDefaults, found);
+        }
+
+        let defaults = self.ingress_defaults.clone();
+        let tls = out.snapshot.tls.clone();
+        let mut hosts = Hosts::new(store, input.classes, settings, defaults, tls, input.now);
+        for pattern in &scope.hosts {
+            update_host(&mut hosts, pattern, out);
+        }
+        if scope.route_defaults {
+            out.snapshot.hosts.unmatched = hosts.compile_unmatched(&out.snapshot.clusters);
+        }
+    }
+
+    /// Reports subrequests that miss their target and guards that never apply. `gateway_hosts` are
+    /// the changed hosts of the Gateway API.
+    pub fn check_hosts(
+        &mut self,
+        input: Input<'_>,
+        gateway_hosts: &BTreeSet<HostPattern>,
+        out: &mut Output<'_>,
+    ) {
+        let store = input.store;
+        let changed = input.scope.hosts.iter().chain(gateway_hosts);
+        self.subrequests
+            .check(store, &self.gateways, changed.clone(), out);
+        self.displaced
+            .check_guards(store, &self.gateways, changed, out);
+    }
+}
+
+/// Updates the values that belong to no single host.
+pub(crate) fn compile_globals(input: Input<'_>, out: &mut Output<'_>) {
+    out.snapshot.has_logins = input.store.has_logins();
+    out.snapshot.published = subrequests::published_addresses(input.store, input.settings);
+}
+
+fn ingress_defaults(store: &Store, settings: &Settings) -> Arc<PolicyDefaults> {
+    PolicyDefaults::new(store, settings, RouteDefaults::of_settings(settings))
+}
+
+/// Finds the problems within one Ingress. Paths and conflicts between objects are reported by
+/// `hosts`, missing Services by `clusters`.
+fn diagnose_ingress(input: Input<'_>, name: &ObjectName) -> Vec<Diagnostic> {
+    let Input {
+        store, settings, ..
+    } = input;
+    let Some(set) = store.routes_of(name) else {
+        return Vec::new();
+    };
+    if !input.classes.serves(set) {
+        return input.classes.diagnose(set).into_iter().collect();
+    }
+
+    let key = (Kind::Ingress, name.clone());
+    let mut found = set.diagnostics.to_vec();
+    found.extend(store.refusal(&key).or_else(|| store.removed_guard(&key)));
+    if !set.is_canary() {
+        found.extend(contents::diagnose(set, store, settings));
+    }
+    found.extend(passthrough::diagnose(set, settings));
+    found.extend(traces::diagnose(set, settings));
+    found
+}
+
+fn update_host(hosts: &mut Hosts, pattern: &HostPattern, out: &mut Output<'_>) {
+    let before = out.snapshot.hosts.get(pattern).cloned();
+    let after = hosts.compile_host(pattern, &out.snapshot.clusters, before.as_ref());
+    if !same(&before, &after.host) {
+        out.snapshot.hosts.set(pattern, after.host);
+    }
+
+    let fields = &mut out.snapshot.reserved_fields;
+    reserved_fields::set(
+        &mut fields.of_ingresses,
+        &mut fields.hosts,
+        pattern,
+        after.reserved,
+    );
+
+    let subject = Subject::Host(pattern.clone());
+    out.report.set(subject.clone(), after.found);
+    out.rechecks.set(subject, after.recheck_at);
+}
