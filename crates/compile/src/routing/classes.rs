@@ -7,12 +7,15 @@
 //! 3. An Ingress without a class is served if this gateway has the default IngressClass, if a setting allows it, and
 //!    always with the directory source.
 
-use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
+use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
 use portcullis_settings::Settings;
 use portcullis_store::Store;
 use portcullis_store::near_misses::words::nearest;
 use portcullis_store::routes::{Class, RouteSet};
 
+use crate::report::Finding;
+
+/// Decides by its class whether the gateway serves an Ingress.
 pub(crate) struct Classes<'a> {
     store: &'a Store,
     settings: &'a Settings,
@@ -48,7 +51,7 @@ impl<'a> Classes<'a> {
         self.refusal(set).is_none()
     }
 
-    /// Also `false` for canaries, which have no routes and certificates of their own.
+    /// Like [`Self::serves`], without canaries, which have no routes and certificates of their own.
     pub fn serves_as_main(&self, set: &RouteSet) -> bool {
         self.serves(set) && !set.is_canary()
     }
@@ -84,44 +87,36 @@ impl<'a> Classes<'a> {
             Class::None => String::new(),
         };
         let ours = &self.settings.ingress_class;
-        let refusal = self.refusal(set)?;
-        let is_mistake = refusal == NotServed::Unknown
-            && !self.settings.source.capabilities().shared
-            && matches!(&set.class, Class::Named(class) if is_copied_or_misspelled(class, ours));
-        let (reason, mut message) = match refusal {
-            NotServed::Foreign if !self.settings.source.capabilities().shared => (
+        let is_cluster = self.settings.source.capabilities().shared;
+
+        let finding = match self.refusal(set)? {
+            NotServed::Foreign if is_cluster => return None,
+            NotServed::Foreign => Finding::info(
                 Reason::OtherIngressClass,
-                "The Ingress is not served: its class belongs to another controller.".into(),
+                "The Ingress is not served: its class belongs to another controller.",
             ),
-            NotServed::Foreign => return None,
-            NotServed::Unknown => (
-                Reason::IngressClassNotFound,
-                format!(
+            NotServed::Unknown => {
+                let mut message = format!(
                     "The Ingress is not served: there is no IngressClass {class}. The class of this gateway is {ours}."
-                ),
-            ),
-            NotServed::Classless => (
-                Reason::NoIngressClass,
-                format!(
+                );
+                if !is_cluster
+                    && let Class::Named(class) = &set.class
+                    && is_copied_or_misspelled(class, ours)
+                {
+                    message += " Use that name, or remove the field.";
+                    Finding::warning(Reason::IngressClassNotFound, message)
+                } else {
+                    Finding::info(Reason::IngressClassNotFound, message)
+                }
+            }
+            NotServed::Classless => {
+                let message = format!(
                     "The Ingress is not served: it has no class. The class of this gateway is {ours}."
-                ),
-            ),
+                );
+                Finding::info(Reason::NoIngressClass, message)
+            }
         };
-        if is_mistake {
-            message += " Use that name, or remove the field.";
-        }
-        let severity = if is_mistake {
-            Severity::Warning
-        } else {
-            Severity::Info
-        };
-        Some(Diagnostic::new(
-            severity,
-            set.object(),
-            "spec.ingressClassName",
-            reason,
-            message,
-        ))
+        Some(finding.at(set.object(), "spec.ingressClassName"))
     }
 }
 

@@ -29,52 +29,63 @@ use crate::backends::backend_tls;
 use crate::backends::external_names::guarded_endpoint;
 use crate::problem::Problem;
 
-type Content = fn(&Effects, &Store, &Settings, &mut RoutePolicy) -> Outcome;
+/// Checks one group of annotations, and adds the data that it refers to to the policy.
+type Step = fn(&Effects, &Store, &Settings, &mut RoutePolicy) -> Outcome;
+/// A step can return a warning although it has added its data: see [`Problem::closes`].
 type Outcome = Result<(), Problem>;
 
-const CONTENTS: &[Content] = &[
-    snippet_annotations,
-    passed_services,
-    zones,
-    pages,
-    token,
-    api_key,
-    users,
-    login,
-    oidc_login,
-    rate_limits,
-    shared_limits,
-    backend_certificates,
-    response_fields,
-    mirror,
+const STEPS: &[Step] = &[
+    check_snippets_allowed,
+    check_passed_services,
+    check_limit_zones,
+    check_error_pages,
+    add_token_auth,
+    add_api_keys,
+    add_users,
+    add_external_auth,
+    add_oidc_login,
+    check_rate_limits,
+    check_shared_limits,
+    add_backend_tls,
+    add_response_fields,
+    add_mirror,
 ];
 
-fn snippet_annotations(
+/// Whether an annotation with this prefix has an invalid value. That is reported already, and the
+/// annotation must not be reported as missing too.
+fn has_invalid(effects: &Effects, prefix: &str) -> bool {
+    effects
+        .refusal
+        .is_some_and(|cause| cause.name().starts_with(prefix))
+}
+
+fn warn(annotation: &'static str, reason: Reason, message: impl Into<String>) -> Outcome {
+    Err(Problem::warning(annotation, reason, message.into()))
+}
+
+fn close(annotation: &'static str, reason: Reason, problem: impl Display) -> Outcome {
+    Err(Problem::closing(annotation, reason, problem))
+}
+
+fn check_snippets_allowed(
     effects: &Effects,
     _: &Store,
     settings: &Settings,
     _: &mut RoutePolicy,
 ) -> Outcome {
-    match effects
-        .snippet_annotation
-        .filter(|_| !settings.allow_snippet_annotations)
+    if let Some(annotation) = effects.snippet_annotation
+        && !settings.allow_snippet_annotations
     {
-        Some(annotation) => {
-            let problem =
-                "The setting allow-snippet-annotations forbids snippets: remove the annotation";
-            Err(Problem::closing(
-                annotation,
-                Reason::SnippetRefused,
-                problem,
-            ))
-        }
-        None => Ok(()),
+        let problem =
+            "The setting allow-snippet-annotations forbids snippets: remove the annotation";
+        return close(annotation, Reason::SnippetRefused, problem);
     }
+    Ok(())
 }
 
 /// A snippet reaches the Services that `auth-url` can. Because it also returns their responses, it reaches those of
 /// other namespaces only where an ExternalName Service could.
-fn passed_services(
+fn check_passed_services(
     effects: &Effects,
     _: &Store,
     settings: &Settings,
@@ -91,16 +102,15 @@ fn passed_services(
             let problem = format!("Service {service} is not allowed in proxy_pass: {why}");
             Problem::closing(annotation, Reason::ExternalNameRefused, problem)
         };
-        guarded_endpoint(
-            &format!("{}.{}.svc", service.name, service.namespace),
-            1,
-            settings,
-        )
-        .map_err(|it| refuse(&it))?;
+
+        // Only the name is checked here, so any port will do.
+        let host = format!("{}.{}.svc", service.name, service.namespace);
+        guarded_endpoint(&host, 1, settings).map_err(|error| refuse(&error))?;
+
         let is_listed = settings
             .subrequest_namespaces
             .iter()
-            .any(|it| **it == *service.namespace);
+            .any(|listed| **listed == *service.namespace);
         if *is_foreign && !settings.allow_external_name && !is_listed {
             return Err(refuse(
                 &"allow-external-name is off, so add its namespace to subrequest-namespaces",
@@ -110,49 +120,63 @@ fn passed_services(
     Ok(())
 }
 
-fn zones(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
+fn check_limit_zones(
+    effects: &Effects,
+    _: &Store,
+    settings: &Settings,
+    _: &mut RoutePolicy,
+) -> Outcome {
     let missing = effects
         .zones
         .iter()
         .find(|(_, zone)| !settings.http_snippet.has_zone(zone));
-    missing.map_or(Ok(()), |(annotation, zone)| {
-        let problem = format!(
-            "limit_req names the zone {zone:?}: the setting http-snippet needs a supported limit_req_zone for it"
-        );
-        Err(Problem::closing(annotation, Reason::SnippetRefused, problem))
-    })
+    let Some((annotation, zone)) = missing else {
+        return Ok(());
+    };
+
+    let problem = format!(
+        "limit_req names the zone {zone:?}: the setting http-snippet needs a supported limit_req_zone for it"
+    );
+    close(annotation, Reason::SnippetRefused, problem)
 }
 
-fn pages(effects: &Effects, _: &Store, settings: &Settings, _: &mut RoutePolicy) -> Outcome {
+fn check_error_pages(
+    effects: &Effects,
+    _: &Store,
+    settings: &Settings,
+    _: &mut RoutePolicy,
+) -> Outcome {
     let is_defined = |name| {
         settings
             .server_snippet
             .snippet()
-            .is_some_and(|it| it.page(name).is_some())
+            .is_some_and(|snippet| snippet.page(name).is_some())
     };
     let missing = effects.pages.iter().find(|(_, name)| !is_defined(name));
-    missing.map_or(Ok(()), |(annotation, name)| {
-        let problem = format!(
-            "error_page names {name}: the server-snippet of this Ingress or of the settings needs such a location, \
+    let Some((annotation, name)) = missing else {
+        return Ok(());
+    };
+
+    let problem = format!(
+        "error_page names {name}: the server-snippet of this Ingress or of the settings needs such a location, \
              which ends with `return` and forwards nothing"
-        );
-        Err(Problem::closing(annotation, Reason::SnippetRefused, problem))
-    })
+    );
+    close(annotation, Reason::SnippetRefused, problem)
 }
 
-fn token(
+fn add_token_auth(
     effects: &Effects,
     store: &Store,
     settings: &Settings,
     policy: &mut RoutePolicy,
 ) -> Outcome {
-    // An invalid value is reported already, and must not be reported as missing too.
-    let is_invalid = effects
-        .refusal
-        .is_some_and(|cause| cause.name().starts_with("jwt-"));
-    let Some(stated) = effects.token.as_deref().filter(|_| !is_invalid) else {
+    if has_invalid(effects, "jwt-") {
+        return Ok(());
+    }
+    let Some(stated) = effects.token.as_deref() else {
         return Ok(());
     };
+
     let issuers = tokens::resolve(stated, store, settings)?;
     let keeps_claims = effects
         .limits
@@ -165,76 +189,68 @@ fn token(
         keeps_claims,
     };
     policy.authentication.set(AuthRule::Token(auth.into()));
-    stated.issuers().try_for_each(|(issuer, is_listed)| {
+
+    for (issuer, is_listed) in stated.issuers() {
         let annotation = if is_listed {
             "jwt-issuers"
         } else {
             "jwt-required-claims"
         };
-        let of_flow = || claim_rules::about_user_flow(&issuer.provider.issuer, &issuer.required);
-        doubtful_rule(
-            annotation,
-            claim_rules::unmeetable_by_tokens(&issuer.required).or_else(of_flow),
-        )
-    })
+        let doubt = claim_rules::unmeetable_by_tokens(&issuer.required)
+            .or_else(|| claim_rules::about_user_flow(&issuer.provider.issuer, &issuer.required));
+        if let Some(message) = doubt {
+            return warn(annotation, Reason::DoubtfulClaimRule, message);
+        }
+    }
+    Ok(())
 }
 
-fn doubtful_rule(annotation: &'static str, doubt: Option<String>) -> Outcome {
-    doubt.map_or(Ok(()), |message| {
-        Err(Problem::warning(
-            annotation,
-            Reason::DoubtfulClaimRule,
-            message,
-        ))
-    })
-}
-
-fn api_key(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
-    // An invalid value is reported already, and must not be reported as missing too.
-    let is_invalid = effects
-        .refusal
-        .is_some_and(|cause| cause.name().starts_with("api-key-"));
-    let Some(stated) = effects.api_key.as_deref().filter(|_| !is_invalid) else {
+fn add_api_keys(
+    effects: &Effects,
+    store: &Store,
+    _: &Settings,
+    policy: &mut RoutePolicy,
+) -> Outcome {
+    if has_invalid(effects, "api-key-") {
+        return Ok(());
+    }
+    let Some(stated) = effects.api_key.as_deref() else {
         return Ok(());
     };
+
     let auth = api_keys::resolve(stated, store)?;
     let unusable = auth.keys.unusable;
     policy.authentication.set(AuthRule::ApiKey(auth));
     if unusable == 0 {
         return Ok(());
     }
+
     let message = format!(
         "{unusable} entries of the Secret are ignored as API keys: {}.",
         api_keys::rule()
     );
-    Err(Problem::warning(
-        API_KEY_SECRET,
-        Reason::UnusableApiKeys,
-        message,
-    ))
+    warn(API_KEY_SECRET, Reason::UnusableApiKeys, message)
 }
 
-fn users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
+fn add_users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RoutePolicy) -> Outcome {
     let Some(password) = &effects.password else {
         return Ok(());
     };
+
     let auth = auth::resolve(password, store)?;
     let unusable = auth.users.unusable;
     policy.authentication.set(AuthRule::Password(auth));
     if unusable == 0 {
         return Ok(());
     }
+
     let message = format!(
         "{unusable} users of the Secret are ignored: docs/annotations.md lists the supported password hashes."
     );
-    Err(Problem::warning(
-        AUTH_SECRET,
-        Reason::UnusableUsers,
-        message,
-    ))
+    warn(AUTH_SECRET, Reason::UnusableUsers, message)
 }
 
-fn login(
+fn add_external_auth(
     effects: &Effects,
     store: &Store,
     settings: &Settings,
@@ -243,109 +259,102 @@ fn login(
     let Some(login) = &effects.login else {
         return Ok(());
     };
+
     let auth = external_auth::resolve(login, store, Author::Tenant(settings));
-    let auth = auth.map_err(|it| Problem::closing(it.annotation(), it.reason(), it))?;
+    let auth = auth.map_err(|error| Problem::closing(error.annotation(), error.reason(), error))?;
     policy.authentication.set(AuthRule::Service(auth));
-    let fields = login.request_fields.as_ref();
-    let gaps =
-        fields.and_then(|name| header_fields::gaps(name, Place::Request, &login.variables, store));
-    gaps.map_or(Ok(()), |message| {
-        Err(Problem::warning(
+
+    if let Some(name) = &login.request_fields
+        && let Some(message) = header_fields::gaps(name, Place::Request, &login.variables, store)
+    {
+        return warn(
             "auth-proxy-set-headers",
             Reason::UnsupportedAnnotation,
             message,
-        ))
-    })
+        );
+    }
+    Ok(())
 }
 
-fn oidc_login(
+fn add_oidc_login(
     effects: &Effects,
     store: &Store,
     settings: &Settings,
     policy: &mut RoutePolicy,
 ) -> Outcome {
-    // An invalid value is reported already, and must not be reported as missing too.
-    let is_invalid = effects
-        .refusal
-        .is_some_and(|cause| cause.name().starts_with("oidc-"));
-    let Some(stated) = effects.oidc.as_deref().filter(|_| !is_invalid) else {
+    if has_invalid(effects, "oidc-") {
+        return Ok(());
+    }
+    let Some(stated) = effects.oidc.as_deref() else {
         return Ok(());
     };
-    policy
-        .authentication
-        .set(AuthRule::Oidc(oidc::resolve(stated, store, settings)?));
-    let doubt =
-        stated
-            .rules
-            .as_ref()
-            .zip(stated.issuer.as_ref())
-            .and_then(|(rules, (issuer, _))| {
-                claim_rules::unmeetable(rules)
-                    .or_else(|| claim_rules::about_provider(issuer, rules).map(Into::into))
-            });
-    doubtful_rule("oidc-allow", doubt)
+
+    let login = oidc::resolve(stated, store, settings)?;
+    policy.authentication.set(AuthRule::Oidc(login));
+
+    if let (Some(rules), Some((issuer, _))) = (&stated.rules, &stated.issuer) {
+        if let Some(message) = claim_rules::unmeetable(rules) {
+            return warn("oidc-allow", Reason::DoubtfulClaimRule, message);
+        }
+        if let Some(message) = claim_rules::about_provider(issuer, rules) {
+            return warn("oidc-allow", Reason::DoubtfulClaimRule, message);
+        }
+    }
+    Ok(())
 }
 
-fn rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) -> Outcome {
+fn check_rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) -> Outcome {
     // An invalid value is reported already, and must not be reported as missing too.
     if effects.lacks_rate_window
         && effects.refusal != Some(Cause::Annotation("global-rate-limit-window"))
     {
         let problem = "global-rate-limit requires global-rate-limit-window, such as 1m";
-        return Err(Problem::closing(
-            "global-rate-limit",
-            Reason::InvalidAnnotation,
-            problem,
-        ));
+        return close("global-rate-limit", Reason::InvalidAnnotation, problem);
     }
+
     for limit in effects.limits.iter().flat_map(|limits| limits.rates()) {
         let annotation = if limit.kind == LimitKind::Global {
             "global-rate-limit-key"
         } else {
             "limit-key"
         };
-        if let (LimitKey::Text(_, source), Some(stated)) = (limit.key, &effects.api_key) {
-            let variable = format!("http_{}", api_keys::fields(stated).0).replace('-', "_");
-            if source
-                .split('$')
-                .skip(1)
-                .any(|part| split_name(part).0.eq_ignore_ascii_case(&variable))
-            {
-                let problem = format!(
-                    "{annotation} cannot read the API key in ${variable}: use identity:api-key"
-                );
-                return Err(Problem::closing(
-                    annotation,
-                    Reason::InvalidAnnotation,
-                    problem,
-                ));
-            }
-        }
-        let LimitKey::Credential(credential) = limit.key else {
-            continue;
+        let problem = match limit.key {
+            LimitKey::Text(_, source) => api_key_variable_in(source, effects).map(|variable| {
+                format!("{annotation} cannot read the API key in ${variable}: use identity:api-key")
+            }),
+            key @ LimitKey::Credential(credential) => missing_rule_for(credential, effects)
+                .map(|rule| format!("{annotation} counts for each {key}, which requires {rule}")),
+            _ => None,
         };
-        let (verifies, rule): (fn(&Effects) -> bool, _) = match credential {
-            Credential::Claim(_) => (|it| it.token.is_some(), "jwt-issuer"),
-            Credential::Login => (|it| it.oidc.is_some(), "oidc-issuer"),
-            Credential::ApiKey => (|it| it.api_key.is_some(), "api-key-secret"),
-            Credential::User => (|it| it.password.is_some(), "auth-secret"),
-        };
-        if !verifies(effects) && !effects.gateway.as_deref().is_some_and(verifies) {
-            let problem = format!(
-                "{annotation} counts for each {}, which requires {rule}",
-                limit.key
-            );
-            return Err(Problem::closing(
-                annotation,
-                Reason::InvalidAnnotation,
-                problem,
-            ));
+        if let Some(problem) = problem {
+            return close(annotation, Reason::InvalidAnnotation, problem);
         }
     }
     Ok(())
 }
 
-fn shared_limits(
+/// The variable for the header with the route's API key, if `text` uses it.
+fn api_key_variable_in(text: &str, effects: &Effects) -> Option<String> {
+    let (header, _) = api_keys::fields(effects.api_key.as_ref()?);
+    let variable = format!("http_{header}").replace('-', "_");
+    let mut used = text.split('$').skip(1).map(|part| split_name(part).0);
+    used.any(|name| name.eq_ignore_ascii_case(&variable))
+        .then_some(variable)
+}
+
+/// The annotation that verifies `credential`, if neither the route nor its Gateway has it.
+fn missing_rule_for(credential: &Credential, effects: &Effects) -> Option<&'static str> {
+    let (verifies, rule): (fn(&Effects) -> bool, _) = match credential {
+        Credential::Claim(_) => (|effects| effects.token.is_some(), "jwt-issuer"),
+        Credential::Login => (|effects| effects.oidc.is_some(), "oidc-issuer"),
+        Credential::ApiKey => (|effects| effects.api_key.is_some(), "api-key-secret"),
+        Credential::User => (|effects| effects.password.is_some(), "auth-secret"),
+    };
+    let is_verified = verifies(effects) || effects.gateway.as_deref().is_some_and(verifies);
+    (!is_verified).then_some(rule)
+}
+
+fn check_shared_limits(
     effects: &Effects,
     _: &Store,
     settings: &Settings,
@@ -354,67 +363,55 @@ fn shared_limits(
     if effects.lacks_global_rate && effects.refusal != Some(Cause::Annotation("global-rate-limit"))
     {
         let message = "global-rate-limit-window limits nothing: set the number of requests in global-rate-limit.";
-        return Err(Problem::warning(
-            "global-rate-limit-window",
-            Reason::LimitNotShared,
-            message.to_owned(),
-        ));
+        return warn("global-rate-limit-window", Reason::LimitNotShared, message);
     }
+
     let Some(limits) = &effects.limits else {
         return Ok(());
     };
-    let annotation = if limits.global.is_some() {
-        "global-rate-limit"
-    } else {
-        "limit-shared"
-    };
-    let (annotation, message) = if limits.has_shared_rate() && settings.rate_limit_server.is_none()
-    {
+    if limits.has_shared_rate() && settings.rate_limit_server.is_none() {
+        let annotation = if limits.global.is_some() {
+            "global-rate-limit"
+        } else {
+            "limit-shared"
+        };
         let remedy = "name a Valkey or Redis server in the setting rate-limit-server";
-        (
-            annotation,
-            format!("Each replica counts alone, although {annotation} is set: {remedy}."),
-        )
-    } else if limits.is_shared && limits.per_second.or(limits.per_minute).is_none() {
+        let message = format!("Each replica counts alone, although {annotation} is set: {remedy}.");
+        return warn(annotation, Reason::LimitNotShared, message);
+    }
+
+    if limits.is_shared && limits.per_second.or(limits.per_minute).is_none() {
         let message = "limit-shared has no effect without limit-rps or limit-rpm. Each replica counts limit-connections alone.";
-        ("limit-shared", message.into())
-    } else {
-        return Ok(());
-    };
-    Err(Problem::warning(
-        annotation,
-        Reason::LimitNotShared,
-        message,
-    ))
+        return warn("limit-shared", Reason::LimitNotShared, message);
+    }
+    Ok(())
 }
 
-fn backend_certificates(
+fn add_backend_tls(
     effects: &Effects,
     store: &Store,
     _: &Settings,
     policy: &mut RoutePolicy,
 ) -> Outcome {
     // A `proxy_pass` can use TLS although the backend of the route does not.
-    let applies = backend_tls::applies(&effects.backend) || !effects.passed.is_empty();
-    let Some(stated) = effects.backend.tls.as_ref().filter(|_| applies) else {
+    if !backend_tls::applies(&effects.backend) && effects.passed.is_empty() {
+        return Ok(());
+    }
+    let Some(stated) = &effects.backend.tls else {
         return Ok(());
     };
     policy.backend_tls = Some(backend_tls::resolve(stated, store)?);
-    let Some(Ok(secret)) = &stated.secret else {
-        return Ok(());
-    };
-    let pair = store.secret(secret).and_then(|secret| secret.key_pair());
-    pair.and_then(|pair| backend_tls::without_client_auth(secret, pair))
-        .map_or(Ok(()), |message| {
-            Err(Problem::warning(
-                "proxy-ssl-secret",
-                Reason::ClientAuthUsageMissing,
-                message,
-            ))
-        })
+
+    if let Some(Ok(name)) = &stated.secret
+        && let Some(pair) = store.secret(name).and_then(|secret| secret.key_pair())
+        && let Some(message) = backend_tls::without_client_auth(name, pair)
+    {
+        return warn("proxy-ssl-secret", Reason::ClientAuthUsageMissing, message);
+    }
+    Ok(())
 }
 
-fn response_fields(
+fn add_response_fields(
     effects: &Effects,
     store: &Store,
     settings: &Settings,
@@ -430,19 +427,21 @@ fn response_fields(
             format!("{error}. Responses do not get its fields."),
         )
     })?;
+
     let allowed = &settings.global_allowed_response_headers;
-    let is_allowed =
-        |name: &str| allowed.is_empty() || allowed.iter().any(|it| it.eq_ignore_ascii_case(name));
+    let is_allowed = |name: &str| {
+        allowed.is_empty()
+            || allowed
+                .iter()
+                .any(|listed| listed.eq_ignore_ascii_case(name))
+    };
     if let Some((name, _)) = fields.iter().find(|(name, _)| !is_allowed(name.as_str())) {
         let problem = format!(
             "The setting global-allowed-response-headers does not list {name}: remove it from ConfigMap {config_map}"
         );
-        return Err(Problem::closing(
-            "custom-headers",
-            Reason::ForbiddenByOperator,
-            problem,
-        ));
+        return close("custom-headers", Reason::ForbiddenByOperator, problem);
     }
+
     for (name, value) in fields {
         Arc::make_mut(policy.headers.get_or_insert_default())
             .response
@@ -451,7 +450,12 @@ fn response_fields(
     Ok(())
 }
 
-fn mirror(effects: &Effects, _: &Store, settings: &Settings, policy: &mut RoutePolicy) -> Outcome {
+fn add_mirror(
+    effects: &Effects,
+    _: &Store,
+    settings: &Settings,
+    policy: &mut RoutePolicy,
+) -> Outcome {
     let Some(stated) = &effects.mirror else {
         return Ok(());
     };
@@ -460,6 +464,7 @@ fn mirror(effects: &Effects, _: &Store, settings: &Settings, policy: &mut RouteP
             let message = format!("The server is not allowed: {error}. It gets no requests.");
             Problem::error("mirror-target", Reason::ExternalNameRefused, message)
         })?;
+
     let mirror = Mirror {
         url: stated.url.clone().with_query(),
         server,
@@ -478,21 +483,18 @@ pub(crate) fn resolve(
     policy: &mut RoutePolicy,
 ) -> Result<(), &'static str> {
     let mut resolved = policy.clone();
-    for content in CONTENTS {
-        if let Err(Problem {
-            closes: true,
-            annotation,
-            ..
-        }) = content(effects, store, settings, &mut resolved)
+    for step in STEPS {
+        if let Err(problem) = step(effects, store, settings, &mut resolved)
+            && problem.closes
         {
-            return Err(annotation);
+            return Err(problem.annotation);
         }
     }
     *policy = resolved;
     Ok(())
 }
 
-/// Resolves the external authentication of all routes.
+/// Resolves the external authentication of all routes. An error has the setting and its problem.
 pub(crate) fn global_auth(
     store: &Store,
     settings: &Settings,
@@ -507,17 +509,18 @@ pub(crate) fn global_auth(
 
 /// Reports problems with the settings for all routes, and with the objects that they refer to.
 pub(crate) fn diagnose_defaults(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
-    let auth = global_auth(store, settings)
-        .and_then(Result::err)
-        .map(|(field, problem)| {
-            let message =
-                format!("{problem}. Requests are refused (503) rather than served without it.");
-            Diagnostic::general(Severity::Error, field, Reason::InvalidSetting, message)
-        });
-    header_fields::diagnose(store, settings)
-        .into_iter()
-        .chain(auth)
-        .collect()
+    let mut found = header_fields::diagnose(store, settings);
+    if let Some(Err((setting, problem))) = global_auth(store, settings) {
+        let message =
+            format!("{problem}. Requests are refused (503) rather than served without it.");
+        found.push(Diagnostic::general(
+            Severity::Error,
+            setting,
+            Reason::InvalidSetting,
+            message,
+        ));
+    }
+    found
 }
 
 /// Reports problems with the objects that a route set refers to.
@@ -525,34 +528,36 @@ pub(crate) fn diagnose(set: &RouteSet, store: &Store, settings: &Settings) -> Ve
     diagnose_under(None, set, store, settings)
 }
 
-/// The same for a route below the annotations of a Gateway.
+/// Like [`diagnose`], for a route below the annotations of a Gateway.
 pub(crate) fn diagnose_under(
     gateway: Option<&Arc<Effects>>,
     set: &RouteSet,
     store: &Store,
     settings: &Settings,
 ) -> Vec<Diagnostic> {
-    let mut unused = RoutePolicy::new(settings);
+    // The steps must see the effects as the compiled routes do.
     let secured =
         backend_tls::has_tls_backend(set, settings).then(|| backend_tls::with_tls(&set.effects));
     let effects = secured.as_ref().unwrap_or(&set.effects);
-    let below = gateway.map(|it| Effects {
-        gateway: Some(it.clone()),
+    let below = gateway.map(|gateway| Effects {
+        gateway: Some(gateway.clone()),
         ..effects.clone()
     });
     let effects = below.as_ref().unwrap_or(effects);
-    let problems = CONTENTS
-        .iter()
-        .filter_map(|content| content(effects, store, settings, &mut unused).err());
-    let report = |Problem {
-                      severity,
-                      annotation,
-                      reason,
-                      message,
-                      ..
-                  }| {
-        let field = annotations::field_in(set, annotation, settings);
-        Diagnostic::new(severity, set.object(), field, reason, message)
-    };
-    problems.map(report).collect()
+
+    let mut discarded = RoutePolicy::new(settings);
+    let mut found = Vec::new();
+    for step in STEPS {
+        if let Err(problem) = step(effects, store, settings, &mut discarded) {
+            let field = annotations::field_in(set, problem.annotation, settings);
+            found.push(Diagnostic::new(
+                problem.severity,
+                set.object(),
+                field,
+                problem.reason,
+                problem.message,
+            ));
+        }
+    }
+    found
 }

@@ -1,7 +1,5 @@
 //! Header fields from a ConfigMap, with one key for each field.
 
-use std::collections::BTreeMap;
-
 use http::HeaderName;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::object::ObjectName;
@@ -16,6 +14,8 @@ use portcullis_store::Store;
 /// Limits for a ConfigMap in an annotation: each object that refers to it has a copy.
 pub const MAX_FIELDS: usize = 100;
 const MAX_BYTES: usize = 32 << 10;
+/// Limit for the characters of a key that a message repeats.
+const MAX_SHOWN_KEY: usize = 80;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FieldsError {
@@ -46,27 +46,27 @@ pub(crate) fn defaults(store: &Store, settings: &Settings) -> HeaderRules {
         .as_ref()
         .and_then(|name| read(name, own, store).ok())
         .unwrap_or_default();
-    // A field whose value cannot be computed is removed, so that the backend does not get that of the client.
-    let request = settings
-        .proxy_set_headers
-        .as_ref()
-        .and_then(|name| store.config_map(name));
-    let request = request
-        .into_iter()
-        .flat_map(|map| &map.data)
-        .filter_map(|(key, value)| {
-            Some((
-                key.parse().ok()?,
-                RequestText::parse_with_own(value.trim(), own)
-                    .unwrap_or_else(|_| RequestText::literal("")),
-            ))
-        });
-    let original_uri = RequestText::parse("$request_uri")
-        .ok()
-        .filter(|_| settings.proxy_add_original_uri_header);
-    let original_uri = original_uri.map(|uri| (HeaderName::from_static("x-original-uri"), uri));
+
+    let mut request = Vec::new();
+    if settings.proxy_add_original_uri_header
+        && let Ok(uri) = RequestText::parse("$request_uri")
+    {
+        request.push((HeaderName::from_static("x-original-uri"), uri));
+    }
+    if let Some(name) = &settings.proxy_set_headers
+        && let Some(map) = store.config_map(name)
+    {
+        for (key, value) in &map.data {
+            let Ok(name) = key.parse() else { continue };
+            // A field whose value cannot be computed is removed, so that the backend does not get
+            // the client's value.
+            let value = RequestText::parse_with_own(value.trim(), own);
+            request.push((name, value.unwrap_or_else(|_| RequestText::literal(""))));
+        }
+    }
+
     HeaderRules {
-        request: original_uri.into_iter().chain(request).collect(),
+        request,
         replacements: settings.replacements().flatten().collect(),
         response: response
             .into_iter()
@@ -87,14 +87,17 @@ pub(crate) fn diagnose(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
             Place::Request,
         ),
     ];
-    let problem = |(key, name, place): (&str, &Option<ObjectName>, Place)| {
-        let name = name.as_ref()?;
-        let (severity, reason, message) = match read(name, own, store) {
-            Ok(_) => (
-                Severity::Warning,
-                Reason::UnsupportedSetting,
-                gaps(name, place, own, store)?,
-            ),
+
+    let mut found = Vec::new();
+    for (key, name, place) in named {
+        let Some(name) = name else { continue };
+        match read(name, own, store) {
+            Ok(_) => {
+                if let Some(message) = gaps(name, place, own, store) {
+                    let reason = Reason::UnsupportedSetting;
+                    found.push(Diagnostic::general(Severity::Warning, key, reason, message));
+                }
+            }
             Err(error) => {
                 let consequence = match (key, &error) {
                     ("proxy-set-headers", FieldsError::Invalid(..)) => {
@@ -102,16 +105,17 @@ pub(crate) fn diagnose(store: &Store, settings: &Settings) -> Vec<Diagnostic> {
                     }
                     _ => "Its fields are not set.",
                 };
-                (
+                let message = format!("{error}. {consequence}");
+                found.push(Diagnostic::general(
                     Severity::Error,
+                    key,
                     error.reason(),
-                    format!("{error}. {consequence}"),
-                )
+                    message,
+                ));
             }
-        };
-        Some(Diagnostic::general(severity, key, reason, message))
-    };
-    named.into_iter().filter_map(problem).collect()
+        }
+    }
+    found
 }
 
 type Fields = Box<[(HeaderName, RequestText)]>;
@@ -124,33 +128,23 @@ pub(crate) fn gaps(
     store: &Store,
 ) -> Option<String> {
     let mut causes = Causes::default();
-    store
-        .config_map(name)?
-        .data
-        .values()
-        .for_each(|value| place.add_gaps(value, own, &mut causes));
+    for value in store.config_map(name)?.data.values() {
+        place.add_gaps(value, own, &mut causes);
+    }
     Some(format!("In ConfigMap {name}: {}", causes.sentences()?))
 }
 
-/// For annotations. `own` are the variables that snippets assign.
+/// Reads a ConfigMap that an annotation names. `own` are the variables that snippets assign.
 pub(crate) fn resolve(
     name: &ObjectName,
     own: &[Box<str>],
     store: &Store,
 ) -> Result<Fields, FieldsError> {
-    let is_large = |data: &BTreeMap<String, String>| {
-        data.len() > MAX_FIELDS
-            || data
-                .iter()
-                .map(|(key, value)| key.len() + value.len())
-                .sum::<usize>()
-                > MAX_BYTES
-    };
-    if store
-        .config_map(name)
-        .is_some_and(|map| is_large(&map.data))
-    {
-        return Err(FieldsError::TooLarge(name.clone()));
+    if let Some(map) = store.config_map(name) {
+        let sizes = map.data.iter().map(|(key, value)| key.len() + value.len());
+        if map.data.len() > MAX_FIELDS || sizes.sum::<usize>() > MAX_BYTES {
+            return Err(FieldsError::TooLarge(name.clone()));
+        }
     }
     read(name, own, store)
 }
@@ -159,12 +153,12 @@ fn read(name: &ObjectName, own: &[Box<str>], store: &Store) -> Result<Fields, Fi
     let map = store
         .config_map(name)
         .ok_or_else(|| FieldsError::NotFound(name.clone()))?;
-    let field = |(key, value): (&String, &String)| {
-        let field = key
-            .parse()
-            .ok()
-            .zip(RequestText::parse_with_own(value.trim(), own).ok());
-        field.ok_or_else(|| {
+
+    let mut fields = Vec::new();
+    for (key, value) in &map.data {
+        let (Ok(field), Ok(text)) = (key.parse(), RequestText::parse_with_own(value.trim(), own))
+        else {
+            // The message lists the unknown variables of all values at once.
             let values: Vec<_> = map.data.values().map(String::as_str).collect();
             let unknown = places::unknown(&values.join(" "), own);
             let unknown = if unknown.listed.is_empty() {
@@ -172,8 +166,10 @@ fn read(name: &ObjectName, own: &[Box<str>], store: &Store) -> Result<Fields, Fi
             } else {
                 format!("; {unknown}")
             };
-            FieldsError::Invalid(name.clone(), key.chars().take(80).collect(), unknown)
-        })
-    };
-    map.data.iter().map(field).collect()
+            let key = key.chars().take(MAX_SHOWN_KEY).collect();
+            return Err(FieldsError::Invalid(name.clone(), key, unknown));
+        };
+        fields.push((field, text));
+    }
+    Ok(fields.into())
 }

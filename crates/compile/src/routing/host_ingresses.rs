@@ -18,7 +18,7 @@ use super::ownership::Ownership;
 
 type Sets<'a> = Vec<&'a Arc<RouteSet>>;
 
-/// All lists are sorted, the oldest first.
+/// The Ingresses that claim one host, by their roles. All lists are sorted, the oldest first.
 pub(crate) struct HostIngresses<'a, 'h> {
     pub host: &'h HostPattern,
     /// Its namespace owns the host. `None` if no Ingress claims the host.
@@ -59,6 +59,7 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
         redirecting.retain(|set| classes.serves_as_main(set));
         let alias = Aliases { store, classes }.request(host);
 
+        // The oldest claim determines the owner. An ACME solver counts only if there is no other.
         let with_rules = || sets.iter().copied().filter(|set| !set.index.is_solver);
         let claims = [
             with_rules().next(),
@@ -73,21 +74,22 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
         let is_own =
             |set: &&Arc<RouteSet>| oldest.is_some_and(|oldest| oldest.owner.is_beside(&set.owner));
 
+        // The host is an alias if its owner requests that, and has no rules of its own for it.
         let alias = alias.filter(|(_, set)| is_own(set) && !with_rules().any(|set| is_own(&set)));
         let origin = alias.map(|(origin, _)| origin);
         if let Some(origin) = origin {
             for set in served(origin).filter(|set| !set.has_host(host)) {
                 if set.is_canary() {
-                    &mut canaries
+                    canaries.push(set);
                 } else {
-                    &mut sets
+                    sets.push(set);
                 }
-                .push(set);
             }
             for list in [&mut sets, &mut canaries] {
                 list.sort_by_key(|set| set.owner.age_order());
             }
         }
+
         let (sets, excluded): (Sets<'a>, _) = sets
             .into_iter()
             .partition(|set| settings.allow_shared_hosts || is_own(set));
@@ -97,6 +99,7 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
             .map(|(origin, set)| aliases::without_room(set, origin, all))
             .unwrap_or_default();
         let requester = alias.map(|(_, set)| set);
+
         Self {
             host,
             oldest,
@@ -134,9 +137,10 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
 
     /// The name under which `set` has its rules for the host.
     pub fn name_in(&self, set: &RouteSet) -> &HostPattern {
-        self.origin
-            .filter(|_| !set.has_host(self.host))
-            .unwrap_or(self.host)
+        match self.origin {
+            Some(origin) if !set.has_host(self.host) => origin,
+            _ => self.host,
+        }
     }
 
     pub fn rules_of<'s>(&self, set: &'s RouteSet) -> &'s [Rule] {
@@ -166,9 +170,12 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
         severity: Severity,
         what: &str,
     ) -> Vec<Diagnostic> {
-        let report =
-            |ownership: Ownership<'_>| ownership.report(guest.object(), field, severity, what);
-        self.ownership().map(report).into_iter().flatten().collect()
+        match self.ownership() {
+            Some(ownership) => ownership
+                .report(guest.object(), field, severity, what)
+                .into(),
+            None => Vec::new(),
+        }
     }
 
     /// Reports the claims that have no effect.
@@ -178,36 +185,37 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
         classes: &Classes<'_>,
         settings: &Settings,
     ) -> Vec<Diagnostic> {
-        let mut aliases = Aliases { store, classes }.diagnose(self, settings);
-        if let Some((origin, requester)) = self
-            .origin
-            .zip(self.requester.filter(|set| !set.is_refused()))
-        {
-            let guests = self.guests().filter(|_| self.closed_by().is_none());
-            let affected = guests.chain([requester]).filter(|set| self.lacks_room(set));
-            aliases.extend(
-                affected.map(|set| aliases::too_many_routes(set, requester, origin, settings)),
-            );
+        let mut found = Vec::new();
+        if let Some(ownership) = self.ownership() {
+            for set in self.excluded.iter().filter(|set| set.has_host(self.host)) {
+                found.extend(ownership.report_excluded(&set.owner, "spec.rules"));
+            }
         }
-        let Some(ownership) = self.ownership() else {
-            return aliases;
-        };
-        let excluded = self.excluded.iter().filter(|set| set.has_host(self.host));
-        let excluded = excluded.flat_map(|set| ownership.report_excluded(&set.owner, "spec.rules"));
-        // A redirect of the owner has the same result.
-        let unredirected = self
-            .unredirected
-            .iter()
-            .filter(|_| self.redirecting.is_empty())
-            .flat_map(|set| {
+
+        // If the owner redirects too, the guest gets the result that it wants.
+        if self.redirecting.is_empty() {
+            for set in &self.unredirected {
                 let field = annotations::field_in(set, "from-to-www-redirect", settings);
-                ownership.report(
-                    set.object(),
-                    field,
-                    Severity::Warning,
-                    "has no effect there: remove it",
-                )
-            });
-        excluded.chain(unredirected).chain(aliases).collect()
+                let consequence = "has no effect there: remove it";
+                found.extend(self.report(set, field, Severity::Warning, consequence));
+            }
+        }
+
+        found.extend(Aliases { store, classes }.diagnose(self, settings));
+        if let (Some(origin), Some(requester)) = (self.origin, self.requester)
+            && !requester.is_refused()
+        {
+            // If the owner lacks room, the whole alias is closed, and its guests are not the cause.
+            if self.lacks_room(requester) {
+                found.push(aliases::too_many_routes(
+                    requester, requester, origin, settings,
+                ));
+            } else {
+                for guest in self.guests().filter(|set| self.lacks_room(set)) {
+                    found.push(aliases::too_many_routes(guest, requester, origin, settings));
+                }
+            }
+        }
+        found
     }
 }

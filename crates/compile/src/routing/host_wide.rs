@@ -26,10 +26,15 @@ use portcullis_tls::policy::TlsPolicy;
 use super::ownership::{CLOSES, Ownership};
 use crate::backends::backend_tls;
 use crate::derived::{Change, Derived, Identity};
-use crate::tls::client_auth::{ClientAuths, CompiledClientAuth};
+use crate::tls::client_auth::ClientAuths;
 
 const SERVER_SNIPPET: &str = "server-snippet";
 
+/// The consequence for the `server-snippet` of a guest.
+const LIMITED: &str = "applies only to the paths of its own namespace. For the whole host, move it to an object of \
+                       the owner; otherwise use configuration-snippet";
+
+/// The options that apply to a whole host, or to all paths of one of its guests.
 #[derive(Default)]
 pub(crate) struct HostWide {
     /// `None` if the cipher suites of the settings apply.
@@ -49,11 +54,19 @@ pub(crate) struct HostWide {
     guests: BTreeMap<Arc<str>, GuestOptions>,
 }
 
+/// Options for all paths of one namespace.
 #[derive(Default)]
 struct GuestOptions {
     refusal: Option<Closure>,
     snippets: Vec<Arc<Snippet>>,
     has_tls: bool,
+}
+
+/// An annotation of a guest that does not apply as written.
+struct GuestLimit {
+    annotation: &'static str,
+    severity: Severity,
+    consequence: &'static str,
 }
 
 impl HostWide {
@@ -69,22 +82,56 @@ impl HostWide {
         let settings = context.settings;
         let (guests, own): (Vec<_>, Vec<_>) =
             sets.iter().partition(|set| ownership.is_guest(&set.owner));
+        let mut host = Self::of_owner(settings, derived, ownership, &own);
+
+        // Cipher suites come before client certificates, whose TLS policy builds on them.
         let ciphers = own
             .iter()
             .find_map(|set: &&Arc<RouteSet>| set.host_effects.ciphers.as_ref());
         // The annotation only accepts supported suites.
-        let tls = ciphers.and_then(|ciphers| context.tls.with_ciphers(ciphers).ok());
+        host.tls = ciphers.and_then(|ciphers| context.tls.with_ciphers(ciphers).ok());
         let context = ClientAuths {
-            tls: tls.as_deref().unwrap_or(context.tls),
+            tls: host.tls.as_deref().unwrap_or(context.tls),
             ..context
         };
-        let CompiledClientAuth {
-            auth,
-            found: about_clients,
-            recheck_at,
-            closed,
-        } = context.compile(ownership, sets, previous);
-        found.extend(about_clients);
+        let clients = context.compile(ownership, sets, previous);
+        host.client_auth = clients.auth;
+        host.recheck_at = clients.recheck_at;
+        found.extend(clients.found);
+        for closure in clients.closed {
+            host.close(closure);
+        }
+
+        host.report_restricted_guests(settings, ownership, &guests, found);
+        for guest in guests {
+            let mut limits = Vec::from_iter(host.limit_snippet(settings, derived, &own, guest));
+            // If the owner states cipher suites, those of a guest have never applied.
+            if ciphers.is_none() {
+                limits.extend(host.limit_ciphers(guest));
+            }
+            for limit in limits {
+                let field = annotations::field_in(guest, limit.annotation, settings);
+                found.extend(ownership.report(
+                    guest.object(),
+                    field,
+                    limit.severity,
+                    limit.consequence,
+                ));
+            }
+
+            host.options_of(guest.name()).has_tls |=
+                !guest.tls.is_empty() && *ownership.host != HostPattern::Any;
+        }
+        host
+    }
+
+    /// The options that follow from the snippets and the invalid objects of the owner.
+    fn of_owner(
+        settings: &Settings,
+        derived: &Derived,
+        ownership: Ownership<'_>,
+        own: &[&Arc<RouteSet>],
+    ) -> Self {
         let with_snippet = own
             .iter()
             .filter_map(|set| Some((*set, snippets::of_set(settings, set)?)));
@@ -101,77 +148,61 @@ impl HostWide {
         let backend_tls = with_snippet
             .filter_map(|(set, _)| set.host_effects.backend_tls.clone())
             .next();
-        // A refused route covers the paths of guests only if its snippet could have restricted them.
-        let spares_guests = |set: &RouteSet| {
-            set.owner.kind.is_route()
-                && set.host_effects.refusal == Some(Cause::Object)
-                && !(settings.allow_snippet_annotations
-                    && set.own_annotations.contains(&SERVER_SNIPPET))
-        };
+
         let mut host = Self {
             forwarders: forwarders.map(|(set, _)| set.clone()).collect(),
             backend_tls: backend_tls.map(Arc::from),
-            client_auth: auth,
-            recheck_at,
-            snippet: snippets::of_host(settings, &own, derived),
+            snippet: snippets::of_host(settings, own, derived),
             owner: Some(owner),
-            refusal: own
-                .iter()
-                .filter(|set| !spares_guests(set))
-                .find_map(|set| Some(snippets::refusal(settings, set)?.of(set.object()))),
-            guests: BTreeMap::new(),
-            tls,
+            ..Self::default()
         };
-        for set in own.iter().filter(|set| spares_guests(set)) {
-            host.close(Cause::Object.of(set.object()));
-        }
-        closed.into_iter().for_each(|closure| host.close(closure));
-        host.report_bound(settings, ownership, &guests, found);
-        for guest in guests {
-            let mut report = |annotation, (severity, consequence): (Severity, &str)| {
-                let field = annotations::field_in(guest, annotation, settings);
-                found.extend(ownership.report(guest.object(), field, severity, consequence));
-            };
-            if let Some(outcome) = host.limit_snippet(settings, derived, &own, guest) {
-                report(SERVER_SNIPPET, outcome);
+
+        for set in own {
+            if closes_only_its_namespace(settings, set) {
+                host.close(Cause::Object.of(set.object()));
+            } else if host.refusal.is_none() {
+                host.refusal = snippets::refusal(settings, set).map(|cause| cause.of(set.object()));
             }
-            // The oldest preference of the owner has always applied.
-            match guest
-                .host_effects
-                .ciphers
-                .as_ref()
-                .filter(|_| ciphers.is_none())
-            {
-                None => {}
-                Some(stated) if stated.suites.is_empty() => {
-                    report(
-                        "ssl-prefer-server-ciphers",
-                        (Severity::Warning, "has no effect: remove it"),
-                    );
-                }
-                Some(_) => {
-                    host.close(Cause::Annotation("ssl-ciphers").of(guest.object()));
-                    report("ssl-ciphers", (Severity::Error, CLOSES));
-                }
-            }
-            host.options_of(guest.name()).has_tls |=
-                !guest.tls.is_empty() && *ownership.host != HostPattern::Any;
         }
         host
     }
 
-    /// Returns what to report.
+    /// A handshake precedes the path, so the cipher suites of a guest cannot be enforced.
+    fn limit_ciphers(&mut self, guest: &RouteSet) -> Option<GuestLimit> {
+        let stated = guest.host_effects.ciphers.as_ref()?;
+        if stated.suites.is_empty() {
+            return Some(GuestLimit {
+                annotation: "ssl-prefer-server-ciphers",
+                severity: Severity::Warning,
+                consequence: "has no effect: remove it",
+            });
+        }
+        Some(self.close_guest(guest, "ssl-ciphers"))
+    }
+
+    fn close_guest(&mut self, guest: &RouteSet, annotation: &'static str) -> GuestLimit {
+        self.close(Cause::Annotation(annotation).of(guest.object()));
+        GuestLimit {
+            annotation,
+            severity: Severity::Error,
+            consequence: CLOSES,
+        }
+    }
+
+    /// Limits the `server-snippet` of a guest to its own paths, or closes them if that cannot work.
     fn limit_snippet(
         &mut self,
         settings: &Settings,
         derived: &Derived,
         own: &[&Arc<RouteSet>],
         guest: &RouteSet,
-    ) -> Option<(Severity, &'static str)> {
+    ) -> Option<GuestLimit> {
         let snippet = snippets::of_set(settings, guest);
+
+        // A copy of the owner's snippet already applies to the whole host.
         let mut of_owner = own.iter().filter_map(|set| snippets::of_set(settings, set));
-        if let Some(common) =
-            snippet.and_then(|snippet| of_owner.find(|it| derived.equal(it, snippet)))
+        if let Some(snippet) = snippet
+            && let Some(common) = of_owner.find(|other| derived.equal(other, snippet))
         {
             let known = self
                 .owner
@@ -184,22 +215,31 @@ impl HostWide {
             }
             return None;
         }
-        if snippets::refusal(settings, guest).is_some() || !snippets::fits_routes(snippet?) {
-            self.close(Cause::Annotation(SERVER_SNIPPET).of(guest.object()));
-            return Some((Severity::Error, CLOSES));
+
+        if snippets::refusal(settings, guest).is_some() {
+            return Some(self.close_guest(guest, SERVER_SNIPPET));
         }
         let snippet = snippet?;
+        if !snippets::fits_routes(snippet) {
+            return Some(self.close_guest(guest, SERVER_SNIPPET));
+        }
+
         let known = &mut self.options_of(guest.name()).snippets;
         if !known.iter().any(|known| derived.equal(known, snippet)) {
             known.push(snippet.clone());
         }
+
         // Any statement could deny requests.
         let severity = if snippet.is_passive() {
             Severity::Warning
         } else {
             Severity::Error
         };
-        Some((severity, LIMITED))
+        Some(GuestLimit {
+            annotation: SERVER_SNIPPET,
+            severity,
+            consequence: LIMITED,
+        })
     }
 
     /// Closes the paths of the namespace of an object.
@@ -221,15 +261,15 @@ impl HostWide {
         policy: &mut Arc<RoutePolicy>,
         derived: &Derived,
     ) -> Option<Cause> {
-        let of_host = self
-            .backend_tls
-            .as_ref()
-            .filter(|_| backend_tls::applies(&effects.backend))?;
+        let of_host = self.backend_tls.as_ref()?;
+        if !backend_tls::applies(&effects.backend) {
+            return None;
+        }
+
         let change = Change::BackendTls(Identity::of(of_host), Identity::of(effects));
         derived.change(policy, change, |policy| {
-            policy.backend_tls =
-                backend_tls::resolve(&of_host.inherited_by(effects.backend.tls.as_deref()), store)
-                    .ok();
+            let stated = of_host.inherited_by(effects.backend.tls.as_deref());
+            policy.backend_tls = backend_tls::resolve(&stated, store).ok();
         });
         policy
             .backend_tls
@@ -244,16 +284,20 @@ impl HostWide {
         policy: &mut Arc<RoutePolicy>,
         derived: &Derived,
     ) -> Option<Closure> {
+        // ACME challenges are served even on a closed host.
         if policy.is_challenge {
             return None;
         }
+
         if self.refusal.is_some() && self.is_guest(object) {
-            // Both could respond in place of the 503.
+            // The guest's snippet or error pages could respond in place of the 503.
             derived.change(policy, Change::Closed, |policy| {
-                (policy.snippet, policy.error_pages) = (None, None)
+                policy.snippet = None;
+                policy.error_pages = None;
             });
             return self.refusal.clone();
         }
+
         let Some(guest) = self.guests.get(&object.namespace) else {
             return self.refusal.clone();
         };
@@ -271,9 +315,14 @@ impl HostWide {
                 snippets::prepend(policy, &snippet, self.snippet.as_deref())
             });
         }
+
         self.refusal.as_ref().or(guest.refusal.as_ref()).cloned()
     }
 }
 
-const LIMITED: &str = "applies only to the paths of its own namespace. For the whole host, move it to an object of \
-                       the owner; otherwise use configuration-snippet";
+/// A refused route closes the paths of guests only if its snippet could have restricted them.
+fn closes_only_its_namespace(settings: &Settings, set: &RouteSet) -> bool {
+    let has_snippet =
+        settings.allow_snippet_annotations && set.own_annotations.contains(&SERVER_SNIPPET);
+    set.owner.kind.is_route() && set.host_effects.refusal == Some(Cause::Object) && !has_snippet
+}

@@ -17,6 +17,7 @@ mod syntax;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use canaries::Canaries;
 use claims::{Claimed, PathClaim, PathClaims, guests};
 use paths::Patterns;
 use policies::{PolicyDefaults, RoutePolicies};
@@ -40,6 +41,7 @@ use syntax::Syntax;
 use super::classes::Classes;
 use super::host_ingresses::HostIngresses;
 use super::host_wide::HostWide;
+use super::ownership::Ownership;
 use crate::access::reserved_fields;
 use crate::derived::Identity;
 use crate::tls::client_auth::ClientAuths;
@@ -57,6 +59,8 @@ pub(crate) struct Hosts<'a> {
     now: i64,
 }
 
+/// The result for one host.
+#[derive(Default)]
 pub(crate) struct CompiledHost {
     /// `None` if no object has rules for it.
     pub host: Option<Arc<Host>>,
@@ -64,6 +68,14 @@ pub(crate) struct CompiledHost {
     pub found: Vec<Diagnostic>,
     /// When to compile it again although nothing changed, in seconds since the Unix epoch.
     pub recheck_at: Option<i64>,
+}
+
+/// The owner of each path of a host, before the routes are built.
+struct AssignedPaths<'a> {
+    claims: PathClaims<'a>,
+    canaries: Canaries<'a>,
+    /// The set whose `from-to-www-redirect` applies.
+    redirecting: Option<&'a Arc<RouteSet>>,
 }
 
 impl<'a> Hosts<'a> {
@@ -96,6 +108,8 @@ impl<'a> Hosts<'a> {
         previous: Option<&Arc<Host>>,
     ) -> CompiledHost {
         let ingresses = HostIngresses::of(self.store, self.classes, self.settings, pattern);
+
+        // If the process crashes here, the set with the most rules is the suspect.
         let largest = ingresses
             .sets
             .iter()
@@ -106,28 +120,17 @@ impl<'a> Hosts<'a> {
             Blame::Partial
         };
         let _mark = largest.map(|set| mark(set.owner.kind, set.name(), blame));
+
         let mut compiled = match self.refused_host(&ingresses, clusters, previous) {
             None => self.merge(&ingresses, clusters, previous),
             host => CompiledHost {
                 host,
-                reserved: Vec::new(),
-                found: Vec::new(),
-                recheck_at: None,
+                ..CompiledHost::default()
             },
         };
+
         if ingresses.origin.is_some() {
-            // Diagnostics about the routes of an alias belong to the host itself.
-            let with_rules = ingresses
-                .sets
-                .iter()
-                .chain(&ingresses.canaries)
-                .filter(|it| it.has_host(pattern));
-            let with_rules: Vec<_> = with_rules.map(|set| Some(set.object())).collect();
-            let is_new =
-                |it: &Diagnostic| it.reason == Reason::HostContested && !with_rules.is_empty();
-            compiled
-                .found
-                .retain(|it| with_rules.contains(&it.object) || is_new(it));
+            retain_diagnostics_of_alias(&ingresses, &mut compiled.found);
         }
         compiled
             .found
@@ -144,104 +147,136 @@ impl<'a> Hosts<'a> {
         Some(Arc::new(Host::new(HostPattern::Any, routes, None, snippet)))
     }
 
+    /// Merges the sets of a host: first who has each path, then the options, then the routes.
     fn merge(
         &mut self,
         ingresses: &HostIngresses<'a, '_>,
         clusters: &ClusterMap,
         previous: Option<&Arc<Host>>,
     ) -> CompiledHost {
-        let pattern = ingresses.host;
+        if let Some(host) = previous {
+            self.patterns.keep(host);
+        }
         let mut found = Vec::new();
-        previous
-            .into_iter()
-            .for_each(|host| self.patterns.keep(host));
-        let syntax = Syntax::of(ingresses, &mut found);
-        let mut claims = self.claims(ingresses, &syntax, &mut found);
-        let redirecting = self.redirect_www(ingresses, &mut claims, &mut found);
-        self.redirect_as_nginx(&mut claims);
-        self.redirect_root(ingresses, &mut claims, &mut found);
-        let canaries = self.canaries(ingresses, &syntax, &claims, &mut found);
+        let paths = self.assign_paths(ingresses, &mut found);
 
         // A host without paths still exists: its requests get 404, not the routes of a wildcard.
-        let is_declared = *pattern != HostPattern::Any && !ingresses.sets.is_empty();
-        let Some(ownership) = ingresses
-            .ownership()
-            .filter(|_| is_declared || !claims.is_empty())
-        else {
-            return CompiledHost {
-                host: None,
-                reserved: Vec::new(),
-                found,
-                recheck_at: None,
-            };
+        let is_declared = *ingresses.host != HostPattern::Any && !ingresses.sets.is_empty();
+        let ownership = match ingresses.ownership() {
+            Some(ownership) if is_declared || !paths.claims.is_empty() => ownership,
+            _ => {
+                return CompiledHost {
+                    found,
+                    ..CompiledHost::default()
+                };
+            }
         };
+
+        let options = self.host_options(ingresses, ownership, previous, &mut found);
+        let recheck_at = options.recheck_at;
+        let mut host = self.build_host(ingresses, paths, options, clusters, previous, &mut found);
+        // Passthrough comes last, because it depends on the guards of the finished route for `/`.
+        host.passthrough = self.passthrough(&host, ingresses, &mut found);
+
+        let objects = ingresses.sets.iter().map(|set| (&set.owner, &*set.effects));
+        CompiledHost {
+            host: Some(routes::reuse_host(host, previous, &self.policies.derived)),
+            reserved: reserved_fields::of(objects),
+            found,
+            recheck_at,
+        }
+    }
+
+    fn assign_paths(
+        &mut self,
+        ingresses: &HostIngresses<'a, '_>,
+        found: &mut Vec<Diagnostic>,
+    ) -> AssignedPaths<'a> {
+        // One set can turn the paths of others into regular expressions, so that comes first.
+        let syntax = Syntax::of(ingresses, found);
+        let mut claims = self.claim_paths(ingresses, &syntax, found);
+
+        // Redirects and canaries depend on the paths that the rules have taken.
+        let redirecting = self.redirect_www(ingresses, &mut claims, found);
+        self.redirect_as_nginx(&mut claims);
+        self.redirect_root(ingresses, &mut claims, found);
+        let canaries = self.assign_canaries(ingresses, &syntax, &claims, found);
+
+        AssignedPaths {
+            claims,
+            canaries,
+            redirecting,
+        }
+    }
+
+    fn host_options(
+        &self,
+        ingresses: &HostIngresses<'a, '_>,
+        ownership: Ownership<'_>,
+        previous: Option<&Arc<Host>>,
+        found: &mut Vec<Diagnostic>,
+    ) -> HostWide {
         let context = ClientAuths {
             store: self.store,
             settings: self.settings,
             tls: &self.tls,
             now: self.now,
         };
+        let derived = &self.policies.derived;
         let auth = previous.and_then(|previous| previous.client_auth.as_ref());
-        let mut options = HostWide::compile(
-            context,
-            &self.policies.derived,
-            ownership,
-            &ingresses.sets,
-            auth,
-            &mut found,
-        );
-        self.close_passthrough_of_guests(ingresses, &mut options, &mut found);
-        let has_tls = self.has_tls(ingresses, redirecting, &mut found);
-        let reservations = self.reservations(ingresses, &claims, &mut found);
-        let tls_backends = passthrough::tls_backends(ingresses, self.settings);
+
+        let mut options =
+            HostWide::compile(context, derived, ownership, &ingresses.sets, auth, found);
+        self.close_passthrough_of_guests(ingresses, &mut options, found);
+        options
+    }
+
+    fn build_host(
+        &mut self,
+        ingresses: &HostIngresses<'a, '_>,
+        paths: AssignedPaths<'a>,
+        options: HostWide,
+        clusters: &ClusterMap,
+        previous: Option<&Arc<Host>>,
+        found: &mut Vec<Diagnostic>,
+    ) -> Host {
+        let pattern = ingresses.host;
+        let has_tls = self.check_tls(ingresses, paths.redirecting, found);
+        let reservations = self.reservations(ingresses, &paths.claims, found);
         let shared = SharedByRoutes {
             host: pattern,
             options: &options,
-            tls_backends,
+            tls_backends: passthrough::tls_backends(ingresses, self.settings),
             clusters,
         };
+
         let unmatched = self
-            .covering_set(ingresses, &claims)
+            .covering_set(ingresses, &paths.claims)
             .map(|set| self.unmatched(set, &shared, previous));
-        let routes = self.routes(claims, &canaries, &shared, previous);
-        let location_route = options.location_route(pattern, &routes, self.store, |it| {
-            self.policies.with_refusal(it)
+        let routes = self.build_routes(paths.claims, &paths.canaries, &shared, previous);
+        let location_route = options.location_route(pattern, &routes, self.store, |effects| {
+            self.policies.with_refusal(effects)
         });
-        let HostWide {
-            tls,
-            client_auth,
-            snippet,
-            owner,
-            recheck_at,
-            ..
-        } = options;
-        let host = Host::new(
-            pattern.clone(),
-            routes.reserving(&reservations),
-            client_auth,
-            snippet,
-        );
-        let mut host = Host {
+        let routes = routes.reserving(&reservations);
+
+        Host {
             unmatched,
             has_tls,
-            tls,
+            tls: options.tls,
             location_route,
-            owner,
-            ..host
-        };
-        host.passthrough = self.passthrough(&host, ingresses, &mut found);
-        CompiledHost {
-            host: Some(routes::reuse_host(host, previous, &self.policies.derived)),
-            reserved: reserved_fields::of(
-                ingresses.sets.iter().map(|set| (&set.owner, &*set.effects)),
-            ),
-            found,
-            recheck_at,
+            owner: options.owner,
+            ..Host::new(
+                pattern.clone(),
+                routes,
+                options.client_auth,
+                options.snippet,
+            )
         }
     }
 
-    /// Whether the owner has `spec.tls`, which redirects the host to HTTPS.
-    fn has_tls(
+    /// Returns whether the owner has `spec.tls`, which redirects the host to HTTPS. If it has not,
+    /// warns those who may expect HTTPS.
+    fn check_tls(
         &self,
         ingresses: &HostIngresses<'a, '_>,
         redirecting: Option<&'a Arc<RouteSet>>,
@@ -251,14 +286,18 @@ impl<'a> Hosts<'a> {
         if *ingresses.host == HostPattern::Any {
             return false;
         }
-        let mut own = ingresses
-            .own()
-            .chain(redirecting.filter(|_| ingresses.own().next().is_none()));
-        let has_tls = own.any(|set| !set.tls.is_empty());
-        for guest in ingresses
-            .guests()
-            .filter(|set| !has_tls && !set.tls.is_empty())
-        {
+
+        let requests_tls = |set: &Arc<RouteSet>| !set.tls.is_empty();
+        let oldest = ingresses.own().next();
+        let has_tls = match oldest {
+            Some(_) => ingresses.own().any(requests_tls),
+            None => redirecting.is_some_and(requests_tls),
+        };
+        if has_tls {
+            return true;
+        }
+
+        for guest in ingresses.guests().filter(|set| requests_tls(set)) {
             let consequence = "redirects only the paths of its own namespace to HTTPS. For the whole host, add \
                                spec.tls to an Ingress of the owner";
             found.extend(ingresses.report(
@@ -268,16 +307,18 @@ impl<'a> Hosts<'a> {
                 consequence,
             ));
         }
-        if self.settings.local_ca && !has_tls && is_for_development(&ingresses.host.to_string()) {
+
+        if let Some(set) = oldest
+            && self.settings.local_ca
+            && is_for_development(&ingresses.host.to_string())
+        {
             let message = format!(
                 "The local CA issues no certificate for {0}. To get one, add tls: [{{ hosts: [\"{0}\"] }}] to spec.",
                 ingresses.host
             );
-            let report =
-                |set: &Arc<RouteSet>| set.warning("spec.tls", Reason::TlsNotRequested, message);
-            found.extend(ingresses.own().next().map(report));
+            found.push(set.warning("spec.tls", Reason::TlsNotRequested, message));
         }
-        has_tls
+        false
     }
 
     /// Applies `app-root` of the set that serves `/`. With the controller class of ingress-nginx, the oldest one of the
@@ -296,40 +337,32 @@ impl<'a> Hosts<'a> {
         if stating.clone().next().is_none() {
             return;
         }
+
         let served = self.serving(ingresses, claims);
         let Some(root) = work::bounded(|| served.find("/").map(|claim| claim.set)) else {
             return;
         };
+
+        // A guest must not redirect a root that another namespace serves.
         let may_redirect = |set: &&Arc<RouteSet>| {
             !ingresses.is_guest(set) || root.is_none_or(|root| root.owner.is_beside(&set.owner))
         };
-        for guest in stating
-            .clone()
-            .filter(|set| self.is_nginx() && !may_redirect(set))
-        {
-            let field = annotations::field_in(guest, "app-root", self.settings);
-            found.extend(ingresses.report(
-                guest,
-                field,
-                Severity::Warning,
-                "has no effect there: remove it",
-            ));
-        }
-        let set = if self.is_nginx() {
+        let deciding = if self.is_nginx() {
+            for guest in stating.clone().filter(|set| !may_redirect(set)) {
+                let field = annotations::field_in(guest, "app-root", self.settings);
+                let consequence = "has no effect there: remove it";
+                found.extend(ingresses.report(guest, field, Severity::Warning, consequence));
+            }
             stating.find(may_redirect)
         } else {
             root
         };
-        if let Some((set, redirect)) =
-            set.and_then(|set| Some((set, set.host_effects.app_root.clone()?)))
+
+        if let Some(set) = deciding
+            && let Some(redirect) = &set.host_effects.app_root
         {
-            claims.insert(
-                (PathMatch::Exact, "/".into()),
-                PathClaim {
-                    set,
-                    claimed: Claimed::Redirect(redirect),
-                },
-            );
+            let claimed = Claimed::Redirect(redirect.clone());
+            claims.insert((PathMatch::Exact, "/".into()), PathClaim { set, claimed });
         }
     }
 
@@ -344,6 +377,7 @@ impl<'a> Hosts<'a> {
         let (HostPattern::Exact(name), None) = (ingresses.host, ingresses.origin) else {
             return None;
         };
+
         let set = *ingresses.redirecting.first()?;
         let location = Location::of_host(name.with_or_without_www()?.as_str());
         let redirect = Redirect {
@@ -358,4 +392,21 @@ impl<'a> Hosts<'a> {
         guests::claim_rest(ingresses, claims, claim, found);
         Some(set)
     }
+}
+
+/// The problems of the routes that an alias copies are reported for their own host. Only those
+/// that involve a set with rules for the alias itself stay.
+fn retain_diagnostics_of_alias(ingresses: &HostIngresses<'_, '_>, found: &mut Vec<Diagnostic>) {
+    let with_rules: Vec<_> = ingresses
+        .sets
+        .iter()
+        .chain(&ingresses.canaries)
+        .filter(|set| set.has_host(ingresses.host))
+        .map(|set| Some(set.object()))
+        .collect();
+
+    found.retain(|diagnostic| {
+        with_rules.contains(&diagnostic.object)
+            || (diagnostic.reason == Reason::HostContested && !with_rules.is_empty())
+    });
 }

@@ -1,7 +1,7 @@
 //! Ownership of hosts (ADR 40). A host belongs to the namespace of the oldest object that serves it. Objects of other
 //! namespaces are guests: they can add paths, but do not change what the paths of the owner do.
 //!
-//! - [`crate::ingresses`]: the owner and the guests of a host among Ingresses.
+//! - [`super::host_ingresses`]: the owner and the guests of a host among Ingresses.
 //! - [`super::host_wide`]: options for a whole host, which are limited to a guest's own paths.
 //! - [`reservations`]: paths that the regular expressions of guests do not match.
 
@@ -10,6 +10,8 @@ pub(crate) mod reservations;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_store::routes::Owner;
+
+use crate::report::Finding;
 
 /// Consequence of an annotation that cannot be limited to paths.
 pub(crate) const CLOSES: &str = "does not apply to the host, and the paths of its own namespace get 503. Move it \
@@ -47,21 +49,10 @@ impl Ownership<'_> {
             oldest.namespace,
             short(&field)
         );
+
         [
-            Diagnostic::new(
-                severity,
-                guest,
-                field,
-                Reason::HostNotOwned,
-                message.clone(),
-            ),
-            Diagnostic::new(
-                Severity::Warning,
-                oldest,
-                "spec",
-                Reason::HostContested,
-                message,
-            ),
+            Finding::new(severity, Reason::HostNotOwned, &message).at(guest, field),
+            Finding::warning(Reason::HostContested, message).at(oldest, "spec"),
         ]
     }
 

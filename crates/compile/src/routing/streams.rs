@@ -13,7 +13,7 @@ use portcullis_store::Store;
 use portcullis_store::objects::{Kind, PortProtocol};
 use portcullis_store::routes::streams::StreamServices;
 
-use super::hosts::routes::shared;
+use super::hosts::routes::shared_key;
 use crate::backends::clusters::compile_datagram_cluster;
 use crate::phase::{Input, Output};
 use crate::report::Subject;
@@ -85,7 +85,7 @@ fn tcp_services(
         }
 
         let compiled = TcpService {
-            cluster: shared(service.cluster(), &snapshot.clusters),
+            cluster: shared_key(service.cluster(), &snapshot.clusters),
             reads_header: service.reads_header,
             // The version that nginx sends.
             proxy_header: service.sends_header.then_some(ProxyVersion::V1),

@@ -17,12 +17,14 @@ use super::protocol::Protocol;
 use super::services;
 use crate::routing::streams::taken_by;
 
+/// Where clients reach the listeners of a Gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Placement {
     /// The addresses of Ingresses.
     Shared,
     /// Behind this LoadBalancer Service.
     Service(ObjectName),
+    /// Local addresses from the networks in `gateway-addresses`.
     Own(Vec<IpAddr>),
 }
 
@@ -44,9 +46,14 @@ impl<'a> AddressPool<'a> {
     }
 
     pub fn check_types(gateway: &Gateway) -> ConditionResult {
-        let Some(address) = gateway.requested.iter().find(|it| it.kind != "IPAddress") else {
+        let Some(address) = gateway
+            .requested
+            .iter()
+            .find(|address| address.kind != "IPAddress")
+        else {
             return Ok(());
         };
+
         let message = format!(
             "Addresses of type {} are not supported: use IPAddress, or remove spec.addresses and point the DNS record \
              at status.addresses.",
@@ -88,6 +95,7 @@ impl<'a> AddressPool<'a> {
                     .as_ref()
                     .is_none_or(|only| **only == *service.namespace)
         };
+
         let message = "gateway-addresses: service requires a cluster, and publish-service in a watched namespace.";
         let published = publish_service
             .as_ref()
@@ -96,6 +104,7 @@ impl<'a> AddressPool<'a> {
         Ok(Placement::Service(services::name_of(published, gateway)))
     }
 
+    /// Gives the Gateway its `requested` addresses, otherwise its earlier one or a free one.
     fn assign(
         &mut self,
         gateway: &ObjectName,
@@ -103,18 +112,17 @@ impl<'a> AddressPool<'a> {
         requested: &[&str],
     ) -> Result<Placement, GatewayProblem> {
         let is_ours = |address: &IpAddr| networks.iter().any(|network| network.contains(address));
-        let parse = |text: &&str| {
-            let message = || {
-                format!(
+        let mut own = Vec::new();
+        for text in requested {
+            let Some(address) = text.parse().ok().filter(is_ours) else {
+                let message = format!(
                     "The address {text} is not in a network of gateway-addresses: add it there, or remove spec.addresses."
-                )
+                );
+                return Err(GatewayProblem::new(Reason::AddressNotUsable, message));
             };
-            text.parse()
-                .ok()
-                .filter(is_ours)
-                .ok_or_else(|| GatewayProblem::new(Reason::AddressNotUsable, message()))
-        };
-        let mut own = requested.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+            own.push(address);
+        }
+
         if own.is_empty() {
             let earlier = self
                 .assigned
@@ -129,13 +137,13 @@ impl<'a> AddressPool<'a> {
                     .flat_map(IpNet::hosts)
                     .find(|address| !self.taken.contains(address))
             };
-            let message = "All addresses of gateway-addresses are in use.";
-            own.push(
-                earlier
-                    .or_else(free)
-                    .ok_or_else(|| GatewayProblem::new(Reason::AddressNotAssigned, message))?,
-            );
+            let Some(address) = earlier.or_else(free) else {
+                let message = "All addresses of gateway-addresses are in use.";
+                return Err(GatewayProblem::new(Reason::AddressNotAssigned, message));
+            };
+            own.push(address);
         }
+
         self.taken.extend(&own);
         Ok(Placement::Own(own))
     }
@@ -154,10 +162,10 @@ impl Placement {
         let sites = match self {
             Self::Own(addresses) => Ok(own_sites(addresses, port)),
             Self::Shared => shared_sites(port, protocol, store, settings),
-            Self::Service(name) => services::target_port(store, name, (transport, port))
-                .map_or(Ok(Vec::new()), |local| {
-                    local_sites(local, transport, store, settings)
-                }),
+            Self::Service(name) => match services::target_port(store, name, (transport, port)) {
+                Some(local) => local_sites(local, transport, store, settings),
+                None => Ok(Vec::new()),
+            },
         };
         sites.map_err(|reason| {
             GatewayProblem::new(
@@ -176,6 +184,7 @@ impl Placement {
     }
 }
 
+/// The sites of a listener on the addresses of Ingresses. The error is advice for the user.
 fn shared_sites(
     port: u16,
     protocol: Protocol,
@@ -185,31 +194,36 @@ fn shared_sites(
     let mapped = settings
         .gateway_ports
         .iter()
-        .find(|it| (it.listener, it.protocol) == (port, protocol.transport()))
-        .map(|it| it.local);
-    let is = |usual, local| port == usual || mapped.unwrap_or(port) == local;
-    match mapped {
-        _ if protocol == Protocol::Http && is(80, settings.http_port) => Ok(vec![SiteKey::Http]),
-        _ if protocol.is_tls() && is(443, settings.https_port) => Ok(vec![SiteKey::Https]),
-        Some(local) => local_sites(local, protocol.transport(), store, settings),
-        None => {
-            let suffix = if protocol == Protocol::Udp {
-                "/udp"
-            } else {
-                ""
-            };
-            // The gateway may lack the privilege for low ports.
-            let local = if port < 1024 {
-                format!(":{}", 10_000 + port)
-            } else {
-                String::new()
-            };
-            Err(format!(
-                "use 80 for HTTP or 443 for TLS, add {port}{local}{suffix} to the setting gateway-ports, or set \
-                 gateway-addresses to service"
-            ))
-        }
+        .find(|mapping| (mapping.listener, mapping.protocol) == (port, protocol.transport()))
+        .map(|mapping| mapping.local);
+    let local = mapped.unwrap_or(port);
+
+    // A listener joins the port of Ingresses by its public or by its local number.
+    if protocol == Protocol::Http && (port == 80 || local == settings.http_port) {
+        return Ok(vec![SiteKey::Http]);
     }
+    if protocol.is_tls() && (port == 443 || local == settings.https_port) {
+        return Ok(vec![SiteKey::Https]);
+    }
+    if mapped.is_some() {
+        return local_sites(local, protocol.transport(), store, settings);
+    }
+
+    let suffix = if protocol == Protocol::Udp {
+        "/udp"
+    } else {
+        ""
+    };
+    // The gateway may lack the privilege for low ports.
+    let local = if port < 1024 {
+        format!(":{}", 10_000 + port)
+    } else {
+        String::new()
+    };
+    Err(format!(
+        "use 80 for HTTP or 443 for TLS, add {port}{local}{suffix} to the setting gateway-ports, or set \
+                 gateway-addresses to service"
+    ))
 }
 
 /// A port on all addresses of this gateway.
@@ -222,16 +236,13 @@ fn local_sites(
     if let (PortProtocol::Tcp, Some(setting)) = (transport, taken_by(settings, port)) {
         return Err(format!("the setting {setting} uses the local port {port}"));
     }
-    match store
-        .stream_services(transport)
-        .filter(|listed| listed.services.iter().any(|it| it.port == port))
+    if let Some(listed) = store.stream_services(transport)
+        && listed.services.iter().any(|service| service.port == port)
     {
-        Some(listed) => Err(format!(
-            "ConfigMap {} uses the local port {port}",
-            listed.config_map
-        )),
-        None => Ok(own_sites(&settings.bind_address, port)),
+        let name = &listed.config_map;
+        return Err(format!("ConfigMap {name} uses the local port {port}"));
     }
+    Ok(own_sites(&settings.bind_address, port))
 }
 
 fn own_sites(addresses: &[IpAddr], port: u16) -> Vec<SiteKey> {

@@ -23,9 +23,10 @@ pub const CLOSED: &str = "portcullis.dev/Closed";
 
 pub(super) type ConditionResult = Result<(), GatewayProblem>;
 
+/// An entry of `status.conditions`, without its time and generation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condition {
-    /// `type`.
+    /// The field `type`.
     pub name: &'static str,
     pub holds: bool,
     /// `None` if nothing is wrong.
@@ -43,7 +44,7 @@ impl Condition {
         }
     }
 
-    /// As in the status.
+    /// The field `reason`. It repeats the type if nothing is wrong.
     pub fn reason_name(&self) -> &'static str {
         self.reason.map_or(self.name, Reason::as_str)
     }
@@ -76,6 +77,7 @@ pub(super) fn condition(name: &'static str, outcome: &ConditionResult) -> Condit
     }
 }
 
+/// Why a condition does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct GatewayProblem {
     pub reason: Reason,
@@ -83,7 +85,7 @@ pub(super) struct GatewayProblem {
 }
 
 impl GatewayProblem {
-    /// For the description of fields that are not understood.
+    /// `fields` describes the fields that the gateway does not understand.
     pub fn not_understood(fields: &str, consequence: &str) -> Self {
         let message = format!(
             "{fields}. That could restrict access, so {consequence}: correct or remove the field."
@@ -99,6 +101,7 @@ impl GatewayProblem {
     }
 }
 
+/// The desired status of all objects of the Gateway API that this controller serves.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Assessments {
     pub classes: OrdMap<ObjectName, Arc<ClassAssessment>>,
@@ -108,6 +111,7 @@ pub struct Assessments {
     pub routes: OrdMap<ObjectKey, Arc<RouteAssessment>>,
 }
 
+/// Assessment of a GatewayClass.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClassAssessment {
     pub features: &'static [&'static str],
@@ -115,6 +119,7 @@ pub struct ClassAssessment {
     pub conditions: Vec<Condition>,
 }
 
+/// Assessment of a Gateway.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GatewayAssessment {
     pub generation: i64,
@@ -147,14 +152,17 @@ pub struct PolicyAssessment {
     pub conditions: Vec<Condition>,
 }
 
+/// Assessment of one listener of a Gateway or ListenerSet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListenerAssessment {
     pub name: String,
     pub kinds: Vec<Kind>,
+    /// Number of attached routes.
     pub attached: usize,
     pub conditions: Vec<Condition>,
 }
 
+/// Assessment of a route of any kind.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RouteAssessment {
     pub generation: i64,
@@ -162,6 +170,7 @@ pub struct RouteAssessment {
     pub parents: Box<[ParentAssessment]>,
 }
 
+/// The conditions of a route for one of its `parentRefs`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ParentAssessment {
     /// Index in `spec.parentRefs`.

@@ -9,13 +9,13 @@ use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::closure::Cause;
 use portcullis_snapshot::routing::host_tree::HostTree;
 use portcullis_store::Store;
-use portcullis_store::budget::{MAX_ROUTES, closed_on_all_paths};
+use portcullis_store::budget::{FileBudget, MAX_ROUTES, closed_on_all_paths};
 use portcullis_store::routes::gateway::{GatewayRoute, ObjectKey, ParentRef};
 
 use super::assessments::{ConditionResult, GatewayProblem};
-use super::fan_out::{Copies, FREE_HOSTNAMES, FREE_LISTENERS, MAX_NAMESPACE_ROUTES};
+use super::fan_out::{Copies, FREE_HOSTNAMES, FREE_LISTENERS, FanOut, MAX_NAMESPACE_ROUTES};
 use super::hostnames::intersection;
-use super::listeners::CheckedListener;
+use super::listeners::{CheckedListener, ListenerId};
 use super::parents::Parent;
 use super::state::{Attachment, Dirty, GatewayState};
 
@@ -31,69 +31,84 @@ const MAX_ATTACHMENTS: usize = 5000;
 /// Limit for parentRefs times listeners times hostnames. The Gateway API allows 32,768.
 const MAX_COMBINATIONS: usize = 1_000_000;
 
+/// A hostname on a listener, which is identified by its address.
+type Place = (*const ListenerId, HostPattern);
+
+fn place_of(attachment: &Attachment) -> Place {
+    (
+        Arc::as_ptr(&attachment.listener),
+        attachment.hostname.clone(),
+    )
+}
+
+/// The places where routes beyond a shared budget are already attached in their closed form.
+#[derive(Default)]
+struct ClosedPlaces {
+    by_file: HashMap<FileBudget, HashSet<Place>>,
+    by_namespace: HashMap<Arc<str>, HashSet<Place>>,
+}
+
+impl ClosedPlaces {
+    /// If the route is beyond a shared budget, keeps only its attachments that close a new place,
+    /// up to a limit. Returns whether some of its places may stay open.
+    fn trim(
+        &mut self,
+        fan_out: &FanOut,
+        route: &ObjectKey,
+        attachments: &mut Vec<Attachment>,
+    ) -> bool {
+        let is_truncated = attachments.len() > MAX_ATTACHMENTS;
+        let full_file = fan_out.full_file(route);
+        let closed = match full_file {
+            Some(file) => self.by_file.entry(file).or_default(),
+            // The oldest route closes a host for its whole namespace.
+            None if fan_out.refuses(route) => self
+                .by_namespace
+                .entry(route.1.namespace.clone())
+                .or_default(),
+            None => return is_truncated,
+        };
+
+        attachments.retain(|new| closed.len() < MAX_ATTACHMENTS && closed.insert(place_of(new)));
+        is_truncated || full_file.is_some() || closed.len() == MAX_ATTACHMENTS
+    }
+}
+
 impl GatewayState {
     /// Replaces the attachments of the dirty routes, and returns the new ones.
     pub(super) fn attach_routes(&mut self, store: &Store, dirty: &mut Dirty) -> ByHost {
+        // The budgets come first, because exceeding one makes further routes dirty.
         self.charge_routes(store, dirty);
         for key in dirty.routes.clone() {
             if let Some(old) = self.routes.remove(&key) {
                 self.record(store, &old, -1, dirty);
             }
         }
+
         let mut routes: Vec<_> = dirty
             .routes
             .iter()
             .filter_map(|key| store.gateways().route(key))
             .collect();
         routes.sort_by_key(|route| route.owner.age_order());
+
         let mut added = ByHost::new();
-        let mut closed_of_namespaces = HashMap::new();
-        let mut closed_of_files = HashMap::new();
+        let mut closed = ClosedPlaces::default();
         let mut unattached = HashMap::new();
         for route in routes {
             let _mark = mark(route.owner.kind, &route.owner.name, Blame::Full);
             let key = route.key();
             let mut new = self.attachments(store, route);
-            let is_refused = self.fan_out.refuses(&key);
-            let file = self.fan_out.full_file(&key);
-            let mut is_incomplete = file.is_some() || new.len() > MAX_ATTACHMENTS;
-            let place = |it: &Attachment| (Arc::as_ptr(&it.listener), it.hostname.clone());
-            if let Some(file) = file {
-                let closed: &mut HashSet<_> = closed_of_files.entry(file).or_default();
-                new.retain(|it| closed.len() < MAX_ATTACHMENTS && closed.insert(place(it)));
-            } else if is_refused {
-                // The oldest one closes a host for its whole namespace.
-                let closed: &mut HashSet<_> = closed_of_namespaces
-                    .entry(key.1.namespace.clone())
-                    .or_default();
-                new.retain(|it| closed.len() < MAX_ATTACHMENTS && closed.insert(place(it)));
-                is_incomplete |= closed.len() == MAX_ATTACHMENTS;
-            }
+            let is_incomplete = closed.trim(&self.fan_out, &key, &mut new);
             if is_incomplete {
                 unattached.insert(key.clone(), route);
             }
             if new.is_empty() {
                 continue;
             }
-            let is_oversized = is_refused
-                || file.is_some()
-                || is_large_and_refused(route)
-                || self.is_too_large(route, &new);
-            let route = if is_oversized {
-                Arc::new(closed_on_all_paths(route))
-            } else {
-                route.clone()
-            };
-            let new: Vec<_> = new
-                .into_iter()
-                .map(|it| {
-                    Arc::new(Attachment {
-                        route: route.clone(),
-                        is_oversized,
-                        ..it
-                    })
-                })
-                .collect();
+
+            self.close_if_oversized(route, &mut new);
+            let new: Vec<_> = new.into_iter().map(Arc::new).collect();
             self.record(store, &new, 1, dirty);
             for attachment in &new {
                 added
@@ -103,8 +118,28 @@ impl GatewayState {
             }
             self.routes.insert(key, new.into());
         }
+
         self.track_unattached(&unattached, dirty);
         added
+    }
+
+    /// A route beyond a budget is attached in its closed form, so that no other route gets its
+    /// requests.
+    fn close_if_oversized(&self, route: &Arc<GatewayRoute>, attachments: &mut [Attachment]) {
+        let key = route.key();
+        let is_oversized = self.fan_out.refuses(&key)
+            || self.fan_out.full_file(&key).is_some()
+            || is_large_and_refused(route)
+            || self.is_too_large(route, attachments);
+        if !is_oversized {
+            return;
+        }
+
+        let closed = Arc::new(closed_on_all_paths(route));
+        for attachment in attachments {
+            attachment.route = closed.clone();
+            attachment.is_oversized = true;
+        }
     }
 
     /// `unattached` are those of the dirty routes that lack attachments. Marks the hosts that they can close.
@@ -113,21 +148,22 @@ impl GatewayState {
         unattached: &HashMap<ObjectKey, &Arc<GatewayRoute>>,
         dirty: &mut Dirty,
     ) {
-        let changed = dirty
-            .routes
-            .iter()
-            .filter(|key| self.unattached.set(key, unattached.get(*key).copied()));
-        let namespaces: HashSet<_> = changed.map(|key| &key.1.namespace).collect();
-        if !namespaces.is_empty() {
-            let routes = self
-                .routes
-                .iter()
-                .filter(|(key, _)| namespaces.contains(&key.1.namespace));
-            dirty.hosts.extend(
-                routes
-                    .flat_map(|(_, all)| all.iter())
-                    .map(|it| it.host.clone()),
-            );
+        let mut namespaces = HashSet::new();
+        for key in &dirty.routes {
+            if self.unattached.set(key, unattached.get(key).copied()) {
+                namespaces.insert(&key.1.namespace);
+            }
+        }
+        if namespaces.is_empty() {
+            return;
+        }
+
+        for ((_, name), attachments) in &self.routes {
+            if namespaces.contains(&name.namespace) {
+                dirty
+                    .hosts
+                    .extend(attachments.iter().map(|attached| attached.host.clone()));
+            }
         }
     }
 
@@ -138,6 +174,7 @@ impl GatewayState {
         dirty.routes.extend(affected);
     }
 
+    /// What the route costs its namespace and its file. `None` if it is small enough to be free.
     fn fan_out_of(&self, store: &Store, route: &Arc<GatewayRoute>) -> Option<Copies> {
         let _mark = mark(route.owner.kind, &route.owner.name, Blame::Full);
         let attachments = self.attachments(store, route);
@@ -147,6 +184,7 @@ impl GatewayState {
         } else {
             copies(route, &attachments)
         };
+
         let hostnames = route.hostnames().len();
         let of_hosts = HOSTNAME_WEIGHT * hostnames.min(attachments.len());
         let is_free = attachments.len() <= FREE_LISTENERS * hostnames.min(FREE_HOSTNAMES);
@@ -182,31 +220,33 @@ impl GatewayState {
         distinct(attached.flatten())
     }
 
-    /// The same attachments, in a time that depends on the sum of parentRefs, hostnames and listeners.
-    fn attachments_by_index(&self, store: &Store, route: &Arc<GatewayRoute>) -> Vec<Attachment> {
+    /// The listeners that a parentRef of `route` selects and that allow it, by their hostname.
+    fn selected_listeners(
+        &self,
+        store: &Store,
+        route: &GatewayRoute,
+    ) -> BTreeMap<&HostPattern, Vec<&CheckedListener>> {
         let mut selections = BTreeMap::<_, HashSet<_>>::new();
-        for (key, it) in route
-            .parents
-            .iter()
-            .filter_map(|it| Some((route.parent_key(it)?, it)))
-        {
-            selections
-                .entry(key)
-                .or_default()
-                .insert((it.section.as_deref(), it.port));
+        for reference in route.parents.iter() {
+            if let Some(key) = route.parent_key(reference) {
+                let selection = (reference.section.as_deref(), reference.port);
+                selections.entry(key).or_default().insert(selection);
+            }
         }
+
         let mut by_host = BTreeMap::<_, Vec<_>>::new();
         for (key, selected) in &selections {
-            for listener in self
-                .parents
-                .get(key)
-                .into_iter()
-                .flat_map(|parent| &parent.listeners)
-            {
+            let Some(parent) = self.parents.get(key) else {
+                continue;
+            };
+            for listener in &parent.listeners {
+                // A parentRef can state the name, the port, both or neither.
                 let name = Some(&*listener.spec.name);
                 let port = Some(listener.spec.port);
                 let forms = [(None, None), (name, None), (None, port), (name, port)];
-                if forms.iter().any(|it| selected.contains(it)) && allows(store, listener, route) {
+                if forms.iter().any(|form| selected.contains(form))
+                    && allows(store, listener, route)
+                {
                     by_host
                         .entry(&listener.spec.host)
                         .or_default()
@@ -214,6 +254,13 @@ impl GatewayState {
                 }
             }
         }
+        by_host
+    }
+
+    /// Like [`Self::attachments`], in a time that depends on the sum of parentRefs, hostnames and
+    /// listeners instead of their product.
+    fn attachments_by_index(&self, store: &Store, route: &Arc<GatewayRoute>) -> Vec<Attachment> {
+        let by_host = self.selected_listeners(store, route);
         let listeners: HostTree<_> = by_host
             .iter()
             .map(|(host, all)| ((*host).clone(), all))
@@ -223,6 +270,8 @@ impl GatewayState {
             .iter()
             .map(|host| (host.clone(), host))
             .collect();
+
+        // Two hostnames intersect if one covers the other, so each side is looked up in the other.
         let narrower = route.hostnames().iter().flat_map(|hostname| {
             covering(&listeners, hostname)
                 .into_iter()
@@ -248,21 +297,24 @@ impl GatewayState {
         change: isize,
         dirty: &mut Dirty,
     ) {
-        for listener in attachments
+        let listeners: BTreeSet<_> = attachments
             .iter()
-            .map(|it| &it.listener)
-            .collect::<BTreeSet<_>>()
-        {
+            .map(|attached| &attached.listener)
+            .collect();
+        for listener in listeners {
             let routes = self.routes_of(listener);
             routes.attached = routes.attached.saturating_add_signed(change);
         }
+
         dirty
             .hosts
-            .extend(attachments.iter().map(|it| it.host.clone()));
+            .extend(attachments.iter().map(|attached| attached.host.clone()));
+
+        // The status of a BackendTLSPolicy lists the Gateways whose routes use its Service.
         let backends = attachments
             .first()
             .into_iter()
-            .flat_map(|it| it.route.backends());
+            .flat_map(|attached| attached.route.backends());
         let policies = backends.flat_map(|backend| store.gateways().tls_policies_of(&backend.name));
         dirty
             .tls_policies
@@ -279,6 +331,7 @@ impl GatewayState {
             );
             return Some(GatewayProblem::new(Reason::OverBudget, message));
         }
+
         if let Some(file) = self.fan_out.full_file(&route.key()) {
             let message = format!(
                 "With this route, those of its file with more than {FREE_LISTENERS} listeners or {FREE_HOSTNAMES} \
@@ -288,13 +341,15 @@ impl GatewayState {
             );
             return Some(GatewayProblem::new(Reason::OverBudget, message));
         }
+
         if let Some(problem) = self.excess_of_combinations(route) {
             return Some(problem);
         }
-        self.routes
-            .get(&route.key())?
-            .first()
-            .filter(|it| it.is_oversized && !is_large_and_refused(route))?;
+
+        let attachment = self.routes.get(&route.key())?.first()?;
+        if !attachment.is_oversized || is_large_and_refused(route) {
+            return None;
+        }
         let message = format!(
             "Its matches times backends times hostnames times listeners exceed the limit of {MAX_ROUTES} routes, or its \
  hostnames times listeners that of {MAX_ATTACHMENTS}, so the routes of its namespace get 503 on its hosts. Select \
@@ -303,7 +358,8 @@ impl GatewayState {
         Some(GatewayProblem::new(Reason::OverBudget, message))
     }
 
-    /// `None` if the parent does not exist or belongs to another controller.
+    /// Attaches a route through one parentRef. Returns `None` if the parent does not exist or
+    /// belongs to another controller.
     pub(super) fn attach(
         &self,
         store: &Store,
@@ -311,13 +367,8 @@ impl GatewayState {
         reference: &ParentRef,
     ) -> Option<Result<Vec<Attachment>, GatewayProblem>> {
         let key = route.parent_key(reference)?;
-        Some(attach_to(
-            store,
-            route,
-            reference,
-            &key,
-            self.parents.get(&key)?,
-        ))
+        let parent = self.parents.get(&key)?;
+        Some(attach_to(store, route, reference, &key, parent))
     }
 }
 
@@ -346,6 +397,7 @@ fn check_combinations(
     {
         return Ok(());
     }
+
     let message = format!(
         "Its parentRefs times hostnames times the listeners of {kind} {name} exceed the limit of {MAX_COMBINATIONS}, so \
  the routes of its namespace get 503 on its hosts. Split the route."
@@ -353,11 +405,11 @@ fn check_combinations(
     Err(GatewayProblem::new(Reason::OverBudget, message))
 }
 
-/// Several parentRefs can select the same listener.
+/// Removes duplicates, because several parentRefs can select the same listener. One attachment
+/// beyond the limit stays, to show that it is exceeded.
 fn distinct(attachments: impl Iterator<Item = Attachment>) -> Vec<Attachment> {
     let mut seen = HashSet::new();
-    let distinct =
-        attachments.filter(|it| seen.insert((Arc::as_ptr(&it.listener), it.hostname.clone())));
+    let distinct = attachments.filter(|attachment| seen.insert(place_of(attachment)));
     distinct.take(MAX_ATTACHMENTS + 1).collect()
 }
 
@@ -372,26 +424,18 @@ fn attachment(
     hostname: &HostPattern,
 ) -> Option<Attachment> {
     let host = intersection(&listener.spec.host, hostname)?.clone();
-    let route = route.clone();
-    let listener = listener.id.clone();
-    let hostname = hostname.clone();
     Some(Attachment {
-        route,
-        listener,
-        hostname,
+        route: route.clone(),
+        listener: listener.id.clone(),
+        hostname: hostname.clone(),
         host,
         is_oversized: false,
     })
 }
 
 fn covering<T: Copy>(tree: &HostTree<T>, host: &HostPattern) -> Vec<T> {
-    tree.covering(
-        Some(host.to_string())
-            .filter(|_| *host != HostPattern::Any)
-            .as_deref(),
-    )
-    .copied()
-    .collect()
+    let name = (*host != HostPattern::Any).then(|| host.to_string());
+    tree.covering(name.as_deref()).copied().collect()
 }
 
 /// The error is about the first check that no listener passes.
@@ -404,6 +448,7 @@ fn attach_to(
 ) -> Result<Vec<Attachment>, GatewayProblem> {
     check_combinations(route, key, parent)?;
     let (kind, name) = key;
+
     let is_selected = |listener: &&CheckedListener| {
         reference
             .section
@@ -416,6 +461,7 @@ fn attach_to(
         let message = format!("{kind} {name} has no listener with this sectionName and port.");
         return Err(GatewayProblem::new(Reason::NoMatchingParent, message));
     }
+
     let route_kind = route.owner.kind;
     let namespace = &route.owner.name.namespace;
     listeners.retain(|listener| allows(store, listener, route));
@@ -425,11 +471,12 @@ fn attach_to(
         );
         return Err(GatewayProblem::new(Reason::NotAllowedByListeners, message));
     }
+
     let attachments = listeners.iter().flat_map(|listener| {
         route
             .hostnames()
             .iter()
-            .filter_map(|it| attachment(route, listener, it))
+            .filter_map(|hostname| attachment(route, listener, hostname))
     });
     let attachments: Vec<_> = attachments.take(MAX_ATTACHMENTS + 1).collect();
     if attachments.is_empty() {

@@ -25,7 +25,7 @@ pub(super) struct AuthServices<'a> {
 }
 
 impl AuthServices<'_> {
-    /// Also returns the condition `ResolvedRefs`.
+    /// Returns the filters of a listener, and its condition `ResolvedRefs`.
     pub fn of_listener(
         &mut self,
         parent: &ObjectKey,
@@ -39,17 +39,15 @@ impl AuthServices<'_> {
                 .ok_or_else(|| backends::without_port(&filter.backend))?;
             self.resolve(filter, cluster, port)
         };
-        let services: Result<Box<[_]>, _> = filters.iter().map(service).collect();
-        let resolved = services
-            .as_ref()
-            .map(drop)
-            .map_err(|problem: &GatewayProblem| {
-                let message = format!(
-                    "{} Requests get 500, because ExternalAuth needs it.",
-                    problem.message
-                );
-                GatewayProblem::new(problem.reason, message)
-            });
+        let services: Result<Box<[_]>, GatewayProblem> = filters.iter().map(service).collect();
+
+        let resolved = match &services {
+            Ok(_) => Ok(()),
+            Err(GatewayProblem { reason, message }) => {
+                let message = format!("{message} Requests get 500, because ExternalAuth needs it.");
+                Err(GatewayProblem::new(*reason, message))
+            }
+        };
         let filters = ListenerFilters {
             namespace: parent.1.namespace.clone(),
             services: services.ok(),
@@ -76,6 +74,7 @@ impl AuthServices<'_> {
             );
             GatewayProblem::new(problem.reason, message)
         })?;
+
         let is_http2 = filter.protocol == AuthProtocol::Grpc || backends::expects_h2c(port);
         let protocol =
             backends::protocol(is_http2, backend_tls.is_some() || backends::names_tls(port));

@@ -17,13 +17,13 @@ use super::assessments::{
 };
 use super::certificates::authorities;
 
-type Compiled = Result<Arc<BackendTls>, GatewayProblem>;
+type CompiledTls = Result<Arc<BackendTls>, GatewayProblem>;
 
 /// Cache for one compile.
 #[derive(Default)]
 pub(super) struct TlsPolicies {
     /// By policy and digest of the client certificate.
-    compiled: HashMap<(ObjectName, Option<[u8; 32]>), Compiled>,
+    compiled: HashMap<(ObjectName, Option<[u8; 32]>), CompiledTls>,
     /// By Service and name of the port.
     applying: HashMap<(ObjectName, Option<String>), Option<Arc<BackendTlsPolicy>>>,
 }
@@ -36,13 +36,14 @@ impl TlsPolicies {
         service: &ObjectName,
         port: Option<&str>,
         own: Option<&KeyPair>,
-    ) -> Option<Compiled> {
+    ) -> Option<CompiledTls> {
         let find = || applying(store, service, port).cloned();
         let policy = self
             .applying
             .entry((service.clone(), port.map(str::to_owned)))
             .or_insert_with(find)
             .as_ref()?;
+
         let key = (policy.metadata.name.clone(), own.map(|own| own.digest));
         Some(
             self.compiled
@@ -71,13 +72,22 @@ fn oldest<'a>(
     policies.find(|policy| {
         policy
             .services()
-            .any(|it| it.object.name == *service && it.section.as_deref() == port)
+            .any(|target| target.object.name == *service && target.section.as_deref() == port)
     })
 }
 
 pub(super) fn conditions(store: &Store, policy: &Arc<BackendTlsPolicy>) -> Vec<Condition> {
     let (compiled, resolved) = compile(store, policy, None);
-    let targets = policy.services().try_for_each(|target| {
+    let accepted = check_targets(store, policy).and(compiled.map(drop));
+    vec![
+        condition(ACCEPTED, &accepted),
+        condition(RESOLVED_REFS, &resolved),
+    ]
+}
+
+/// Checks that each target exists, and that no older policy has it.
+fn check_targets(store: &Store, policy: &Arc<BackendTlsPolicy>) -> ConditionResult {
+    for target in policy.services() {
         let name = &target.object.name;
         let section = target.section.as_deref();
         if let Some(older) =
@@ -89,64 +99,72 @@ pub(super) fn conditions(store: &Store, policy: &Arc<BackendTlsPolicy>) -> Vec<C
             );
             return Err(GatewayProblem::new(Reason::Conflicted, message));
         }
-        let message = match (store.service(name), section) {
-            (None, _) => format!("Service {name} does not exist."),
-            (Some(service), Some(port))
-                if service.ports.iter().all(|it| it.name.as_deref() != section) =>
-            {
-                format!("Service {name} has no port named {port}.")
-            }
-            _ => return Ok(()),
+
+        let Some(service) = store.service(name) else {
+            let message = format!("Service {name} does not exist.");
+            return Err(GatewayProblem::new(Reason::TargetNotFound, message));
         };
-        Err(GatewayProblem::new(Reason::TargetNotFound, message))
-    });
-    vec![
-        condition(ACCEPTED, &targets.and(compiled.map(drop))),
-        condition(RESOLVED_REFS, &resolved),
-    ]
+        if let Some(wanted) = section
+            && service
+                .ports
+                .iter()
+                .all(|port| port.name.as_deref() != section)
+        {
+            let message = format!("Service {name} has no port named {wanted}.");
+            return Err(GatewayProblem::new(Reason::TargetNotFound, message));
+        }
+    }
+    Ok(())
 }
 
-/// Also returns the condition `ResolvedRefs`.
+/// Returns the TLS configuration of a policy, and its condition `ResolvedRefs`.
 fn compile(
     store: &Store,
     policy: &BackendTlsPolicy,
     own: Option<&KeyPair>,
-) -> (Compiled, ConditionResult) {
+) -> (CompiledTls, ConditionResult) {
+    if policy.uses_public_roots {
+        return (configure(policy, BackendTrust::Public, own), Ok(()));
+    }
+
     let owner = (Kind::BackendTlsPolicy, policy.metadata.name.clone());
-    let (accepted, resolved) =
-        match authorities(store, &owner, &policy.authorities, Reason::InvalidKind) {
-            _ if policy.uses_public_roots => (Ok(BackendTrust::Public), Ok(())),
-            (ca, resolved) if policy.names.is_empty() => (
-                ca.map(|ca| BackendTrust::IssuedBy(ca, usize::MAX)),
-                resolved,
-            ),
-            (ca, resolved) => (
-                ca.map(|ca| BackendTrust::Named(ca, policy.names.clone().into())),
-                resolved,
-            ),
+    let (ca, resolved) = authorities(store, &owner, &policy.authorities, Reason::InvalidKind);
+    let compiled = ca.and_then(|ca| {
+        let accepted = if policy.names.is_empty() {
+            BackendTrust::IssuedBy(ca, usize::MAX)
+        } else {
+            BackendTrust::Named(ca, policy.names.clone().into())
         };
-    let compiled = accepted.and_then(|accepted| {
-        if let Some(fields) = &policy.not_understood {
-            return Err(GatewayProblem::not_understood(
-                fields,
-                "requests to its Services get 500",
-            ));
-        }
-        let options = client::BackendTlsOptions {
-            own,
-            accepted,
-            versions: &[],
-            ciphers: &[],
-            sends_name: true,
-        };
-        let tls = ClientTls::to_backends(&options);
-        let tls = tls.map_err(|error| {
-            GatewayProblem::new(Reason::Invalid, format!("TLS cannot be used: {error}."))
-        })?;
-        Ok(Arc::new(BackendTls {
-            tls,
-            name: Some(policy.host.as_str().into()),
-        }))
+        configure(policy, accepted, own)
     });
     (compiled, resolved)
+}
+
+fn configure(
+    policy: &BackendTlsPolicy,
+    accepted: BackendTrust,
+    own: Option<&KeyPair>,
+) -> CompiledTls {
+    if let Some(fields) = &policy.not_understood {
+        return Err(GatewayProblem::not_understood(
+            fields,
+            "requests to its Services get 500",
+        ));
+    }
+
+    let options = client::BackendTlsOptions {
+        own,
+        accepted,
+        versions: &[],
+        ciphers: &[],
+        sends_name: true,
+    };
+    let tls = ClientTls::to_backends(&options);
+    let tls = tls.map_err(|error| {
+        GatewayProblem::new(Reason::Invalid, format!("TLS cannot be used: {error}."))
+    })?;
+    Ok(Arc::new(BackendTls {
+        tls,
+        name: Some(policy.host.as_str().into()),
+    }))
 }

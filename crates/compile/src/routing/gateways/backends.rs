@@ -22,10 +22,11 @@ pub(super) fn resolve<'a>(
 ) -> Result<(ClusterKey, Option<&'a ServicePort>), GatewayProblem> {
     let name = &backend.name;
     let port = port(store, &route.key(), backend)?;
-    let (cluster, number) = route
-        .cluster(backend)
-        .zip(backend.port)
-        .ok_or_else(|| without_port(backend))?;
+    let (Some(cluster), Some(number)) = (route.cluster(backend), backend.port) else {
+        return Err(without_port(backend));
+    };
+
+    // `appProtocol` alone would enable TLS without the options in the annotations.
     let options = &route.effects().backend;
     if options.tls.is_some()
         && options.protocol.is_none()
@@ -60,6 +61,7 @@ pub(super) fn port<'a>(
             format!("Service {name} does not exist."),
         ));
     };
+
     let number = backend.port.ok_or_else(|| without_port(backend))?;
     let (protocol, label) = match from.0 {
         Kind::UdpRoute => (PortProtocol::Udp, "UDP"),
@@ -92,7 +94,7 @@ pub(super) fn names_tls(port: Option<&ServicePort>) -> bool {
         .unwrap_or_default();
     ["https", "wss", "kubernetes.io/wss"]
         .iter()
-        .any(|it| protocol.eq_ignore_ascii_case(it))
+        .any(|name| protocol.eq_ignore_ascii_case(name))
 }
 
 pub(super) fn expects_h2c(port: Option<&ServicePort>) -> bool {

@@ -16,9 +16,10 @@ use portcullis_tls::client_auth::{ClientAuthorities, ClientCa};
 use super::assessments::{ConditionResult, GatewayProblem};
 
 const CA_KEY: &str = "ca.crt";
-/// The limit of the API.
+/// The Gateway API allows this many `caCertificateRefs`.
 const MAX_BUNDLES: usize = 16;
 
+/// The certificates of a listener, or the client certificate of a Gateway.
 #[derive(Clone)]
 pub(super) struct Certificates {
     /// One certificate in each entry.
@@ -26,7 +27,7 @@ pub(super) struct Certificates {
     /// They are files and issued certificates, because the listener refers to no Secret.
     pub are_files: bool,
     pub resolved: ConditionResult,
-    /// Those that no condition has.
+    /// Problems that are not part of a condition.
     pub diagnostics: Vec<Diagnostic>,
     /// In Unix seconds.
     pub recheck_at: Option<i64>,
@@ -34,21 +35,15 @@ pub(super) struct Certificates {
 
 impl PartialEq for Certificates {
     fn eq(&self, other: &Self) -> bool {
-        (
-            self.are_files,
-            &self.resolved,
-            &self.diagnostics,
-            self.recheck_at,
-        ) == (
-            other.are_files,
-            &other.resolved,
-            &other.diagnostics,
-            other.recheck_at,
-        ) && self
-            .served
-            .iter()
-            .map(Arc::as_ptr)
-            .eq(other.served.iter().map(Arc::as_ptr))
+        self.are_files == other.are_files
+            && self.resolved == other.resolved
+            && self.diagnostics == other.diagnostics
+            && self.recheck_at == other.recheck_at
+            && self
+                .served
+                .iter()
+                .map(Arc::as_ptr)
+                .eq(other.served.iter().map(Arc::as_ptr))
     }
 }
 
@@ -73,11 +68,10 @@ impl Certificates {
         secret: &Referent,
         mut previous: impl Iterator<Item = &'a Arc<HostCertificates>>,
     ) -> Self {
-        let previous = previous.find(|it| secret_of(it) == Some(&secret.name));
-        let (served, resolved) = match (
-            key_pair(store, gateway, secret, Reason::InvalidClientCertificateRef),
-            previous,
-        ) {
+        let previous = previous.find(|served| secret_of(served) == Some(&secret.name));
+        let current = key_pair(store, gateway, secret, Reason::InvalidClientCertificateRef);
+
+        let (served, resolved) = match (current, previous) {
             (Ok(pair), Some(same)) if same.first().certificate.pair.digest == pair.digest => {
                 (Some(same.clone()), Ok(()))
             }
@@ -87,16 +81,16 @@ impl Certificates {
                     secret: Some(secret.name.clone()),
                     handshakes: Arc::default(),
                 };
-                (
-                    Some(HostCertificates::new(Binding::new(certificate.into(), None), []).into()),
-                    Ok(()),
-                )
+                let binding = Binding::new(certificate.into(), None);
+                (Some(HostCertificates::new(binding, []).into()), Ok(()))
             }
+            // Deleting a ReferenceGrant takes effect immediately. All other problems fall back.
             (Err(problem), Some(good)) if problem.reason != Reason::RefNotPermitted => {
-                (Some(good.clone()), Err(despite(problem)))
+                (Some(good.clone()), Err(with_fallback_note(problem)))
             }
             (Err(problem), _) => (None, Err(problem)),
         };
+
         Self {
             served: served.into_iter().collect(),
             resolved,
@@ -109,7 +103,7 @@ impl Certificates {
     }
 }
 
-pub(super) fn despite(mut problem: GatewayProblem) -> GatewayProblem {
+pub(super) fn with_fallback_note(mut problem: GatewayProblem) -> GatewayProblem {
     problem.message += " The last good certificate stays in use.";
     problem
 }
@@ -131,7 +125,8 @@ pub(super) fn key_pair(
     Err(GatewayProblem::new(reason, message))
 }
 
-/// Checks the kind of the target, and that a ReferenceGrant permits the reference. `wrong_kind` is a reason.
+/// Checks the kind of the target, and that a ReferenceGrant permits the reference. `wrong_kind` is
+/// the reason to report for another kind.
 pub(super) fn check_reference(
     store: &Store,
     from: &ObjectKey,
@@ -164,62 +159,21 @@ pub(super) fn authorities(
     Result<Arc<ClientAuthorities>, GatewayProblem>,
     ConditionResult,
 ) {
-    let parse = |pem: &str| {
-        ClientCa::new(pem.as_bytes(), None)
-            .authorities()
-            .ok()
-            .cloned()
-    };
-    let invalid = |message: String| GatewayProblem::new(Reason::InvalidCACertificateRef, message);
     let without_authorities = |problem: GatewayProblem| {
-        (
-            Err(GatewayProblem::new(
-                Reason::NoValidCACertificate,
-                problem.message.clone(),
-            )),
-            Err(problem),
-        )
+        let unusable = GatewayProblem::new(Reason::NoValidCACertificate, &problem.message);
+        (Err(unusable), Err(problem))
     };
-    let read = |to: &Referent| {
-        let kind = to.authority_kind();
-        let name = &to.name;
-        let (pem, field) = if kind == Kind::ConfigMap {
-            check_reference(store, owner, to, kind, wrong_kind)?;
-            (
-                store.config_map(name).and_then(|map| map.data.get(CA_KEY)),
-                CA_KEY,
-            )
-        } else if name.namespace.is_empty() {
-            (
-                store
-                    .cluster_trust_bundle(name)
-                    .map(|bundle| &bundle.certificates),
-                "spec.trustBundle",
-            )
-        } else {
-            let message = format!(
-                "{kind} {} has no namespace: remove it from the reference.",
-                name.name
-            );
-            return Err(invalid(message));
-        };
-        let message =
-            || format!("{kind} {name} is missing or has no valid certificate in {field}.");
-        if let Err(error) = store.list_urls(&(kind, name.clone())) {
-            return Err(invalid(format!("In {kind} {name}: {error}.")));
-        }
-        pem.filter(|pem| parse(pem).is_some())
-            .ok_or_else(|| invalid(message()))
-    };
+    if references.len() > MAX_BUNDLES {
+        let message = format!("caCertificateRefs has more than {MAX_BUNDLES} entries.");
+        return without_authorities(invalid_bundle(message));
+    }
+
+    // An invalid reference fails the condition, but the valid ones are still used.
     let mut all = String::new();
     let mut objects = Vec::new();
     let mut resolved = Ok(());
-    if references.len() > MAX_BUNDLES {
-        let message = format!("caCertificateRefs has more than {MAX_BUNDLES} entries.");
-        return without_authorities(invalid(message));
-    }
     for reference in references {
-        match read(reference) {
+        match read_bundle(store, owner, reference, wrong_kind) {
             Ok(pem) => {
                 all.extend([pem, "\n"]);
                 objects.push((reference.authority_kind(), reference.name.clone()));
@@ -227,13 +181,56 @@ pub(super) fn authorities(
             Err(problem) => resolved = Err(problem),
         }
     }
-    if let Some(authorities) = parse(&all).and_then(|own| store.with_downloads(&own, objects).ok())
-    {
-        return (Ok(authorities), resolved);
+
+    let authorities = parse_bundle(&all).and_then(|own| store.with_downloads(&own, objects).ok());
+    match (authorities, resolved) {
+        (Some(authorities), resolved) => (Ok(authorities), resolved),
+        (None, Err(problem)) => without_authorities(problem),
+        (None, Ok(())) => without_authorities(invalid_bundle("caCertificateRefs is empty.")),
     }
-    without_authorities(
-        resolved
-            .err()
-            .unwrap_or_else(|| invalid("caCertificateRefs is empty.".into())),
-    )
+}
+
+/// The PEM text in a ConfigMap or ClusterTrustBundle, if it has a valid certificate.
+fn read_bundle<'a>(
+    store: &'a Store,
+    owner: &ObjectKey,
+    reference: &Referent,
+    wrong_kind: Reason,
+) -> Result<&'a str, GatewayProblem> {
+    let kind = reference.authority_kind();
+    let name = &reference.name;
+    let (pem, field) = if kind == Kind::ConfigMap {
+        check_reference(store, owner, reference, kind, wrong_kind)?;
+        let pem = store.config_map(name).and_then(|map| map.data.get(CA_KEY));
+        (pem, CA_KEY)
+    } else if name.namespace.is_empty() {
+        let bundle = store.cluster_trust_bundle(name);
+        let pem = bundle.map(|bundle| &bundle.certificates);
+        (pem, "spec.trustBundle")
+    } else {
+        let message = format!(
+            "{kind} {} has no namespace: remove it from the reference.",
+            name.name
+        );
+        return Err(invalid_bundle(message));
+    };
+
+    if let Err(error) = store.list_urls(&(kind, name.clone())) {
+        return Err(invalid_bundle(format!("In {kind} {name}: {error}.")));
+    }
+    match pem {
+        Some(pem) if parse_bundle(pem).is_some() => Ok(pem),
+        _ => Err(invalid_bundle(format!(
+            "{kind} {name} is missing or has no valid certificate in {field}."
+        ))),
+    }
+}
+
+fn parse_bundle(pem: &str) -> Option<Arc<ClientAuthorities>> {
+    let bundle = ClientCa::new(pem.as_bytes(), None);
+    bundle.authorities().ok().cloned()
+}
+
+fn invalid_bundle(message: impl Into<String>) -> GatewayProblem {
+    GatewayProblem::new(Reason::InvalidCACertificateRef, message)
 }

@@ -28,7 +28,7 @@ use crate::routing::contents;
 
 /// Limit for the hosts that the message of a listener names.
 const MAX_KEPT_HOSTS: usize = 3;
-/// The same for a route, which the Gateway API allows this many hostnames.
+/// The same limit for a route. The Gateway API allows it this many hostnames.
 const MAX_KEPT_HOSTS_OF_ROUTE: usize = 16;
 
 impl GatewayState {
@@ -36,51 +36,10 @@ impl GatewayState {
         let Parent {
             gateway, listeners, ..
         } = parent;
-        let valid = listeners
-            .iter()
-            .filter(|listener| listener.accepted.is_ok())
-            .count();
-        let accepted = parent
-            .accepted
-            .clone()
-            .and(any_valid(valid > 0 || listeners.is_empty()));
-        let failures: Vec<_> = listeners
-            .iter()
-            .filter_map(|it| it.opened.as_ref()?.as_ref().err())
-            .collect();
-        let programmed = match (&accepted, &gateway.placement, failures.first()) {
-            (Err(_), ..) => Err(GatewayProblem::new(
-                Reason::Invalid,
-                "The Gateway is not accepted.",
-            )),
-            (_, Err(problem), _) => Err(problem.clone()),
-            (_, _, Some(first)) if failures.len() >= valid => {
-                let reason = if first.reason == Reason::Pending {
-                    Reason::Pending
-                } else {
-                    Reason::AddressNotUsable
-                };
-                Err(GatewayProblem::new(reason, first.message.clone()))
-            }
-            _ => Ok(()),
-        };
-        let accepted = if accepted.is_ok() && valid < listeners.len() {
-            Condition::notice(
-                ACCEPTED,
-                Reason::ListenersNotValid,
-                "Some listeners are not valid: see their conditions.",
-            )
-        } else {
-            condition(ACCEPTED, &accepted)
-        };
-        let mut conditions = vec![accepted, condition(PROGRAMMED, &programmed)];
-        conditions.extend(
-            gateway
-                .for_routes
-                .as_ref()
-                .and_then(|it| it.refusal())
-                .map(closed),
-        );
+        let mut conditions = Vec::from(accepted_and_programmed(parent));
+        if let Some(annotations) = &gateway.for_routes {
+            conditions.extend(annotations.refusal().map(closed));
+        }
         if gateway.spec.client_certificate.is_some() {
             conditions.push(condition(
                 RESOLVED_REFS,
@@ -100,6 +59,7 @@ impl GatewayState {
                 message,
             ));
         }
+
         GatewayAssessment {
             generation: parent.generation,
             is_final: is_final(parent),
@@ -125,6 +85,7 @@ impl GatewayState {
         let Ok(Placement::Service(name)) = &parent.gateway.placement else {
             return None;
         };
+
         let sets = store.gateways().sets_of(parent.gateway_name()).into_iter();
         let sets = sets.filter_map(|set| {
             self.parents
@@ -135,7 +96,7 @@ impl GatewayState {
             .iter()
             .chain(sets.flat_map(|set| &set.listeners));
         let ports = listeners
-            .filter_map(|it| Some((it.protocol?.transport(), it.spec.port)))
+            .filter_map(|listener| Some((listener.protocol?.transport(), listener.spec.port)))
             .collect();
         Some(GatewayService {
             name: name.clone(),
@@ -148,10 +109,11 @@ impl GatewayState {
         let is_valid = |listener: &CheckedListener| {
             listener.accepted.is_ok() && has_certificate(listener) && !listener.kinds.is_empty()
         };
-        let outcome = parent
-            .accepted
-            .clone()
-            .and(any_valid(parent.listeners.iter().any(is_valid)));
+        let outcome = match &parent.accepted {
+            Ok(()) if !parent.listeners.iter().any(is_valid) => Err(no_valid_listener()),
+            accepted => accepted.clone(),
+        };
+
         SetAssessment {
             generation: parent.generation,
             is_final: is_final(parent),
@@ -169,37 +131,26 @@ impl GatewayState {
 
     fn listener_assessment(&self, listener: &CheckedListener) -> ListenerAssessment {
         let routes = self.listeners.get(&listener.id);
-        let conflict = listener.accepted.as_ref().err().filter(|problem| {
-            matches!(
-                problem.reason,
-                Reason::HostnameConflict | Reason::ProtocolConflict
-            )
-        });
-        let invalid = |message| Condition::fails(PROGRAMMED, Reason::Invalid, message);
-        let programmed = match (&listener.accepted, &listener.opened) {
-            (accepted, _) if conflict.is_some() => condition(PROGRAMMED, accepted),
-            (Err(_), _) => invalid("The listener is not accepted."),
-            (_, Some(opened @ Err(_))) => condition(PROGRAMMED, opened),
-            _ if !has_certificate(listener) => invalid("The listener has no valid certificate."),
-            _ => {
-                let kept = routes
-                    .into_iter()
-                    .flat_map(|routes| &routes.kept)
-                    .take(MAX_KEPT_HOSTS);
+        let programmed = match check_programmed(listener) {
+            Ok(()) => {
+                let kept = routes.into_iter().flat_map(|routes| &routes.kept);
                 Condition {
-                    message: about_kept(kept),
+                    message: about_kept(kept.take(MAX_KEPT_HOSTS)),
                     ..Condition::holds(PROGRAMMED)
                 }
             }
+            failed => condition(PROGRAMMED, &failed),
         };
         let mut conditions = vec![
             condition(ACCEPTED, &listener.accepted),
             condition(RESOLVED_REFS, &resolved(listener)),
             programmed,
         ];
-        conditions.extend(
-            conflict.map(|it| Condition::notice("Conflicted", it.reason, it.message.clone())),
-        );
+
+        // The other conditions are present only while they hold.
+        if let Some(GatewayProblem { reason, message }) = conflict_of(listener) {
+            conditions.push(Condition::notice("Conflicted", *reason, message));
+        }
         if listener.overlaps {
             let message = "The hostname overlaps with that of another listener on the port. Requests on a connection \
                            for the other listener get 421.";
@@ -209,20 +160,22 @@ impl GatewayState {
                 message,
             ));
         }
-        let ceded = routes.and_then(|routes| routes.ceded.values().next());
-        let ceded =
-            ceded.map(|message| Condition::notice(HOST_CONFLICT, Reason::HostNotOwned, message));
-        conditions.extend(ceded.or_else(|| {
-            let message = format!(
-                "The younger listener {} conflicts with this one, and is not served.",
-                listener.contested_by.as_ref()?
-            );
-            Some(Condition::notice(
+        if let Some(message) = routes.and_then(|routes| routes.ceded.values().next()) {
+            conditions.push(Condition::notice(
+                HOST_CONFLICT,
+                Reason::HostNotOwned,
+                message,
+            ));
+        } else if let Some(rival) = &listener.contested_by {
+            let message =
+                format!("The younger listener {rival} conflicts with this one, and is not served.");
+            conditions.push(Condition::notice(
                 HOST_CONFLICT,
                 Reason::HostContested,
                 message,
-            ))
-        }));
+            ));
+        }
+
         let attached = routes.map_or(0, |routes| routes.attached);
         ListenerAssessment {
             name: listener.spec.name.clone(),
@@ -238,83 +191,83 @@ impl GatewayState {
         settings: &Settings,
         route: &Arc<GatewayRoute>,
     ) -> RouteAssessment {
-        let resolved = route
-            .backends()
-            .try_for_each(|backend| backends::resolve(store, route, backend).map(drop));
-        let unsupported = route.rules.iter().enumerate().find_map(|(index, rule)| {
-            if let Some(problem) = &rule.unsupported {
-                return Some(format!(
-                    "Dropped Rule {index}: {problem}. Its requests get 500."
-                ));
-            }
-            let (name, problem) = rule
-                .backends
-                .iter()
-                .find_map(|it| Some((&it.name, it.unsupported.as_ref()?)))?;
-            Some(format!(
-                "Dropped Rule {index}: {problem}. Its requests for backend {name} get 500."
-            ))
-        });
+        let checks = RouteChecks::new(route, store, settings);
         let oversize = self.oversize(route);
-        let own_closure = closure_of(route, store, settings);
-        let has_valid_rule = route.rules.iter().any(|rule| {
-            let has_backend =
-                rule.backends.is_empty() || rule.backends.iter().any(|it| it.unsupported.is_none());
-            rule.unsupported.is_none() && has_backend
-        });
-        let parents = route
-            .parents
-            .iter()
-            .enumerate()
-            .filter_map(|(index, parent)| {
-                let attached = self
-                    .attach(store, route, parent)?
-                    .and_then(|all| oversize.clone().map_or(Ok(all), Err));
-                let conflict = attached
-                    .as_ref()
-                    .ok()
-                    .and_then(|attachments| self.host_conflict(route, attachments));
-                let closure = attached.as_ref().ok().and_then(|all| {
-                    own_closure
-                        .clone()
-                        .or_else(|| self.closure_by_gateway(route, all))
-                });
-                let accepted = match (attached, &unsupported) {
-                    (Err(problem), _) => condition(ACCEPTED, &Err(problem)),
-                    (Ok(attachments), _) if attachments.iter().all(|it| self.is_unserved(it)) => {
-                        Condition::fails(
-                            ACCEPTED,
-                            Reason::HostNotOwned,
-                            conflict.map_or("", |it| &it.message),
-                        )
-                    }
-                    (_, Some(message)) if !has_valid_rule => {
-                        Condition::fails(ACCEPTED, Reason::UnsupportedValue, message)
-                    }
-                    (Ok(attachments), _) => Condition {
-                        message: self.kept_from(&attachments),
-                        ..Condition::holds(ACCEPTED)
-                    },
-                };
-                let partial = unsupported.as_ref().filter(|_| accepted.holds);
-                let partial = partial.map(|message| {
-                    Condition::notice("PartiallyInvalid", Reason::UnsupportedValue, message)
-                });
-                let mut conditions = vec![accepted, condition(RESOLVED_REFS, &resolved)];
-                conditions.extend(
-                    conflict.map(|it| Condition::notice(HOST_CONFLICT, it.reason, &it.message)),
-                );
-                conditions.extend(partial.into_iter().chain(closure.as_ref().map(closed)));
-                Some(ParentAssessment {
-                    index,
-                    parent: parent.clone(),
-                    conditions,
-                })
+
+        let mut parents = Vec::new();
+        for (index, parent) in route.parents.iter().enumerate() {
+            // Only the parents of this controller get an entry in the status.
+            let Some(attached) = self.attach(store, route, parent) else {
+                continue;
+            };
+            let conditions = match (&attached, &oversize) {
+                (Err(problem), _) | (_, Some(problem)) => vec![
+                    Condition::fails(ACCEPTED, problem.reason, &problem.message),
+                    condition(RESOLVED_REFS, &checks.resolved),
+                ],
+                (Ok(attachments), None) => self.conditions_of_attached(route, &checks, attachments),
+            };
+            parents.push(ParentAssessment {
+                index,
+                parent: parent.clone(),
+                conditions,
             });
+        }
+
         RouteAssessment {
             generation: route.generation,
-            parents: parents.collect(),
+            parents: parents.into(),
         }
+    }
+
+    /// The conditions of a route for a parent whose listeners it attaches to.
+    fn conditions_of_attached(
+        &self,
+        route: &GatewayRoute,
+        checks: &RouteChecks,
+        attachments: &[Attachment],
+    ) -> Vec<Condition> {
+        let conflict = self.host_conflict(route, attachments);
+        let accepted = if attachments
+            .iter()
+            .all(|attached| self.is_unserved(attached))
+        {
+            let message = conflict.map_or("", |conflict| &conflict.message);
+            Condition::fails(ACCEPTED, Reason::HostNotOwned, message)
+        } else if let Some(message) = &checks.dropped_rule
+            && !checks.has_valid_rule
+        {
+            Condition::fails(ACCEPTED, Reason::UnsupportedValue, message)
+        } else {
+            Condition {
+                message: self.kept_from(attachments),
+                ..Condition::holds(ACCEPTED)
+            }
+        };
+        let is_accepted = accepted.holds;
+        let mut conditions = vec![accepted, condition(RESOLVED_REFS, &checks.resolved)];
+
+        // The other conditions are present only while they hold.
+        if let Some(conflict) = conflict {
+            conditions.push(Condition::notice(
+                HOST_CONFLICT,
+                conflict.reason,
+                &conflict.message,
+            ));
+        }
+        if is_accepted && let Some(message) = &checks.dropped_rule {
+            conditions.push(Condition::notice(
+                "PartiallyInvalid",
+                Reason::UnsupportedValue,
+                message,
+            ));
+        }
+        if let Some(closure) = &checks.closure {
+            conditions.push(closed(closure));
+        } else if let Some(closure) = self.closure_by_gateway(route, attachments) {
+            conditions.push(closed(&closure));
+        }
+        conditions
     }
 
     fn closure_by_gateway(
@@ -322,16 +275,13 @@ impl GatewayState {
         route: &GatewayRoute,
         attachments: &[Attachment],
     ) -> Option<Closure> {
-        let guards = self
-            .parents
-            .get(&attachments.first()?.listener.parent)?
-            .gateway
-            .for_routes
-            .as_ref()?;
-        guards
-            .refusal()
-            .cloned()
-            .or_else(|| guards.http_restriction().filter(|_| !route.is_http()))
+        let parent = self.parents.get(&attachments.first()?.listener.parent)?;
+        let guards = parent.gateway.for_routes.as_ref()?;
+        match guards.refusal() {
+            Some(closure) => Some(closure.clone()),
+            None if route.is_http() => None,
+            None => guards.http_restriction(),
+        }
     }
 
     /// The most severe diagnostic about the ownership of the route's hosts.
@@ -341,27 +291,31 @@ impl GatewayState {
         attachments: &[Attachment],
     ) -> Option<&Diagnostic> {
         let object = Some(route.owner.object());
-        let hosts = attachments.iter().filter_map(|it| self.hosts.get(&it.host));
+        let hosts = attachments
+            .iter()
+            .filter_map(|attached| self.hosts.get(&attached.host));
         hosts
-            .filter_map(|host| host.conflicts.iter().rfind(|it| it.object == object))
+            .filter_map(|host| host.conflicts.iter().rfind(|found| found.object == object))
             .max()
     }
 
     fn is_unserved(&self, attachment: &Attachment) -> bool {
-        let is_same = |it: &Arc<Attachment>| {
-            it.listener == attachment.listener && it.route.owner == attachment.route.owner
+        let is_same = |unserved: &Arc<Attachment>| {
+            unserved.listener == attachment.listener
+                && unserved.route.owner == attachment.route.owner
         };
         self.hosts
             .get(&attachment.host)
             .is_some_and(|host| host.unserved.iter().any(is_same))
     }
 
+    /// The message about the hosts that Ingresses keep from these attachments.
     fn kept_from(&self, attachments: &[Attachment]) -> String {
-        let kept = attachments.iter().filter_map(|it| {
+        let kept = attachments.iter().filter_map(|attached| {
             self.listeners
-                .get(&it.listener)?
+                .get(&attached.listener)?
                 .kept
-                .get_key_value(&it.host)
+                .get_key_value(&attached.host)
         });
         about_kept(
             kept.collect::<BTreeSet<_>>()
@@ -371,20 +325,71 @@ impl GatewayState {
     }
 }
 
+/// The results about a route that are the same for all its parents.
+struct RouteChecks {
+    resolved: ConditionResult,
+    /// The message about the first rule with an unsupported value.
+    dropped_rule: Option<String>,
+    has_valid_rule: bool,
+    closure: Option<Closure>,
+}
+
+impl RouteChecks {
+    fn new(route: &GatewayRoute, store: &Store, settings: &Settings) -> Self {
+        let resolved = route
+            .backends()
+            .try_for_each(|backend| backends::resolve(store, route, backend).map(drop));
+        let has_valid_rule = route.rules.iter().any(|rule| {
+            let has_backend = rule.backends.is_empty()
+                || rule
+                    .backends
+                    .iter()
+                    .any(|backend| backend.unsupported.is_none());
+            rule.unsupported.is_none() && has_backend
+        });
+
+        Self {
+            resolved,
+            dropped_rule: first_dropped_rule(route),
+            has_valid_rule,
+            closure: closure_of(route, store, settings),
+        }
+    }
+}
+
+fn first_dropped_rule(route: &GatewayRoute) -> Option<String> {
+    for (index, rule) in route.rules.iter().enumerate() {
+        if let Some(problem) = &rule.unsupported {
+            return Some(format!(
+                "Dropped Rule {index}: {problem}. Its requests get 500."
+            ));
+        }
+        for backend in &rule.backends {
+            if let Some(problem) = &backend.unsupported {
+                let name = &backend.name;
+                return Some(format!(
+                    "Dropped Rule {index}: {problem}. Its requests for backend {name} get 500."
+                ));
+            }
+        }
+    }
+    None
+}
+
+/// Why the route's own annotations close it, if they do.
 fn closure_of(route: &GatewayRoute, store: &Store, settings: &Settings) -> Option<Closure> {
     let effects = &route.annotated.as_ref()?.effects;
-    let missing =
-        || contents::resolve(effects, store, settings, &mut RoutePolicy::new(settings)).err();
-    let requires_http = || {
-        route
-            .http_restriction()
-            .filter(|_| !route.is_http())
-            .map(Cause::RequiresHttp)
+    let cause = if let Some(cause) = effects.refusal {
+        cause
+    } else if let Err(annotation) =
+        contents::resolve(effects, store, settings, &mut RoutePolicy::new(settings))
+    {
+        Cause::Annotation(annotation)
+    } else if !route.is_http() {
+        Cause::RequiresHttp(route.http_restriction()?)
+    } else {
+        return None;
     };
-    let cause = effects
-        .refusal
-        .or_else(|| missing().map(Cause::Annotation))
-        .or_else(requires_http)?;
     Some(cause.of(route.owner.object()))
 }
 
@@ -403,13 +408,78 @@ fn about_kept<'a>(kept: impl Iterator<Item = (&'a HostPattern, &'a ObjectName)>)
     sentences.collect::<Vec<_>>().join(" ")
 }
 
-fn any_valid(is_valid: bool) -> ConditionResult {
-    is_valid.then_some(()).ok_or_else(|| {
-        GatewayProblem::new(
-            Reason::ListenersNotValid,
-            "No listener is valid: see their conditions.",
-        )
-    })
+/// The conditions `Accepted` and `Programmed` of a Gateway. One working listener is enough for both.
+fn accepted_and_programmed(parent: &Parent) -> [Condition; 2] {
+    let listeners = &parent.listeners;
+    let valid = listeners
+        .iter()
+        .filter(|listener| listener.accepted.is_ok())
+        .count();
+    let accepted = match &parent.accepted {
+        Ok(()) if valid == listeners.len() => Condition::holds(ACCEPTED),
+        Ok(()) if valid == 0 => condition(ACCEPTED, &Err(no_valid_listener())),
+        Ok(()) => {
+            let message = "Some listeners are not valid: see their conditions.";
+            Condition::notice(ACCEPTED, Reason::ListenersNotValid, message)
+        }
+        rejected => condition(ACCEPTED, rejected),
+    };
+
+    let unopened: Vec<_> = listeners
+        .iter()
+        .filter_map(|listener| listener.opened.as_ref()?.as_ref().err())
+        .collect();
+    let programmed = if !accepted.holds {
+        Condition::fails(PROGRAMMED, Reason::Invalid, "The Gateway is not accepted.")
+    } else if let Err(problem) = &parent.gateway.placement {
+        Condition::fails(PROGRAMMED, problem.reason, &problem.message)
+    } else if let Some(first) = unopened.first()
+        && unopened.len() >= valid
+    {
+        let reason = match first.reason {
+            Reason::Pending => Reason::Pending,
+            _ => Reason::AddressNotUsable,
+        };
+        Condition::fails(PROGRAMMED, reason, &first.message)
+    } else {
+        Condition::holds(PROGRAMMED)
+    };
+
+    [accepted, programmed]
+}
+
+fn no_valid_listener() -> GatewayProblem {
+    GatewayProblem::new(
+        Reason::ListenersNotValid,
+        "No listener is valid: see their conditions.",
+    )
+}
+
+fn conflict_of(listener: &CheckedListener) -> Option<&GatewayProblem> {
+    let problem = listener.accepted.as_ref().err()?;
+    let is_conflict = matches!(
+        problem.reason,
+        Reason::HostnameConflict | Reason::ProtocolConflict
+    );
+    is_conflict.then_some(problem)
+}
+
+/// The condition `Programmed` of a listener.
+fn check_programmed(listener: &CheckedListener) -> ConditionResult {
+    let invalid = |message| Err(GatewayProblem::new(Reason::Invalid, message));
+    if let Some(conflict) = conflict_of(listener) {
+        return Err(conflict.clone());
+    }
+    if listener.accepted.is_err() {
+        return invalid("The listener is not accepted.");
+    }
+    if let Some(Err(problem)) = &listener.opened {
+        return Err(problem.clone());
+    }
+    if !has_certificate(listener) {
+        return invalid("The listener has no valid certificate.");
+    }
+    Ok(())
 }
 
 fn is_final(parent: &Parent) -> bool {
@@ -425,15 +495,15 @@ fn has_certificate(listener: &CheckedListener) -> bool {
         || !listener.certificates.served.is_empty()
 }
 
+/// The condition `ResolvedRefs` of a listener: its first problem with a reference.
 fn resolved(listener: &CheckedListener) -> ConditionResult {
     listener.certificates.resolved.clone()?;
-    listener
-        .filters
-        .as_ref()
-        .map_or(Ok(()), |(_, resolved)| resolved.clone())?;
-    if let Some(protocol) = listener
-        .protocol
-        .filter(|_| listener.kinds.len() < listener.spec.kinds.len())
+    if let Some((_, resolved)) = &listener.filters {
+        resolved.clone()?;
+    }
+
+    if let Some(protocol) = listener.protocol
+        && listener.kinds.len() < listener.spec.kinds.len()
     {
         let kinds: Vec<_> = protocol.route_kinds().map(Kind::as_str).collect();
         let message = format!(
@@ -443,8 +513,9 @@ fn resolved(listener: &CheckedListener) -> ConditionResult {
         );
         return Err(GatewayProblem::new(Reason::InvalidRouteKinds, message));
     }
-    listener
-        .clients
-        .as_ref()
-        .map_or(Ok(()), |clients| clients.resolved.clone())
+
+    match &listener.clients {
+        Some(clients) => clients.resolved.clone(),
+        None => Ok(()),
+    }
 }

@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
+use portcullis_base::names::object::PortProtocol;
+use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::host_tree::HostTree;
 
 use super::assessments::GatewayProblem;
@@ -14,28 +16,12 @@ use super::protocol::Protocol;
 /// Rejects conflicting listeners and marks overlapping ones. In a conflict between objects, the first listener is
 /// served; within one object, none is.
 pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
-    let mut by_site = BTreeMap::<_, Vec<usize>>::new();
-    for (index, checked) in listeners
-        .iter()
-        .enumerate()
-        .filter(|(_, checked)| checked.accepted.is_ok())
-    {
-        for site in &checked.sites {
-            by_site
-                .entry((checked.protocol.map(Protocol::transport), *site))
-                .or_default()
-                .push(index);
-        }
-    }
     let mut conflicts = BTreeMap::new();
     let mut overlaps = Vec::new();
-    for indexes in by_site.values() {
-        let on_site: Vec<_> = indexes
-            .iter()
-            .filter_map(|at| Some((*at, &**listeners.get(*at)?)))
-            .collect();
+    for on_site in by_site(listeners).values() {
         let mut served = Rivals::default();
         for siblings in on_site.chunk_by(|(_, a), (_, b)| a.id.parent == b.id.parent) {
+            // The listeners of one object first meet those of older objects.
             let mut own = Rivals::default();
             for (index, checked) in siblings {
                 match served.conflict(*index, checked) {
@@ -43,6 +29,8 @@ pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
                     None => own.add(*index, checked),
                 }
             }
+
+            // The remaining ones then meet each other, so that both sides of a conflict lose.
             for (index, checked) in own.listeners.clone() {
                 match own.conflict(index, checked) {
                     Some(conflict) => _ = conflicts.entry(index).or_insert(conflict),
@@ -52,6 +40,7 @@ pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
         }
         overlaps.extend(served.overlapping());
     }
+
     for index in overlaps {
         if let Some(checked) = listeners.get_mut(index) {
             checked.overlaps = true;
@@ -63,16 +52,38 @@ pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
         };
         checked.accepted = Err(problem);
         checked.sites.clear();
+
+        // The winner's status shows the conflict if the loser is in another namespace.
         let id = checked.id.clone();
-        if let Some(rival) = listeners
-            .get_mut(rival)
-            .filter(|it| it.id.parent.1.namespace != id.parent.1.namespace)
+        if let Some(rival) = listeners.get_mut(rival)
+            && rival.id.parent.1.namespace != id.parent.1.namespace
         {
             rival.contested_by.get_or_insert(id);
         }
     }
 }
 
+/// Groups the accepted listeners by the socket that they need, and keeps their order.
+fn by_site<'a>(
+    listeners: &'a [&mut CheckedListener],
+) -> BTreeMap<(Option<PortProtocol>, SiteKey), Vec<Indexed<'a>>> {
+    let mut by_site = BTreeMap::<_, Vec<Indexed<'a>>>::new();
+    for (index, checked) in listeners.iter().enumerate() {
+        if checked.accepted.is_err() {
+            continue;
+        }
+        let transport = checked.protocol.map(Protocol::transport);
+        for site in &checked.sites {
+            by_site
+                .entry((transport, *site))
+                .or_default()
+                .push((index, checked));
+        }
+    }
+    by_site
+}
+
+/// A listener with its position among all listeners.
 type Indexed<'a> = (usize, &'a CheckedListener);
 
 /// Listeners with which others may conflict.
@@ -93,12 +104,13 @@ impl<'a> Rivals<'a> {
         if self.protocols.iter().all(|(known, _)| *known != protocol) {
             self.protocols.push((protocol, listener));
         }
-        let of_host = self
+
+        let ((first_index, _), second) = self
             .hosts
             .entry(&checked.spec.host)
             .or_insert((listener, None));
-        if of_host.0.0 != index {
-            of_host.1.get_or_insert(listener);
+        if *first_index != index {
+            second.get_or_insert(listener);
         }
     }
 
@@ -107,24 +119,25 @@ impl<'a> Rivals<'a> {
         let https = self
             .listeners
             .iter()
-            .filter(|(_, it)| it.protocol == Some(Protocol::Https));
+            .filter(|(_, listener)| listener.protocol == Some(Protocol::Https));
         let hosts: HostTree<_> = https
             .clone()
-            .map(|(index, it)| (it.spec.host.clone(), *index))
+            .map(|(index, listener)| (listener.spec.host.clone(), *index))
             .collect();
-        let covering = https.map(|(_, it)| {
+        let covering = https.map(|(_, listener)| {
             hosts
-                .covering(Some(&it.spec.host.to_string()))
+                .covering(Some(&listener.spec.host.to_string()))
                 .copied()
                 .collect::<Vec<_>>()
         });
+        // Each hostname covers itself, so an overlap needs two.
         covering
             .filter(|indexes| indexes.len() > 1)
             .flatten()
             .collect()
     }
 
-    /// Also returns the index of the rival.
+    /// The index of a listener that `checked` conflicts with, and the problem.
     fn conflict(&self, index: usize, checked: &CheckedListener) -> Option<(usize, GatewayProblem)> {
         let name = |rival: &CheckedListener| {
             format!(
@@ -133,6 +146,7 @@ impl<'a> Rivals<'a> {
             )
         };
         let port = checked.spec.port;
+
         let protocol = shared_protocol(checked);
         if let Some((_, (at, rival))) = self.protocols.iter().find(|(other, _)| *other != protocol)
         {
@@ -143,11 +157,15 @@ impl<'a> Rivals<'a> {
             );
             return Some((*at, GatewayProblem::new(Reason::ProtocolConflict, message)));
         }
+
         let is_named = !matches!(checked.protocol, Some(Protocol::Tcp | Protocol::Udp));
         let (first, second) = self.hosts.get(&checked.spec.host)?;
-        let (at, rival) = Some(first)
-            .filter(|(other, _)| *other != index)
-            .or(second.as_ref())?;
+        // The listener may be among the rivals itself.
+        let (at, rival) = if first.0 == index {
+            second.as_ref()?
+        } else {
+            first
+        };
         let advice = advice(checked, rival, if is_named { "hostname" } else { "port" });
         let message = format!(
             "{} has the same hostname on port {port}. {advice}",

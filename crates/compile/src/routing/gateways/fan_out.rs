@@ -10,12 +10,14 @@ use portcullis_store::routes::gateway::ObjectKey;
 
 /// A hostname on up to this many listeners costs nothing, so a namespace can have any number of such routes.
 pub(super) const FREE_LISTENERS: usize = 4;
-/// That holds for as many hostnames of a route as the Gateway API allows.
+/// This many hostnames of a route can be free, which is as many as the Gateway API allows.
 pub(super) const FREE_HOSTNAMES: usize = 16;
 pub(super) const MAX_NAMESPACE_ROUTES: usize = 60_000;
 
+/// The budgets that routes with many copies share.
 #[derive(Clone, Default)]
 pub(super) struct FanOut {
+    /// By namespace.
     accounts: OrdMap<Arc<str>, Account>,
     /// Routes for which a file with several namespaces has no room.
     beyond_file: OrdMap<ObjectKey, FileBudget>,
@@ -52,6 +54,8 @@ impl FanOut {
         if namespaces.is_empty() {
             return Vec::new();
         }
+
+        // The namespaces of a file share its room, so a change in one can affect the others.
         self.beyond_file = self.check_files(store);
         let mut affected = Vec::new();
         let beyond = || before.beyond_file.keys().chain(self.beyond_file.keys());
@@ -61,9 +65,10 @@ impl FanOut {
             affected.extend(beyond().cloned());
             namespaces.extend(beyond().map(|key| &key.1.namespace));
         }
+
         let exceeded = namespaces
             .into_iter()
-            .filter(|it| before.is_exceeded(it) || self.is_exceeded(it));
+            .filter(|namespace| before.is_exceeded(namespace) || self.is_exceeded(namespace));
         let accounts = exceeded.filter_map(|namespace| self.accounts.get(namespace));
         affected.extend(accounts.flat_map(|account| account.routes.keys().cloned()));
         affected
@@ -75,13 +80,14 @@ impl FanOut {
         if cost.is_none() && !self.is_charged(key) {
             return false;
         }
+
         let account = self.accounts.entry(namespace.clone()).or_default();
         let old = match cost {
             Some(cost) => account.routes.insert(key.clone(), cost),
             None => account.routes.remove(key),
         };
-        account.total =
-            account.total - old.map_or(0, |it| it.served) + cost.map_or(0, |it| it.served);
+        account.total = account.total - old.map_or(0, |copies| copies.served)
+            + cost.map_or(0, |copies| copies.served);
         if account.routes.is_empty() {
             self.accounts.remove(namespace);
         }
@@ -95,18 +101,22 @@ impl FanOut {
             |(key, cost)| Some((store.file_of(key)?, store.gateways().route(key)?, key, cost));
         let mut routes: Vec<(_, _, _, &Copies)> = all.filter_map(in_file).collect();
         routes.sort_by_key(|(_, route, key, _)| (route.owner.age_order(), key.0));
+
         let mut rooms = HashMap::new();
         let mut closed = HashSet::new();
         let mut full = HashSet::new();
         let mut beyond = OrdMap::new();
         for (file, _, key, cost) in routes {
             let share = (file, &key.1.namespace);
-            let needed = match self.is_exceeded(&key.1.namespace) {
-                false => cost.served,
-                // The first one closes the hosts for the others.
-                true if closed.insert(share) => cost.closed,
-                true => 0,
+            let needed = if !self.is_exceeded(&key.1.namespace) {
+                cost.served
+            } else if closed.insert(share) {
+                // The first route of the namespace closes the hosts for the others.
+                cost.closed
+            } else {
+                0
             };
+
             let room = rooms
                 .entry(file)
                 .or_insert_with(|| file.limit(MAX_NAMESPACE_ROUTES));

@@ -19,9 +19,10 @@ use portcullis_store::routes::gateway::GatewayRoute;
 
 use crate::routing::contents;
 
+/// The compiled annotations of a Gateway.
 pub(super) struct CheckedForRoutes {
     stated: ForRoutes,
-    /// No setting is part of it, because the routes have those.
+    /// Holds the guards. Those from settings are left out, because each route has them.
     route: Arc<Route>,
     pub diagnostics: Vec<Diagnostic>,
 }
@@ -29,20 +30,18 @@ pub(super) struct CheckedForRoutes {
 impl CheckedForRoutes {
     pub fn new(stated: &ForRoutes, store: &Store, settings: &Settings) -> Self {
         let RouteSet { owner, effects, .. } = &*stated.annotated;
-        let [allowed, denied] =
-            [&effects.sources.allowed, &effects.sources.denied].map(|it| it.as_deref());
+        let allowed = effects.sources.allowed.as_deref().unwrap_or_default();
+        let denied = effects.sources.denied.as_deref().unwrap_or_default();
         let mut policy = RoutePolicy {
             satisfy: effects.policy.satisfy.unwrap_or(Satisfy::All),
-            sources: SourceRanges::new(allowed.unwrap_or_default(), denied.unwrap_or_default()),
+            sources: SourceRanges::new(allowed, denied),
             limits: effects.limits.clone(),
             max_body: None,
             ..RoutePolicy::new(settings)
         };
-        let refusal = effects
-            .refusal
-            .or(contents::resolve(effects, store, settings, &mut policy)
-                .err()
-                .map(Cause::Annotation));
+        let unresolved = contents::resolve(effects, store, settings, &mut policy).err();
+        let refusal = effects.refusal.or(unresolved.map(Cause::Annotation));
+
         // The limit of a route can count by any claim.
         if let Some(auth) = policy.authentication.token() {
             let auth = TokenAuth {
@@ -51,18 +50,15 @@ impl CheckedForRoutes {
             };
             policy.authentication.set(AuthRule::Token(auth.into()));
         }
-        let action = refusal.map_or(RouteAction::NotFound, |cause| {
-            cause.of(owner.object()).into()
-        });
+
+        let action = match refusal {
+            Some(cause) => cause.of(owner.object()).into(),
+            None => RouteAction::NotFound,
+        };
         let route = owner.catch_all(action, policy.into());
-        let of_contents = contents::diagnose(&stated.annotated, store, settings);
-        let diagnostics = stated
-            .annotated
-            .diagnostics
-            .iter()
-            .cloned()
-            .chain(of_contents)
-            .collect();
+
+        let mut diagnostics = stated.annotated.diagnostics.to_vec();
+        diagnostics.extend(contents::diagnose(&stated.annotated, store, settings));
         Self {
             stated: stated.clone(),
             route: route.into(),
@@ -86,10 +82,8 @@ impl CheckedForRoutes {
 
     /// A guard that can only be enforced for HTTP requests.
     pub fn http_restriction(&self) -> Option<Closure> {
-        Some(
-            Cause::RequiresHttp(self.stated.annotated.http_restriction()?)
-                .of(self.stated.annotated.object()),
-        )
+        let annotated = &self.stated.annotated;
+        Some(Cause::RequiresHttp(annotated.http_restriction()?).of(annotated.object()))
     }
 
     /// What `route` gets from the Gateway.
@@ -114,16 +108,9 @@ impl CheckedForRoutes {
 
 impl PartialEq for CheckedForRoutes {
     fn eq(&self, other: &Self) -> bool {
-        (
-            &self.stated,
-            &self.route.policy,
-            self.refusal(),
-            &self.diagnostics,
-        ) == (
-            &other.stated,
-            &other.route.policy,
-            other.refusal(),
-            &other.diagnostics,
-        )
+        self.stated == other.stated
+            && self.route.policy == other.route.policy
+            && self.refusal() == other.refusal()
+            && self.diagnostics == other.diagnostics
     }
 }

@@ -80,6 +80,7 @@ impl GatewayCompiler<'_> {
                 HostBuilder::new(input, self.snapshot, &mut routes, &unattached, &previous);
             let mut new = builder.add_to_listeners(state, input.classes, host, &attachments);
             new.attachments = attachments.into();
+
             let subject = Subject::GatewayHost(host.clone());
             self.rechecks.set(subject.clone(), builder.recheck_at);
             self.report.set(subject, builder.finish(&mut new));
@@ -363,10 +364,11 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         let oversized: Vec<_> = attachments
             .iter()
             .filter(|attachment| attachment.is_oversized)
-            .map(|it| &it.route.owner)
+            .map(|attachment| &attachment.route.owner)
             .collect();
 
         for (hostname, routes) in by_hostname {
+            // A route beyond a budget closes its namespace here, because it may have had guards.
             let owners = routes.iter().map(|route| &route.owner);
             let exposed =
                 owners.filter(|owner| self.unattached.closes(&owner.name.namespace, hostname));
@@ -441,8 +443,8 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             ownership,
             routes,
         );
-        let location_route = options.location_route(target.host, &routes, self.store, |policy| {
-            self.routes.with_refusal(policy)
+        let location_route = options.location_route(target.host, &routes, self.store, |effects| {
+            self.routes.with_refusal(effects)
         });
         let of_listener = target
             .listener
@@ -508,11 +510,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
 
     /// Builds the route for one match. Its counters continue from the previous snapshot.
     fn route(&mut self, target: RuleTarget<'_>, candidate: Candidate<'_>) -> Route {
-        let key = (
-            candidate.route.key(),
-            candidate.position.0,
-            candidate.position.1,
-        );
+        let key = candidate.key();
         let previous = |key: &MatchKey| self.previous_stats.remove(key).unwrap_or_default();
         self.routes.build(
             target,

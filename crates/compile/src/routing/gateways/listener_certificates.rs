@@ -1,6 +1,7 @@
 //! The certificates of a listener. Each Secret passes the gate; then previous certificates stay for the names that the
 //! result lacks.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -10,16 +11,18 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Hold, HostCertificates};
+use portcullis_certs::map::{Binding, Hold, HostCertificates};
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_store::objects::gateway::ListenerSpec;
 use portcullis_store::objects::reference_grant::Referent;
 
 use super::assessments::GatewayProblem;
-use super::certificates::{Certificates, despite, key_pair, secret_of};
+use super::certificates::{Certificates, key_pair, secret_of, with_fallback_note};
 use super::hostnames::intersection;
 use super::listener_id::ListenerId;
+use crate::rechecks::earliest;
+use crate::report::Finding;
 use crate::tls::certificates::gate::{RECHECK, is_issued};
 use crate::tls::certificates::{Predecessors, RenewalGate, compile_reference, date};
 use crate::tls::cipher_suites;
@@ -30,6 +33,9 @@ const MAX_LEFTOVERS: usize = 8;
 /// The certificates of the previous generation, by the ID of a listener. That is empty for client certificates, and for
 /// all certificates of older versions.
 pub(super) type Inherited = BTreeMap<String, Vec<Arc<HostCertificates>>>;
+
+/// The certificates that a listener served before, one in each entry.
+type Previous<'a> = Vec<&'a Arc<HostCertificates>>;
 
 /// Checks the listeners of one Gateway or ListenerSet.
 pub(super) struct ListenerCertificates<'a> {
@@ -42,6 +48,13 @@ pub(super) struct ListenerCertificates<'a> {
     by_secret: HashMap<&'a ObjectName, &'a Arc<HostCertificates>>,
 }
 
+/// What was served for a listener before this compile.
+struct History<'a> {
+    served: Cow<'a, [Arc<HostCertificates>]>,
+    /// The certificates are known to be from references to Secrets.
+    was_referenced: bool,
+}
+
 impl<'a> ListenerCertificates<'a> {
     /// `previous` are the names and certificates of the listeners in the last compile.
     pub fn new(
@@ -50,16 +63,17 @@ impl<'a> ListenerCertificates<'a> {
         previous: impl Iterator<Item = (&'a str, &'a Certificates)> + Clone,
         inherited: &'a Inherited,
     ) -> Self {
-        let mut by_secret = HashMap::default();
-        for served in previous
+        let of_listeners = previous
             .clone()
-            .flat_map(|(_, it)| &it.served)
-            .chain(inherited.get("").into_iter().flatten())
-        {
-            secret_of(served)
-                .into_iter()
-                .for_each(|secret| _ = by_secret.entry(secret).or_insert(served));
+            .flat_map(|(_, certificates)| &certificates.served);
+        let without_listener = inherited.get("").into_iter().flatten();
+        let mut by_secret = HashMap::default();
+        for served in of_listeners.chain(without_listener) {
+            if let Some(secret) = secret_of(served) {
+                by_secret.entry(secret).or_insert(served);
+            }
         }
+
         Self {
             gate,
             snapshot,
@@ -69,67 +83,95 @@ impl<'a> ListenerCertificates<'a> {
         }
     }
 
-    pub fn of(&self, id: &ListenerId, spec: &ListenerSpec, sites: &[SiteKey]) -> Certificates {
-        let store = self.gate.store;
-        let previous = self.previous.get(&*id.name);
-        let inherited = (!self.inherited.is_empty())
-            .then(|| self.inherited.get(&id.to_string()))
-            .flatten();
-        let own = previous.map(|it| &it.served).or(inherited);
-        let predecessors = own.is_none().then(|| {
-            self.gate.predecessors_of_listener(
-                sites,
-                &spec.host,
-                if spec.uses_default_certificate() {
-                    Predecessors::Referenced
-                } else {
-                    Predecessors::All
-                },
-            )
-        });
-        let was_referenced = previous.map_or(inherited.is_none(), |it| !it.are_files);
-        let mut before: Vec<_> = own
-            .or(predecessors.as_ref())
-            .into_iter()
-            .flatten()
-            .collect();
-        // Deleting a ReferenceGrant takes effect immediately.
-        before.retain(|it| {
-            let is_permitted = |name: &ObjectName| {
-                store
-                    .gateways()
-                    .permits(&id.parent, &Referent::secret(name.clone()))
-            };
-            secret_of(it).is_some_and(|name| {
-                spec.uses_default_certificate() && self.is_file(name)
-                    || is_issued(name)
-                    || is_permitted(name)
-            })
-        });
-        let mut result = if spec.uses_default_certificate() {
-            self.files(&spec.host, &mut before, was_referenced)
+    /// Selects the certificates of one listener.
+    pub fn select(&self, id: &ListenerId, spec: &ListenerSpec, sites: &[SiteKey]) -> Certificates {
+        let history = self.history(id, spec, sites);
+        let mut before: Previous<'_> = history.served.iter().collect();
+        before.retain(|old| self.may_keep(id, spec, old));
+
+        let mut result;
+        if spec.uses_default_certificate() {
+            result = self.select_files(&spec.host, &before);
+            before.retain(|old| self.awaits_issuer(old, &history));
         } else {
-            self.references(id, spec.certificates(), &mut before)
-        };
+            result = self.select_references(id, spec.certificates(), &mut before);
+        }
         self.keep_leftovers(id, spec, &before, &mut result);
-        result
-            .diagnostics
-            .extend(report_other_name(id, &spec.host, &result.served));
-        let served = result.served.iter().map(|it| it.first());
-        result.diagnostics.extend(cipher_suites::diagnose(
-            &self.snapshot.tls,
-            &spec.host,
-            served,
-        ));
+
+        let bindings = result.served.iter().map(|served| served.first());
+        let other_name = report_other_name(id, &spec.host, &result.served);
+        let no_suite = cipher_suites::diagnose(&self.snapshot.tls, &spec.host, bindings);
+        result.diagnostics.extend(other_name);
+        result.diagnostics.extend(no_suite);
+
+        // Valid certificates come first. If there is only one, and no other waits to replace it,
+        // time cannot change the selection.
+        let now = self.gate.now;
         result
             .served
-            .sort_by_key(|it| !it.first().certificate.pair.is_accepted_at(self.gate.now));
-        let is_settled =
-            |it: &Arc<HostCertificates>| it.first().hold.is_none() && it.awaited().is_empty();
-        if matches!(&*result.served, [only] if is_settled(only)) {
+            .sort_by_key(|served| !served.first().certificate.pair.is_accepted_at(now));
+        if let [only] = &*result.served
+            && only.first().hold.is_none()
+            && only.awaited().is_empty()
+        {
             result.recheck_at = None;
         }
         result
+    }
+
+    /// The certificates that clients have got so far: from this listener, from the previous
+    /// generation, or from the object that had the hostname before.
+    fn history(&self, id: &ListenerId, spec: &ListenerSpec, sites: &[SiteKey]) -> History<'a> {
+        if let Some(previous) = self.previous.get(&*id.name) {
+            return History {
+                served: Cow::Borrowed(&previous.served),
+                was_referenced: !previous.are_files,
+            };
+        }
+        if !self.inherited.is_empty()
+            && let Some(inherited) = self.inherited.get(&id.to_string())
+        {
+            return History {
+                served: Cow::Borrowed(inherited),
+                was_referenced: false,
+            };
+        }
+
+        let wanted = if spec.uses_default_certificate() {
+            Predecessors::Referenced
+        } else {
+            Predecessors::All
+        };
+        let predecessors = self
+            .gate
+            .predecessors_of_listener(sites, &spec.host, wanted);
+        History {
+            served: Cow::Owned(predecessors),
+            was_referenced: true,
+        }
+    }
+
+    /// Whether the listener may still use a previous certificate. Deleting a ReferenceGrant takes
+    /// effect immediately.
+    fn may_keep(&self, id: &ListenerId, spec: &ListenerSpec, old: &HostCertificates) -> bool {
+        let Some(name) = secret_of(old) else {
+            return false;
+        };
+        let needs_no_grant =
+            (spec.uses_default_certificate() && self.is_file(name)) || is_issued(name);
+        let objects = self.gate.store.gateways();
+        needs_no_grant || objects.permits(&id.parent, &Referent::secret(name.clone()))
+    }
+
+    /// Whether `old` is from a reference that was dropped in favour of an issued certificate.
+    fn awaits_issuer(&self, old: &HostCertificates, history: &History<'_>) -> bool {
+        // A deleted file looks like a deleted Secret, so only the history distinguishes them.
+        let is_moving = history.was_referenced || old.first().hold == Some(Hold::Moving);
+        self.gate.settings.issues_certificates() && self.is_from_secret(old) && is_moving
+    }
+
+    fn is_from_secret(&self, served: &HostCertificates) -> bool {
+        secret_of(served).is_some_and(|name| !is_issued(name) && !self.is_file(name))
     }
 
     fn is_file(&self, name: &ObjectName) -> bool {
@@ -139,232 +181,187 @@ impl<'a> ListenerCertificates<'a> {
             .is_some_and(|secret| secret.is_file())
     }
 
-    /// Removes the certificates from `before` that are withdrawn.
-    fn references(
+    /// Passes each of the `certificateRefs` through the gate. Removes the withdrawn certificates
+    /// from `before`.
+    fn select_references(
         &self,
         id: &ListenerId,
         secrets: &[Referent],
-        before: &mut Vec<&Arc<HostCertificates>>,
+        before: &mut Previous<'_>,
     ) -> Certificates {
+        let reason = Reason::InvalidCertificateRef;
         let mut result = Certificates::NONE;
         if secrets.is_empty() {
-            result.resolved = Err(GatewayProblem::new(
-                Reason::InvalidCertificateRef,
-                "The listener needs tls.certificateRefs.",
-            ));
+            let message = "The listener needs tls.certificateRefs.";
+            result.resolved = Err(GatewayProblem::new(reason, message));
         }
-        let is_named = |it: &Arc<HostCertificates>| {
+
+        let is_named = |old: &Arc<HostCertificates>| {
             secrets
                 .iter()
-                .any(|secret| secret_of(it) == Some(&secret.name))
+                .any(|secret| secret_of(old) == Some(&secret.name))
         };
-        let mut dropped = before.iter().copied().filter(|it| !is_named(it));
+        let mut dropped = before.iter().copied().filter(|old| !is_named(old));
         let mut replaced = Vec::new();
         for secret in secrets {
-            let problem = key_pair(
-                self.gate.store,
-                &id.parent,
-                secret,
-                Reason::InvalidCertificateRef,
-            )
-            .err();
-            if let Some(problem) = problem
-                .clone()
-                .filter(|it| it.reason == Reason::RefNotPermitted || !secret.is(Kind::Secret))
-            {
-                result.resolved = Err(problem);
-                continue;
-            }
-            let own = before
-                .iter()
-                .copied()
-                .find(|it| secret_of(it) == Some(&secret.name));
-            let last = own
+            let problem = match key_pair(self.gate.store, &id.parent, secret, reason) {
+                // A reference that is not allowed gets no fallback either.
+                Err(problem)
+                    if problem.reason == Reason::RefNotPermitted || !secret.is(Kind::Secret) =>
+                {
+                    result.resolved = Err(problem);
+                    continue;
+                }
+                pair => pair.err(),
+            };
+
+            // A Secret replaces its own previous certificate, otherwise that of a dropped
+            // reference, otherwise the one that another listener served from it.
+            let last = find_by_secret(before, &secret.name)
                 .or_else(|| dropped.next())
                 .or_else(|| self.by_secret.get(&secret.name).copied());
             replaced.extend(last);
             let outcome = compile_reference(self.gate, &secret.name, last);
-            let held = outcome
-                .diagnostics
-                .iter()
-                .find(|it| it.severity == Severity::Error);
-            match (problem, held) {
-                (Some(problem), _) if outcome.certificates.is_some() => {
-                    result.resolved = Err(despite(problem))
-                }
-                (Some(problem), _) => result.resolved = Err(problem),
-                (None, Some(held)) => {
-                    result.resolved = Err(GatewayProblem::new(
-                        Reason::InvalidCertificateRef,
-                        sentence(&held.message),
-                    ))
-                }
-                (None, None) => {}
+
+            let mut diagnostics = outcome.diagnostics.iter();
+            if let Some(problem) = problem {
+                result.resolved = match outcome.certificates {
+                    Some(_) => Err(with_fallback_note(problem)),
+                    None => Err(problem),
+                };
+            } else if let Some(hold) = diagnostics.find(|found| found.severity == Severity::Error) {
+                result.resolved = Err(GatewayProblem::new(reason, sentence(&hold.message)));
             }
             result.served.extend(outcome.certificates);
-            result.recheck_at = outcome
-                .recheck_at
-                .into_iter()
-                .chain(result.recheck_at)
-                .min();
+            result.recheck_at = earliest(result.recheck_at, outcome.recheck_at);
         }
-        let is_replaced =
-            |it: &Arc<HostCertificates>| replaced.iter().any(|other| Arc::ptr_eq(other, it));
-        before
-            .retain(|it| is_replaced(it) || it.first().is_leftover() && !result.served.is_empty());
-        result
-    }
 
-    /// The files and issued certificates that have exactly the name `host`. In the map of the snapshot, the Secret of an
-    /// Ingress for the same host would hide them. Leaves those in `before` that wait for an issuer.
-    fn files(
-        &self,
-        host: &HostPattern,
-        before: &mut Vec<&Arc<HostCertificates>>,
-        was_referenced: bool,
-    ) -> Certificates {
-        let mut result = Certificates {
-            are_files: true,
-            ..Certificates::NONE
-        };
-        let of_secret = |it: &&Arc<HostCertificates>| {
-            secret_of(it).is_some_and(|name| !is_issued(name) && !self.is_file(name))
-        };
-        for secret in self
-            .gate
-            .store
-            .pem_pairs_of(host)
-            .map(|secret| &secret.metadata.name)
-        {
-            let own = before
-                .iter()
-                .find(|it| secret_of(it) == Some(secret))
-                .or_else(|| self.by_secret.get(secret));
-            let last = own
-                .copied()
-                .or_else(|| before.iter().copied().find(of_secret));
-            let outcome = compile_reference(self.gate, secret, last);
-            result.served.extend(outcome.certificates);
-            result.diagnostics.extend(outcome.diagnostics);
-            result.recheck_at = outcome
-                .recheck_at
-                .into_iter()
-                .chain(result.recheck_at)
-                .min();
-        }
-        // A new generation adds the issued certificates after its first compile.
-        if !self.inherited.is_empty() && result.served.is_empty() {
-            result.served.extend(
-                before
-                    .iter()
-                    .copied()
-                    .filter(|it| secret_of(it).is_some_and(is_issued))
-                    .cloned(),
-            );
-            result.recheck_at = (!result.served.is_empty()).then_some(self.gate.now + 1);
-        }
-        // A deleted file looks like a deleted Secret.
-        let is_moving =
-            |it: &Arc<HostCertificates>| was_referenced || it.first().hold == Some(Hold::Moving);
-        before.retain(|it| {
-            self.gate.settings.issues_certificates() && of_secret(it) && is_moving(it)
+        // A reference that was dropped without a replacement is withdrawn on purpose.
+        before.retain(|old| {
+            let is_replaced = replaced.iter().any(|other| Arc::ptr_eq(other, old));
+            is_replaced || (old.first().is_leftover() && !result.served.is_empty())
         });
         result
     }
 
+    /// The files and issued certificates that have exactly the name `host`. In the map of the
+    /// snapshot, the Secret of an Ingress for the same host would hide them.
+    fn select_files(&self, host: &HostPattern, before: &Previous<'_>) -> Certificates {
+        let mut result = Certificates {
+            are_files: true,
+            ..Certificates::NONE
+        };
+
+        for file in self.gate.store.pem_pairs_of(host) {
+            let secret = &file.metadata.name;
+            let last = find_by_secret(before, secret)
+                .or_else(|| self.by_secret.get(secret).copied())
+                .or_else(|| before.iter().copied().find(|old| self.is_from_secret(old)));
+            let outcome = compile_reference(self.gate, secret, last);
+            result.served.extend(outcome.certificates);
+            result.diagnostics.extend(outcome.diagnostics);
+            result.recheck_at = earliest(result.recheck_at, outcome.recheck_at);
+        }
+
+        // A new generation adds the issued certificates after its first compile, so the inherited
+        // ones stay for a second.
+        if !self.inherited.is_empty() && result.served.is_empty() {
+            let issued = before
+                .iter()
+                .filter(|old| secret_of(old).is_some_and(is_issued));
+            result.served.extend(issued.copied().cloned());
+            result.recheck_at = (!result.served.is_empty()).then_some(self.gate.now + 1);
+        }
+        result
+    }
+
+    /// Adds each previous certificate that covers a name which the listener needs and `result`
+    /// lacks.
     fn keep_leftovers(
         &self,
         id: &ListenerId,
         spec: &ListenerSpec,
-        before: &[&Arc<HostCertificates>],
+        before: &Previous<'_>,
         result: &mut Certificates,
     ) {
-        let is_moving = spec.uses_default_certificate();
-        let is_accepted = |it: &Arc<HostCertificates>| {
-            secret_of(it).is_some_and(|name| self.gate.accepts_current(name))
-        };
-        let current = result.served.len();
-        for old in before
+        let selected = result.served.len();
+        let candidates = before
             .iter()
-            .map(|it| it.first())
-            .filter(|old| self.gate.is_good(old))
-            .take(MAX_LEFTOVERS)
-        {
-            let is_covered = |name: &HostPattern| {
-                let common = is_moving
-                    .then(|| self.snapshot.common_certificates(&name.to_string()))
-                    .flatten();
-                let inherited = is_moving
-                    .then_some(&self.snapshot.certificates.default)
-                    .into_iter()
-                    .chain(common);
-                let mut all = result
-                    .served
-                    .iter()
-                    .chain(inherited)
-                    .flat_map(|it| it.iter());
-                all.any(|it| it.certificate.secret.is_some() && it.certificate.pair.covers(name))
-            };
+            .map(|old| old.first())
+            .filter(|old| self.gate.is_good(old));
+
+        for old in candidates.take(MAX_LEFTOVERS) {
+            let is_covered = |name: &HostPattern| self.is_covered(spec, result, name);
             let Some(name) = self.needed_name(id, &spec.host, &old.certificate.pair, is_covered)
             else {
                 continue;
             };
-            let until = date(old.certificate.pair.accepted_until);
-            if is_moving {
-                let message = format!(
-                    "{name} keeps its previous certificate until one is issued, at most until {until}"
-                );
-                let object = ObjectRef::new(id.parent.0, &id.parent.1);
-                result.diagnostics.push(Diagnostic::new(
-                    Severity::Info,
-                    object,
-                    "spec.listeners",
-                    Reason::AwaitingCertificate,
-                    message,
-                ));
-            } else {
-                let same = result
-                    .served
-                    .iter()
-                    .take(current)
-                    .find(|it| secret_of(it) == old.certificate.secret.as_ref());
-                let Some(new) = same.or(result.served.first()).filter(|it| !is_accepted(it)) else {
-                    continue;
-                };
-                let Some(secret) = secret_of(new) else {
-                    continue;
-                };
-                let message = format!(
-                    "The certificate of Secret {secret} does not cover {name}: the previous certificate stays in use for \
-                     that name until {until}; {}.",
-                    self.gate.advice(secret)
-                );
-                result.resolved = Err(GatewayProblem::new(Reason::InvalidCertificateRef, message));
-            }
-            let kept = old.clone().held(if is_moving {
+
+            let hold = if spec.uses_default_certificate() {
+                result.diagnostics.push(report_awaiting(id, &name, old));
                 Hold::Moving
-            } else {
+            } else if let Some(problem) = self.lost_name_problem(&name, old, result, selected) {
+                result.resolved = Err(problem);
                 Hold::NameLost
-            });
-            let known = before
-                .iter()
-                .find(|it| it.first().is_same(&kept) && it.awaited().is_empty());
-            result.served.push(known.map_or_else(
-                || HostCertificates::new(kept, []).into(),
-                |it| Arc::clone(it),
-            ));
-            result.recheck_at = result
-                .recheck_at
-                .into_iter()
-                .chain([self.gate.now + RECHECK])
-                .min();
+            } else {
+                continue;
+            };
+            result.served.push(reuse(before, old.clone().held(hold)));
+            result.recheck_at = earliest(result.recheck_at, Some(self.gate.now + RECHECK));
         }
+
         // Clients without a server name would get a certificate that is useless here.
-        if result.served.len() > current && matches!(spec.host, HostPattern::Exact(_)) {
+        if result.served.len() > selected && matches!(spec.host, HostPattern::Exact(_)) {
             result
                 .served
-                .retain(|it| it.first().certificate.pair.covers(&spec.host));
+                .retain(|served| served.first().certificate.pair.covers(&spec.host));
         }
+    }
+
+    /// Whether the listener has a certificate for `name`, other than the generated one.
+    fn is_covered(&self, spec: &ListenerSpec, result: &Certificates, name: &HostPattern) -> bool {
+        let covers = |served: &Arc<HostCertificates>| {
+            served.iter().any(|Binding { certificate, .. }| {
+                certificate.secret.is_some() && certificate.pair.covers(name)
+            })
+        };
+        if result.served.iter().any(covers) {
+            return true;
+        }
+
+        // A listener without references also serves the certificates of the SNI map.
+        let snapshot = self.snapshot;
+        spec.uses_default_certificate()
+            && (covers(&snapshot.certificates.default)
+                || snapshot
+                    .common_certificates(&name.to_string())
+                    .is_some_and(covers))
+    }
+
+    /// The problem that the successor of `old` does not cover `name`. `None` if there is no
+    /// successor, or the operator has accepted it. Only the first `selected` entries of `result`
+    /// are not leftovers.
+    fn lost_name_problem(
+        &self,
+        name: &HostPattern,
+        old: &Binding,
+        result: &Certificates,
+        selected: usize,
+    ) -> Option<GatewayProblem> {
+        let mut current = result.served.iter().take(selected);
+        let renewal = current.find(|new| secret_of(new) == old.certificate.secret.as_ref());
+        let secret = secret_of(renewal.or(result.served.first())?)?;
+        if self.gate.accepts_current(secret) {
+            return None;
+        }
+
+        let until = date(old.certificate.pair.accepted_until);
+        let message = format!(
+            "The certificate of Secret {secret} does not cover {name}: the previous certificate \
+             stays in use for that name until {until}; {}.",
+            self.gate.advice(secret)
+        );
+        Some(GatewayProblem::new(Reason::InvalidCertificateRef, message))
     }
 
     /// A name that the listener for `host` serves and `pair` covers, and that lacks another certificate.
@@ -385,6 +382,8 @@ impl<'a> ListenerCertificates<'a> {
         if lost.is_empty() || matches!(host, HostPattern::Exact(_)) {
             return lost.first().copied().cloned();
         }
+
+        // A wider listener needs a name only if a route has it, and no sibling serves it with TLS.
         let objects = self.gate.store.gateways();
         let siblings = match id.parent.0 {
             Kind::Gateway => &objects.gateway(&id.parent.1)?.listeners,
@@ -394,22 +393,55 @@ impl<'a> ListenerCertificates<'a> {
             name != host
                 && siblings
                     .iter()
-                    .any(|it| it.host == *name && it.protocol != "HTTP")
+                    .any(|sibling| sibling.host == *name && sibling.protocol != "HTTP")
         };
+
         let routes = objects.routes_using(&id.parent);
         let hostnames = routes
             .iter()
             .filter_map(|key| objects.route(key))
             .flat_map(|route| route.hostnames());
-        let mut routed =
-            hostnames.flat_map(|it| lost.iter().filter_map(move |name| intersection(it, name)));
+        let mut routed = hostnames.flat_map(|hostname| {
+            lost.iter()
+                .filter_map(move |name| intersection(hostname, name))
+        });
         routed
             .find(|name| pair.covers(name) && !is_covered(name) && !has_listener(name))
             .cloned()
     }
 }
 
-/// The API allows it, so it is no condition.
+fn find_by_secret<'a>(
+    before: &Previous<'a>,
+    secret: &ObjectName,
+) -> Option<&'a Arc<HostCertificates>> {
+    before
+        .iter()
+        .copied()
+        .find(|old| secret_of(old) == Some(secret))
+}
+
+/// The entry for a leftover. An unchanged one keeps its `Arc`, by which listeners are compared.
+fn reuse(before: &Previous<'_>, kept: Binding) -> Arc<HostCertificates> {
+    let known = before
+        .iter()
+        .find(|old| old.first().is_same(&kept) && old.awaited().is_empty());
+    match known {
+        Some(known) => Arc::clone(known),
+        None => HostCertificates::new(kept, []).into(),
+    }
+}
+
+fn report_awaiting(id: &ListenerId, name: &HostPattern, old: &Binding) -> Diagnostic {
+    let until = date(old.certificate.pair.accepted_until);
+    let message =
+        format!("{name} keeps its previous certificate until one is issued, at most until {until}");
+    let object = ObjectRef::new(id.parent.0, &id.parent.1);
+    Finding::info(Reason::AwaitingCertificate, message).at(object, "spec.listeners")
+}
+
+/// Warns if no certificate covers the listener's hostname. The API allows that, so it fails no
+/// condition.
 fn report_other_name(
     id: &ListenerId,
     host: &HostPattern,
@@ -417,27 +449,22 @@ fn report_other_name(
 ) -> Option<Diagnostic> {
     let is_covered = served
         .iter()
-        .any(|it| it.first().certificate.pair.covers(host));
-    let secret = secret_of(
-        served
-            .first()
-            .filter(|_| matches!(host, HostPattern::Exact(_)) && !is_covered)?,
-    )?;
+        .any(|served| served.first().certificate.pair.covers(host));
+    if is_covered || !matches!(host, HostPattern::Exact(_)) {
+        return None;
+    }
+
+    let secret = secret_of(served.first()?)?;
     let message = format!(
         "the certificate of Secret {secret} does not cover {host}, the hostname of listener {}: correct the hostname, or \
          get a certificate for it",
         id.name
     );
     let object = ObjectRef::new(id.parent.0, &id.parent.1);
-    Some(Diagnostic::new(
-        Severity::Warning,
-        object,
-        "spec.listeners",
-        Reason::HostMismatch,
-        message,
-    ))
+    Some(Finding::warning(Reason::HostMismatch, message).at(object, "spec.listeners"))
 }
 
+/// Conditions have whole sentences, with a capital letter and a full stop.
 fn sentence(message: &str) -> String {
     let mut characters = message.chars();
     characters

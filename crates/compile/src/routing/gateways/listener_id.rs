@@ -2,6 +2,7 @@ use std::fmt;
 
 use portcullis_store::routes::gateway::ObjectKey;
 
+/// A listener, by its Gateway or ListenerSet and its name there.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ListenerId {
     pub parent: ObjectKey,

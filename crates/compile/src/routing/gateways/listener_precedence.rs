@@ -10,11 +10,12 @@ use portcullis_base::names::HostPattern;
 use portcullis_snapshot::routing::host_tree::HostTree;
 use portcullis_store::routes::gateway::ObjectKey;
 
-use super::listeners::{CheckedListener, ListenerId};
+use super::listeners::CheckedListener;
 use super::parents::{Parent, Parents};
 use super::sharing;
 use super::state::{self, Attachment, Dirty, GatewayState, ListenerIndex};
 
+/// A listener that leaves a host to a wider listener.
 pub(super) struct Cession<'a> {
     pub parent: &'a Parent,
     pub listener: &'a CheckedListener,
@@ -22,10 +23,10 @@ pub(super) struct Cession<'a> {
     pub keeper: &'a Attachment,
 }
 
-fn served(parent: &Parent) -> impl Iterator<Item = &CheckedListener> {
+fn served(parent: Option<&Arc<Parent>>) -> impl Iterator<Item = &CheckedListener> {
     parent
-        .listeners
-        .iter()
+        .into_iter()
+        .flat_map(|parent| &parent.listeners)
         .filter(|listener| !listener.sites.is_empty())
 }
 
@@ -36,45 +37,24 @@ pub(super) fn cessions<'a>(
     host: &HostPattern,
     attachments: &'a [Arc<Attachment>],
 ) -> Vec<Cession<'a>> {
-    let name = host.to_string();
-    let by_hostname: Vec<_> = index
-        .covering(Some(name.as_str()).filter(|_| *host != HostPattern::Any))
-        .collect();
+    let name = (*host != HostPattern::Any).then(|| host.to_string());
+    let by_hostname: Vec<_> = index.covering(name.as_deref()).collect();
     if by_hostname.len() < 2 {
         return Vec::new();
     }
-    let on = |id: &'a Arc<ListenerId>| attachments.iter().filter(move |it| it.listener == *id);
+
+    // From the widest hostname to the narrowest, each listener takes the host or cedes it.
     let mut holders = Vec::<(&Parent, &CheckedListener)>::new();
     let mut cessions = Vec::new();
-    // The widest hostname first.
-    for (parent, listener) in by_hostname
-        .into_iter()
-        .rev()
-        .flatten()
-        .filter_map(|id| state::find(parents, id))
-    {
-        let shares_site = |(_, wider): &&(_, &CheckedListener)| {
-            wider.sites.iter().any(|it| listener.sites.contains(it))
+    for id in by_hostname.into_iter().rev().flatten() {
+        let Some((parent, listener)) = state::find(parents, id) else {
+            continue;
         };
-        let keeper = holders
+        let holder = holders
             .iter()
-            .rfind(shares_site)
-            .and_then(|(holder, wider)| {
-                let keeper = sharing::oldest(on(&wider.id))
-                    .filter(|it| !sharing::is_solver_route(&it.route))?;
-                let route = &keeper.route.owner;
-                // The age of its own Gateway does not count: a route keeps its host when that is created again.
-                let since = route.age_order().0;
-                let has_claim = |it: &Arc<Attachment>| {
-                    it.route.owner.is_beside(route)
-                        || it.hostname == *host && it.route.owner.age_order().0 < since
-                };
-                let keeps = !holder.object.is_beside(&parent.object)
-                    && !route.is_beside(&parent.object)
-                    && since < parent.since()
-                    && !on(&listener.id).any(has_claim);
-                keeps.then_some(keeper)
-            });
+            .rfind(|(_, wider)| wider.sites.iter().any(|site| listener.sites.contains(site)));
+        let keeper =
+            holder.and_then(|holder| keeping_route(*holder, (parent, listener), host, attachments));
         match keeper {
             Some(keeper) => cessions.push(Cession {
                 parent,
@@ -87,10 +67,51 @@ pub(super) fn cessions<'a>(
     cessions
 }
 
+/// The route on the `wider` listener that keeps `host` from the `narrower` one, if any does.
+fn keeping_route<'a>(
+    (holder, wider): (&Parent, &CheckedListener),
+    (parent, narrower): (&Parent, &CheckedListener),
+    host: &HostPattern,
+    attachments: &'a [Arc<Attachment>],
+) -> Option<&'a Attachment> {
+    let on_wider = attachments
+        .iter()
+        .filter(|attached| attached.listener == wider.id);
+    let keeper = sharing::oldest(on_wider)?;
+    if sharing::is_solver_route(&keeper.route) {
+        return None;
+    }
+
+    // The namespace of the route or of its Gateway may move the host.
+    let route = &keeper.route.owner;
+    if holder.object.is_beside(&parent.object) || route.is_beside(&parent.object) {
+        return None;
+    }
+
+    // The age of its own Gateway does not count: a route keeps its host when that is created again.
+    let since = route.age_order().0;
+    if since >= parent.since() {
+        return None;
+    }
+
+    let mut on_narrower = attachments
+        .iter()
+        .filter(|attached| attached.listener == narrower.id);
+    let has_claim = on_narrower.any(|rival| {
+        let owner = &rival.route.owner;
+        owner.is_beside(route) || (rival.hostname == *host && owner.age_order().0 < since)
+    });
+    (!has_claim).then_some(keeper)
+}
+
 impl GatewayState {
     pub(super) fn rebuild_index(&mut self) {
         let mut by_hostname = ahash::HashMap::<_, Vec<_>>::default();
-        for listener in self.parents.values().flat_map(|parent| served(parent)) {
+        for listener in self
+            .parents
+            .values()
+            .flat_map(|parent| served(Some(parent)))
+        {
             by_hostname
                 .entry(listener.spec.host.clone())
                 .or_default()
@@ -99,27 +120,20 @@ impl GatewayState {
         self.by_hostname = Arc::new(by_hostname.into_iter().collect());
     }
 
-    /// The same result, in a time that depends only on the `changed` parents.
+    /// Like [`Self::rebuild_index`], in a time that depends only on the `changed` parents.
     pub(super) fn update_index(&mut self, before: &Parents, changed: &[ObjectKey]) {
         for key in changed {
             let index = Arc::make_mut(&mut self.by_hostname);
-            for listener in before
-                .get(key)
-                .into_iter()
-                .flat_map(|parent| served(parent))
-            {
+            for listener in served(before.get(key)) {
                 let mut ids = index.remove(&listener.spec.host).unwrap_or_default();
                 ids.retain(|id| *id != listener.id);
                 if !ids.is_empty() {
                     index.insert(listener.spec.host.clone(), ids);
                 }
             }
-            for listener in self
-                .parents
-                .get(key)
-                .into_iter()
-                .flat_map(|parent| served(parent))
-            {
+
+            // The entries stay sorted by parent, as after a rebuild.
+            for listener in served(self.parents.get(key)) {
                 let mut ids = index.remove(&listener.spec.host).unwrap_or_default();
                 ids.insert(
                     ids.partition_point(|id| id.parent <= *key),
@@ -141,6 +155,7 @@ impl GatewayState {
             .iter()
             .flat_map(|key| [before.get(key), self.parents.get(key)])
             .flatten();
+
         let mut wildcards = HostTree::default();
         for host in versions
             .flat_map(|parent| &parent.listeners)
@@ -155,6 +170,8 @@ impl GatewayState {
                 HostPattern::Exact(_) | HostPattern::Any => {}
             }
         }
+
+        // Only a wildcard requires a search through all hosts.
         if !wildcards.is_empty() {
             let is_covered =
                 |host: &&HostPattern| wildcards.covering(Some(&host.to_string())).next().is_some();

@@ -21,6 +21,7 @@ use super::listener_certificates::ListenerCertificates;
 pub(super) use super::listener_id::ListenerId;
 use super::protocol::{Protocol, protocol};
 
+/// A listener with the results of its checks.
 #[derive(Clone, PartialEq)]
 pub(super) struct CheckedListener {
     pub id: Arc<ListenerId>,
@@ -35,7 +36,7 @@ pub(super) struct CheckedListener {
     pub clients: Option<Arc<Clients>>,
     /// The annotations of the Gateway.
     pub for_routes: Option<Arc<CheckedForRoutes>>,
-    /// With the outcome of resolving their Services.
+    /// Its `ExternalAuth` filters, and the outcome of resolving their Services.
     pub filters: Option<(Arc<ListenerFilters>, ConditionResult)>,
     /// Fields that are not understood and could restrict access. The listener keeps its hostname, and serves nothing.
     pub closed_by: Option<GatewayProblem>,
@@ -63,12 +64,15 @@ impl CheckedListener {
         placement: Option<&Placement>,
     ) -> Self {
         let protocol = protocol(spec);
-        let sites = protocol.clone().and_then(|protocol| {
-            placement.map_or(Ok(Vec::new()), |placement| {
-                placement.sites(spec.port, protocol, store, settings)
-            })
-        });
+        let sites = match (&protocol, placement) {
+            (Err(problem), _) => Err(problem.clone()),
+            (Ok(protocol), Some(placement)) => {
+                placement.sites(spec.port, *protocol, store, settings)
+            }
+            (Ok(_), None) => Ok(Vec::new()),
+        };
         let protocol = protocol.ok();
+
         let is_listed = |kind: &Kind| {
             spec.kinds.is_empty()
                 || spec
@@ -76,6 +80,7 @@ impl CheckedListener {
                     .iter()
                     .any(|(group, name)| group == GROUP && name == kind.as_str())
         };
+
         Self {
             id: Arc::new(ListenerId {
                 parent: parent.clone(),
@@ -103,7 +108,7 @@ impl CheckedListener {
 
     pub fn check_certificates(&mut self, certificates: &ListenerCertificates<'_>) {
         if self.terminates_tls() {
-            self.certificates = certificates.of(&self.id, &self.spec, &self.sites);
+            self.certificates = certificates.select(&self.id, &self.spec, &self.sites);
         }
     }
 
@@ -118,11 +123,13 @@ impl CheckedListener {
         }
     }
 
+    /// Returns `None` until it is known whether the ports could be opened.
     fn check_ports(&self, store: &Store) -> Option<ConditionResult> {
         if self.sites.is_empty() && self.accepted.is_ok() {
             let message = "The Gateway has no address with this port yet.";
             return Some(Err(GatewayProblem::new(Reason::Pending, message)));
         }
+
         for site in &self.sites {
             if let (SiteKey::Own(address), Some(protocol)) = (site, self.protocol)
                 && let Err(reason) = store
@@ -189,7 +196,11 @@ impl Clients {
             &validation.authorities,
             Reason::InvalidCACertificateKind,
         );
+
+        // Without a usable CA, all clients are refused.
         let check = authorities.clone().ok().and_then(|authorities| {
+            let is_required = !validation.is_optional;
+            let policy = tls.with_client_validation(&authorities, is_required).ok()?;
             Some(ClientCheck {
                 verify: if validation.is_optional {
                     VerifyClient::Unenforced
@@ -200,16 +211,14 @@ impl Clients {
                 subject: None,
                 pass_certificate: false,
                 error_page: None,
-                policy: Some(
-                    tls.with_client_validation(&authorities, !validation.is_optional)
-                        .ok()?,
-                ),
+                policy: Some(policy),
                 authorities,
             })
         });
         let auth = check
             .map_or(ClientAuth::Refused, ClientAuth::Checked)
             .into();
+
         Self {
             auth,
             accepted: authorities.map(drop),

@@ -25,23 +25,18 @@ impl Occupancy {
         let mut occupancy = Self::default();
         for listener in parents.flat_map(|parent| &parent.listeners) {
             let host = &listener.spec.host;
-            match listener
-                .accepted
-                .as_ref()
-                .err()
-                .map(|problem| problem.reason)
-            {
+            let rejection = listener.accepted.as_ref().err();
+            match rejection.map(|problem| problem.reason) {
                 Some(Reason::ProtocolConflict) => occupancy.has_protocol_conflict = true,
                 Some(Reason::HostnameConflict) if listener.is_https() || listener.is_exact() => {
                     occupancy.contested.insert(host.clone(), ());
                 }
                 _ if listener.protocol == Some(Protocol::Udp) => {}
-                _ => occupancy.protocols.extend(
-                    listener
-                        .sites
-                        .iter()
-                        .map(|it| (*it, shared_protocol(listener))),
-                ),
+                _ => {
+                    for site in &listener.sites {
+                        occupancy.protocols.insert(*site, shared_protocol(listener));
+                    }
+                }
             }
         }
         occupancy

@@ -30,19 +30,21 @@ use crate::tls::certificates::RenewalGate;
 
 pub(super) type Parents = OrdMap<ObjectKey, Arc<Parent>>;
 
+/// A Gateway or ListenerSet, with its checked listeners.
 #[derive(Clone, PartialEq)]
 pub(super) struct Parent {
     pub object: Owner,
     pub generation: i64,
     /// The parent itself, or the Gateway of a ListenerSet.
     pub gateway: Arc<CheckedGateway>,
-    /// Regardless of the listeners.
+    /// Whether the object itself is accepted, regardless of its listeners.
     pub accepted: ConditionResult,
     pub listeners: Vec<CheckedListener>,
     /// Positions in `listeners`, by name.
     positions: Arc<BTreeMap<String, usize>>,
 }
 
+/// The parts of a Gateway that its ListenerSets share.
 #[derive(PartialEq)]
 pub(super) struct CheckedGateway {
     pub spec: Arc<Gateway>,
@@ -61,7 +63,7 @@ impl Parent {
         self.positions.get(listener).copied()
     }
 
-    /// Those of its listeners, with their names.
+    /// The certificates of each listener, by its name.
     pub fn certificates(&self) -> impl Iterator<Item = (&str, &Certificates)> + Clone {
         self.listeners
             .iter()
@@ -87,6 +89,7 @@ impl Parent {
                 &listener.for_routes,
             )
         }
+
         self.gateway_name() == other.gateway_name()
             && self.since() == other.since()
             && self.gateway.client_certificate == other.gateway.client_certificate
@@ -125,6 +128,7 @@ fn without_parameters(has_parameters: bool, field: &str) -> ConditionResult {
     Ok(())
 }
 
+/// Checks all Gateways of this controller with their ListenerSets, and resolves their conflicts.
 pub(super) fn check_all(
     gate: &RenewalGate<'_>,
     snapshot: &Snapshot,
@@ -141,8 +145,9 @@ pub(super) fn check_all(
         .collect();
     let gateways = store.gateways().gateways().into_iter();
     let gateways: Vec<_> = gateways
-        .filter_map(|it| Some((it, *classes.get(&*it.class)?)))
+        .filter_map(|gateway| Some((gateway, *classes.get(&*gateway.class)?)))
         .collect();
+
     let checker = Checker {
         gate,
         store,
@@ -151,21 +156,23 @@ pub(super) fn check_all(
         inherited,
         tls: RefCell::default(),
     };
+
     // Without a cluster there is no status to remember the addresses.
     let assigned = gateways.iter().map(|(gateway, _)| {
         let last = checker
             .previous_gateway(gateway)
-            .and_then(|it| it.placement.as_ref().ok()?.addresses());
+            .and_then(|previous| previous.placement.as_ref().ok()?.addresses());
         (
             gateway.metadata.name.clone(),
             last.unwrap_or_else(|| gateway.assigned.clone()),
         )
     });
     let mut addresses = AddressPool::new(&snapshot.settings, assigned.collect());
-    let checked = gateways
-        .iter()
-        .flat_map(|(gateway, class)| checker.check(gateway, class, &mut addresses));
-    let mut parents: Vec<_> = checked.collect();
+
+    let mut parents = Vec::new();
+    for (gateway, class) in gateways {
+        parents.extend(checker.check_gateway(gateway, class, &mut addresses));
+    }
     // A ListenerSet of an old Gateway must not take a hostname from a Gateway that is older than the set.
     parents.sort_by_key(|(_, parent)| parent.since());
 
@@ -174,9 +181,9 @@ pub(super) fn check_all(
         .flat_map(|(_, parent)| &mut parent.listeners)
         .collect();
     conflicts::resolve(&mut listeners);
-    listeners
-        .into_iter()
-        .for_each(|listener| listener.conclude(store));
+    for listener in listeners {
+        listener.conclude(store);
+    }
     parents.into_iter().collect()
 }
 
@@ -200,7 +207,7 @@ pub(super) fn check_set(
         inherited,
         tls: RefCell::default(),
     };
-    Some(checker.set(set, gateway, &mut BTreeMap::new()))
+    Some(checker.check_set(set, gateway, &mut BTreeMap::new()))
 }
 
 struct Checker<'a> {
@@ -214,16 +221,12 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     fn previous_gateway(&self, gateway: &Gateway) -> Option<&CheckedGateway> {
-        Some(
-            &self
-                .previous
-                .get(&(Kind::Gateway, gateway.metadata.name.clone()))?
-                .gateway,
-        )
+        let key = (Kind::Gateway, gateway.metadata.name.clone());
+        Some(&self.previous.get(&key)?.gateway)
     }
 
     /// Returns the Gateway, followed by its ListenerSets in order of precedence.
-    fn check(
+    fn check_gateway(
         &self,
         spec: &Arc<Gateway>,
         class: &GatewayClass,
@@ -238,24 +241,26 @@ impl Checker<'_> {
                 "spec.infrastructure.parametersRef",
             ))
             .and(AddressPool::check_types(spec));
+
         let previous = self
             .previous_gateway(spec)
             .into_iter()
-            .flat_map(|it| &it.client_certificate.served)
+            .flat_map(|previous| &previous.client_certificate.served)
             .chain(self.inherited.get("").into_iter().flatten());
         let client_certificate = spec
             .client_certificate
             .as_ref()
-            .map(|it| Certificates::for_backends(store, &key, it, previous));
+            .map(|secret| Certificates::for_backends(store, &key, secret, previous));
         let gateway = Arc::new(CheckedGateway {
             spec: spec.clone(),
             placement: accepted.clone().and_then(|()| addresses.place(spec)),
             client_certificate: client_certificate.unwrap_or(Certificates::NONE),
             for_routes: self.for_routes(spec),
         });
+
         let object = owner(Kind::Gateway, &spec.metadata);
         let mut clients = BTreeMap::new();
-        let own = self.parent(
+        let own = self.check_parent(
             object,
             spec.generation,
             &gateway,
@@ -264,10 +269,12 @@ impl Checker<'_> {
             &mut clients,
         );
         let sets = store.gateways().sets_of(name).into_iter();
-        let sets: Vec<_> = sets.map(|set| self.set(set, &own, &mut clients)).collect();
+        let sets: Vec<_> = sets
+            .map(|set| self.check_set(set, &own, &mut clients))
+            .collect();
         once(own)
             .chain(sets)
-            .map(|it| ((it.object.kind, it.object.name.clone()), it))
+            .map(|parent| ((parent.object.kind, parent.object.name.clone()), parent))
             .collect()
     }
 
@@ -280,50 +287,53 @@ impl Checker<'_> {
         );
         let previous = self
             .previous_gateway(gateway)
-            .and_then(|it| it.for_routes.clone());
+            .and_then(|previous| previous.for_routes.clone());
         Some(
             previous
-                .filter(|it| **it == new)
+                .filter(|previous| **previous == new)
                 .unwrap_or_else(|| new.into()),
         )
     }
 
-    fn set(
+    fn check_set(
         &self,
         set: &ListenerSet,
-        of: &Parent,
+        parent: &Parent,
         clients: &mut BTreeMap<u16, Arc<Clients>>,
     ) -> Parent {
-        let own = &of.gateway_name().namespace;
+        let own = &parent.gateway_name().namespace;
         let other = &set.metadata.name.namespace;
-        let accepted = if self
+        let accepted = if !self
             .store
-            .allows_namespace(&of.gateway.spec.sets, own, other)
+            .allows_namespace(&parent.gateway.spec.sets, own, other)
         {
-            of.accepted.clone().map_err(|_| {
-                GatewayProblem::new(Reason::ParentNotAccepted, "The Gateway is not accepted.")
-            })
-        } else {
             let message = "spec.allowedListeners of the Gateway excludes this namespace.";
             Err(GatewayProblem::new(Reason::NotAllowed, message))
+        } else if parent.accepted.is_err() {
+            let message = "The Gateway is not accepted.";
+            Err(GatewayProblem::new(Reason::ParentNotAccepted, message))
+        } else {
+            Ok(())
         };
+
+        // A set that is not accepted has no listeners, so it takes part in no conflict.
         let listeners = if accepted.is_ok() {
             &set.listeners[..]
         } else {
             &[]
         };
         let object = owner(Kind::ListenerSet, &set.metadata);
-        self.parent(
+        self.check_parent(
             object,
             set.generation,
-            &of.gateway,
+            &parent.gateway,
             accepted,
             listeners,
             clients,
         )
     }
 
-    fn parent(
+    fn check_parent(
         &self,
         object: Owner,
         generation: i64,
@@ -338,10 +348,11 @@ impl Checker<'_> {
         let positions = Arc::new(
             listeners
                 .iter()
-                .map(|it| it.name.clone())
+                .map(|spec| spec.name.clone())
                 .zip(0..)
                 .collect(),
         );
+
         let previous = self
             .previous
             .get(&key)
@@ -350,8 +361,9 @@ impl Checker<'_> {
         let served = ListenerCertificates::new(self.gate, self.snapshot, previous, self.inherited);
         let listeners = listeners
             .iter()
-            .map(|it| self.listener(&key, it, gateway, &served, clients))
+            .map(|spec| self.check_listener(&key, spec, gateway, &served, clients))
             .collect();
+
         Parent {
             object,
             generation,
@@ -363,7 +375,7 @@ impl Checker<'_> {
     }
 
     /// `clients` is a cache by port.
-    fn listener(
+    fn check_listener(
         &self,
         parent: &ObjectKey,
         spec: &Arc<ListenerSpec>,
@@ -376,6 +388,8 @@ impl Checker<'_> {
         } = self;
         let placement = gateway.placement.as_ref().ok();
         let mut listener = CheckedListener::new(store, &snapshot.settings, parent, spec, placement);
+
+        // An unknown field of the listener or its Gateway could restrict access.
         let of_gateway = gateway
             .spec
             .not_understood
@@ -383,7 +397,8 @@ impl Checker<'_> {
             .map(|fields| format!("In the Gateway, {fields}"));
         let fields = spec.not_understood.as_deref().or(of_gateway.as_deref());
         listener.closed_by =
-            fields.map(|it| GatewayProblem::not_understood(it, "the listener is closed"));
+            fields.map(|fields| GatewayProblem::not_understood(fields, "the listener is closed"));
+
         listener.for_routes = gateway.for_routes.clone();
         listener.check_certificates(served);
         if !spec.filters.is_empty() {
@@ -397,6 +412,7 @@ impl Checker<'_> {
             };
             listener.filters = Some(services.of_listener(parent, &spec.filters));
         }
+
         if let (Some(Protocol::Https), Some(validation)) =
             (listener.protocol, gateway.spec.frontend.of_port(spec.port))
         {

@@ -33,7 +33,8 @@ impl Protocol {
         }
     }
 
-    /// In reverse order, so that the status of a listener names HTTPRoute before GRPCRoute.
+    /// The kinds of routes for this protocol. They are in reverse order, so that the status of a
+    /// listener names HTTPRoute before GRPCRoute.
     pub fn route_kinds(self) -> impl Iterator<Item = Kind> {
         let traffic = match self {
             Self::Http | Self::Https => Traffic::Http,

@@ -18,13 +18,13 @@ pub(super) fn compile(
     let filter = filters.redirect.as_ref()?;
     let host = filter.host.as_deref();
     let path = filter.path.as_ref().map(|path| path.for_match(matched));
+
     let location = match filter.is_https {
         Some(is_https) => Location::with_scheme(is_https, host, filter.port, path),
         None => {
-            let port = |protocol| {
-                filter
-                    .port
-                    .or((listener.protocol == Some(protocol)).then_some(listener.spec.port))
+            let port = |protocol| match filter.port {
+                None if listener.protocol == Some(protocol) => Some(listener.spec.port),
+                stated => stated,
             };
             let port = RedirectPort {
                 http: port(Protocol::Http),
@@ -33,6 +33,7 @@ pub(super) fn compile(
             Location::keeping_scheme(host, port, path)
         }
     };
+
     Some(Arc::new(Redirect {
         status: filter.status,
         location,

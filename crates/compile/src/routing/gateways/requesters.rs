@@ -8,51 +8,51 @@ use portcullis_base::names::HostPattern;
 
 use super::listeners::CheckedListener;
 use super::parents::{Parent, Parents};
-use super::state::{self, Attachment, Dirty, GatewayState};
+use super::state::{self, Attachment, Dirty, GatewayState, HostState};
 
 impl GatewayState {
     /// Each object with the field that names `host`: first the parents, then the routes.
     pub fn certificate_requesters(&self, host: &HostPattern) -> Vec<(ObjectRef, String)> {
-        let of_listeners = self.requesting_listeners(host).map(|(parent, listener)| {
+        let mut requesters = Vec::new();
+        for (parent, listener) in self.requesting_listeners(host) {
             let index = parent.position_of(&listener.id.name).unwrap_or_default();
-            (
-                parent.object.object(),
-                format!("spec.listeners[{index}].tls"),
-            )
-        });
-        let routes = self
-            .hosts
-            .get(host)
-            .filter(|_| *host != HostPattern::Any)
-            .into_iter()
-            .flat_map(|state| {
-                let is_served = |attachment: &Arc<Attachment>| {
-                    !state
-                        .unserved
-                        .iter()
-                        .any(|unserved| Arc::ptr_eq(unserved, attachment))
-                        && self
-                            .listeners
-                            .get(&attachment.listener)
-                            .is_some_and(|it| !it.kept.contains_key(host))
-                };
-                state
-                    .attachments
-                    .iter()
-                    .filter(move |attachment| is_served(attachment))
-            });
+            let field = format!("spec.listeners[{index}].tls");
+            requesters.push((parent.object.object(), field));
+        }
+
+        // Routes need no certificate of their own if a listener requests one for the wildcard.
         let is_covered = host
             .wildcard()
-            .is_some_and(|it| self.requesting_listeners(&it).next().is_some());
-        let routes = routes.filter(|attachment| {
-            let listener = state::find(&self.parents, &attachment.listener);
-            !is_covered
-                && listener
-                    .is_some_and(|(_, it)| it.spec.host != *host && it.requests_certificates())
-        });
-        of_listeners
-            .chain(routes.map(|it| (it.route.owner.object(), "spec.hostnames".to_owned())))
-            .collect()
+            .is_some_and(|wildcard| self.requesting_listeners(&wildcard).next().is_some());
+        if !is_covered
+            && *host != HostPattern::Any
+            && let Some(state) = self.hosts.get(host)
+        {
+            for attachment in &state.attachments {
+                if self.route_requests_certificate(state, attachment) {
+                    requesters.push((attachment.route.owner.object(), "spec.hostnames".to_owned()));
+                }
+            }
+        }
+        requesters
+    }
+
+    /// Whether the route serves its host on a wider listener without `certificateRefs`.
+    fn route_requests_certificate(&self, state: &HostState, attachment: &Arc<Attachment>) -> bool {
+        let host = &attachment.host;
+        let Some((_, listener)) = state::find(&self.parents, &attachment.listener) else {
+            return false;
+        };
+        let Some(routes) = self.listeners.get(&attachment.listener) else {
+            return false;
+        };
+
+        let is_unserved = routes.kept.contains_key(host)
+            || state
+                .unserved
+                .iter()
+                .any(|unserved| Arc::ptr_eq(unserved, attachment));
+        !is_unserved && listener.spec.host != *host && listener.requests_certificates()
     }
 
     pub fn requestable_hosts(&self) -> impl Iterator<Item = &HostPattern> {
@@ -66,30 +66,37 @@ impl GatewayState {
         &self,
         host: &HostPattern,
     ) -> impl Iterator<Item = (&Parent, &CheckedListener)> {
-        let ids = self
-            .by_hostname
-            .get(host)
-            .filter(|_| *host != HostPattern::Any)
-            .into_iter()
-            .flatten();
-        ids.filter_map(|id| state::find(&self.parents, id))
-            .filter(|(_, it)| it.requests_certificates())
+        let ids = match host {
+            HostPattern::Any => None,
+            host => self.by_hostname.get(host),
+        };
+        ids.into_iter()
+            .flatten()
+            .filter_map(|id| state::find(&self.parents, id))
+            .filter(|(_, listener)| listener.requests_certificates())
     }
 
     /// The hosts whose requesters may differ from those `before` this compile.
     pub(super) fn changed_requests(&self, before: &Parents, dirty: &Dirty) -> Arc<[HostPattern]> {
-        let versions = dirty
-            .parents
-            .iter()
-            .map(|key| [before.get(key), self.parents.get(key)]);
-        let changed = versions.filter(|[old, new]| old.map(Arc::as_ptr) != new.map(Arc::as_ptr));
-        let listeners = changed
-            .flatten()
-            .flatten()
-            .flat_map(|parent| &parent.listeners);
-        let hostnames = listeners
-            .filter(|it| it.requests_certificates())
-            .map(|it| &it.spec.host);
-        hostnames.chain(&dirty.hosts).cloned().collect()
+        let mut hosts = Vec::new();
+        for key in &dirty.parents {
+            let old = before.get(key);
+            let new = self.parents.get(key);
+            if old.map(Arc::as_ptr) == new.map(Arc::as_ptr) {
+                continue;
+            }
+            for listener in old
+                .into_iter()
+                .chain(new)
+                .flat_map(|parent| &parent.listeners)
+            {
+                if listener.requests_certificates() {
+                    hosts.push(listener.spec.host.clone());
+                }
+            }
+        }
+
+        hosts.extend(dirty.hosts.iter().cloned());
+        hosts.into()
     }
 }

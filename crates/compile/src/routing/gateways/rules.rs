@@ -24,11 +24,12 @@ use super::auth_filters::AuthServices;
 use super::backend_tls::TlsPolicies;
 use super::for_routes::CheckedForRoutes;
 use super::listeners::CheckedListener;
+use super::state::MatchKey;
 use super::{backends, redirects, weights};
 use crate::derived::{Change, Derived, Identity};
 use crate::routing::host_wide::HostWide;
 use crate::routing::hosts::policies::{PolicyDefaults, RoutePolicies, RulePath};
-use crate::routing::hosts::routes::{fit, own_response, shared};
+use crate::routing::hosts::routes::{fit_cookie_path, own_response, shared_key};
 
 /// The host on a listener for which a route is compiled.
 #[derive(Clone, Copy)]
@@ -51,6 +52,15 @@ pub(super) struct Candidate<'a> {
 }
 
 impl<'a> Candidate<'a> {
+    pub fn key(&self) -> MatchKey {
+        let (rule, matched) = self.position;
+        MatchKey {
+            route: self.route.key(),
+            rule,
+            matched,
+        }
+    }
+
     pub fn all(route: &'a GatewayRoute) -> impl Iterator<Item = Self> {
         route
             .rules
@@ -68,12 +78,21 @@ impl<'a> Candidate<'a> {
     }
 }
 
+/// What a backend is to its route.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BackendRole {
+    Primary,
+    /// The route's `backend-protocol` does not apply to a mirror.
+    Mirror,
+}
+
+/// Builds the routes of one compile, which share its caches.
 pub(super) struct RouteBuilder<'a> {
     store: &'a Store,
     snapshot: &'a Snapshot,
     policies: RoutePolicies<'a>,
     tls: TlsPolicies,
-    /// By the effects of the route, and the annotations of the Gateway.
+    /// The effects of routes under the defaults of their Gateway, by the addresses of both.
     with_defaults: HashMap<[Identity; 2], Arc<Effects>>,
 }
 
@@ -106,14 +125,48 @@ impl<'a> RouteBuilder<'a> {
         candidate: Candidate<'_>,
         stats: Arc<RouteStats>,
     ) -> Route {
-        let Candidate {
-            route,
-            rule,
-            matched,
-            ..
-        } = candidate;
-        let effects = route.effects();
+        let rule = candidate.rule;
         let (policy, refusal) = self.policy(target, candidate);
+        let mut built = self.failing_route(target, candidate, policy, stats);
+        self.apply_filters(&rule.filters, &mut built, target, candidate);
+        let lacks_auth_service = self
+            .add_auth_filters(&mut built.policy, target, candidate)
+            .is_none();
+
+        // A closed or invalid rule must not even redirect.
+        let is_invalid =
+            rule.unsupported.is_some() || lacks_auth_service || target.listener.closed_by.is_some();
+        let redirect = redirects::compile(&rule.filters, candidate.matched, target.listener);
+        if let Some(closure) = refusal {
+            built.action = closure.into();
+        } else if is_invalid {
+            built.action = RouteAction::Fail;
+        } else if let Some(action) = own_response(redirect, candidate.route.effects()) {
+            built.action = action;
+        } else {
+            built = self.forward(built, target, candidate);
+        }
+
+        if !built.action.forwards() {
+            built.withheld = rule
+                .backends
+                .iter()
+                .map(|backend| backend.name.clone())
+                .collect();
+        }
+        built
+    }
+
+    /// The route for a match before its filters and backends apply. Its requests get 500.
+    fn failing_route(
+        &self,
+        target: RuleTarget<'_>,
+        candidate: Candidate<'_>,
+        policy: Arc<RoutePolicy>,
+        stats: Arc<RouteStats>,
+    ) -> Route {
+        let Candidate { route, matched, .. } = candidate;
+        let effects = route.effects();
         let fallback = effects
             .backend
             .fallback
@@ -126,7 +179,8 @@ impl<'a> RouteBuilder<'a> {
             prefix: effects.rewriting.prefix.clone(),
             ..Rewrite::default()
         };
-        let mut built = Route {
+
+        Route {
             host: target.host.clone(),
             path: shared_name(&matched.path),
             owner: route.owner.name.clone(),
@@ -134,40 +188,13 @@ impl<'a> RouteBuilder<'a> {
             created: route.owner.created,
             action: RouteAction::Fail,
             withheld: Box::default(),
-            fallback: fallback.map(|key| shared(key, &self.snapshot.clusters)),
+            fallback: fallback.map(|key| shared_key(key, &self.snapshot.clusters)),
             rewrite: (!rewrite.is_empty()).then(|| rewrite.into()),
             policy,
             canary: None,
             conditional: None,
             stats,
-        };
-        self.apply(&rule.filters, &mut built, target, candidate);
-        let lacks_service = self
-            .authenticate(&mut built.policy, target, candidate)
-            .is_none();
-        let filter = redirects::compile(&rule.filters, matched, target.listener);
-        let mut built = match (refusal, own_response(filter, effects)) {
-            (Some(closure), _) => Route {
-                action: closure.into(),
-                ..built
-            },
-            _ if rule.unsupported.is_some()
-                || lacks_service
-                || target.listener.closed_by.is_some() =>
-            {
-                built
-            }
-            (None, Some(action)) => Route { action, ..built },
-            (None, None) => self.forward(built, target, candidate),
-        };
-        if !built.action.forwards() {
-            built.withheld = rule
-                .backends
-                .iter()
-                .map(|backend| backend.name.clone())
-                .collect();
         }
-        built
     }
 
     fn with_defaults(
@@ -188,7 +215,7 @@ impl<'a> RouteBuilder<'a> {
             .clone()
     }
 
-    /// Also returns what closes the route.
+    /// Returns the policy of a match, and what closes its route, if anything does.
     fn policy(
         &mut self,
         target: RuleTarget<'_>,
@@ -206,17 +233,17 @@ impl<'a> RouteBuilder<'a> {
             .trim_start_matches("(?i:")
             .replace("\\.", ".")
             .replace("\\-", "-");
-        let effects = route.effects();
         let path = RulePath {
             text,
             pattern: matched.pattern.as_ref(),
         };
+
         let of_gateway = target.listener.for_routes.as_ref();
-        let effects = &of_gateway.map_or_else(
-            || effects.clone(),
-            |gateway| self.with_defaults(route, gateway),
-        );
-        let (mut policy, mut own_refusal) = self.policies.for_path(effects, path, false);
+        let effects = &match of_gateway {
+            Some(gateway) => self.with_defaults(route, gateway),
+            None => route.effects().clone(),
+        };
+        let (mut policy, mut own_refusal) = self.policies.for_path(effects, path, route.owner.kind);
         if let Some(gateway) = of_gateway {
             let change = Change::FromGateway(Identity::of(effects));
             let describe = |policy: &mut RoutePolicy| {
@@ -228,6 +255,8 @@ impl<'a> RouteBuilder<'a> {
             self.policies
                 .remove_global_auth(&mut policy, &mut own_refusal, effects);
         }
+
+        // The host, the route and its Gateway can each close the route. The first one is named.
         let mut refusal = target
             .options
             .apply(&route.owner.name, &mut policy, self.derived())
@@ -237,32 +266,37 @@ impl<'a> RouteBuilder<'a> {
         if target.listener.clients.is_some() && route.requires_client_certificates() {
             refusal = Some(Cause::Annotation("auth-tls-secret").of(route.owner.object()));
         }
+
+        self.apply_rule_options(rule, &mut policy);
+        (
+            fit_cookie_path(policy, matched.kind, self.derived()),
+            refusal,
+        )
+    }
+
+    /// Applies the timeouts, retries and session persistence of a rule.
+    fn apply_rule_options(&self, rule: &GatewayRule, policy: &mut Arc<RoutePolicy>) {
         if let Some(attempts) = &rule.attempts {
-            self.derived().change(
-                &mut policy,
-                Change::Attempts(Identity::of(attempts)),
-                |policy| {
-                    policy.retries.get_or_insert_default().attempts = Some(attempts.clone());
-                    let timeout = attempts
-                        .request_timeout
-                        .into_iter()
-                        .chain(attempts.backend_timeout)
-                        .min();
-                    policy.read_timeout = timeout.unwrap_or(policy.read_timeout);
-                },
-            );
-        }
-        if let Some(sessions) = &rule.sessions {
-            let change = Change::Affinity(Some(Identity::of(sessions)));
-            self.derived().change(&mut policy, change, |policy| {
-                policy.affinity = Some(sessions.clone())
+            let change = Change::Attempts(Identity::of(attempts));
+            self.derived().change(policy, change, |policy| {
+                policy.retries.get_or_insert_default().attempts = Some(attempts.clone());
+                let timeouts = [attempts.request_timeout, attempts.backend_timeout];
+                if let Some(shortest) = timeouts.into_iter().flatten().min() {
+                    policy.read_timeout = shortest;
+                }
             });
         }
-        (fit(policy, matched.kind, self.derived()), refusal)
+
+        if let Some(sessions) = &rule.sessions {
+            let change = Change::Affinity(Some(Identity::of(sessions)));
+            self.derived().change(policy, change, |policy| {
+                policy.affinity = Some(sessions.clone());
+            });
+        }
     }
 
     /// Adds the `ExternalAuth` filters of a rule. `None` if a Service or its BackendTLSPolicy is invalid.
-    fn authenticate(
+    fn add_auth_filters(
         &mut self,
         policy: &mut Arc<RoutePolicy>,
         RuleTarget {
@@ -273,6 +307,7 @@ impl<'a> RouteBuilder<'a> {
         let Some(first) = rule.filters.auth.first() else {
             return Some(());
         };
+
         let store = self.store;
         let snapshot = self.snapshot;
         let mut services = AuthServices {
@@ -286,9 +321,10 @@ impl<'a> RouteBuilder<'a> {
             services.resolve(filter, cluster, port).ok()
         });
         let resolved = resolved.collect::<Option<_>>()?;
+
         let change = Change::AuthFilters(
             Identity::of(&first.filter),
-            client_certificate.map(|it| it.digest),
+            client_certificate.map(|pair| pair.digest),
         );
         self.derived().change(policy, change, |policy| {
             policy.auth_filters = Some(resolved)
@@ -297,7 +333,7 @@ impl<'a> RouteBuilder<'a> {
     }
 
     /// Applies the filters of a rule or of a backend. The policy stays shared unless one changes it.
-    fn apply(
+    fn apply_filters(
         &mut self,
         filters: &Filters,
         built: &mut Route,
@@ -317,25 +353,35 @@ impl<'a> RouteBuilder<'a> {
                 }
             });
         }
+
         if let Some(cors) = &filters.cors {
             let change = Change::Cors(Identity::of(cors));
             self.derived().change(&mut built.policy, change, |policy| {
                 policy.cors = Some(cors.clone())
             });
         }
+
         if let Some(host) = &filters.host {
             built.rewrite.get_or_insert_default().host = Some(host.clone());
         }
         if let Some(path) = &filters.path {
             let rewrite = built.rewrite.get_or_insert_default();
             rewrite.path = Some(path.for_match(candidate.matched));
-            (rewrite.target, rewrite.redirect) = (None, None);
+            // The filter replaces `rewrite-target`.
+            rewrite.target = None;
+            rewrite.redirect = None;
         }
+
+        // An invalid mirror is left out, and does not affect the requests of the route.
         for mirror in &filters.mirrors {
             let mut policy = self.policies.plain().clone();
-            let Some(cluster) =
-                self.connect(&mirror.backend, &mut policy, false, target, candidate.route)
-            else {
+            let Some(cluster) = self.resolve_backend(
+                &mirror.backend,
+                &mut policy,
+                BackendRole::Mirror,
+                target,
+                candidate.route,
+            ) else {
                 continue;
             };
             let mirrors = Arc::make_mut(&mut built.policy)
@@ -351,68 +397,83 @@ impl<'a> RouteBuilder<'a> {
 
     /// Backends share the requests by weight. The share of an invalid one gets 500.
     fn forward(&mut self, built: Route, target: RuleTarget<'_>, candidate: Candidate<'_>) -> Route {
-        let mut leg = |backend: &BackendRef| {
-            let mut leg = built.clone();
-            if backend.unsupported.is_some() {
-                return leg;
-            }
-            self.apply(&backend.filters, &mut leg, target, candidate);
-            if let Some(redirect) =
-                redirects::compile(&backend.filters, candidate.matched, target.listener)
-            {
-                return Route {
-                    action: RouteAction::Redirect(redirect),
-                    ..leg
-                };
-            }
-            let is_stated = candidate.route.effects().backend.protocol.is_some();
-            let Some(cluster) =
-                self.connect(backend, &mut leg.policy, is_stated, target, candidate.route)
-            else {
-                return leg;
-            };
-            if let Some(host) = &candidate.route.effects().rewriting.host {
-                let host = host.fill(&ServiceBackend {
-                    service: cluster.service.clone(),
-                    port: cluster.port.clone(),
-                });
-                let rewrite = leg.rewrite.get_or_insert_default();
-                rewrite.host = rewrite.host.take().or(host);
-            }
-            Route {
-                action: RouteAction::Forward(cluster),
-                ..leg
-            }
-        };
-        match &*candidate.rule.backends {
-            [only] if only.weight > 0 => leg(only),
-            backends => {
-                let legs = backends
-                    .iter()
-                    .map(|backend| (backend, leg(backend)))
-                    .collect();
-                Route {
-                    action: weights::split(legs, self.derived()),
-                    ..built
-                }
-            }
+        let backends = &*candidate.rule.backends;
+        if let [only] = backends
+            && only.weight > 0
+        {
+            return self.route_to(only, built, target, candidate);
+        }
+
+        let mut legs = Vec::new();
+        for backend in backends {
+            let leg = self.route_to(backend, built.clone(), target, candidate);
+            legs.push((backend, leg));
+        }
+        Route {
+            action: weights::split(legs, self.derived()),
+            ..built
         }
     }
 
+    /// Completes `route` for one backend. If that is invalid, the route keeps its failing action.
+    fn route_to(
+        &mut self,
+        backend: &BackendRef,
+        mut route: Route,
+        target: RuleTarget<'_>,
+        candidate: Candidate<'_>,
+    ) -> Route {
+        if backend.unsupported.is_some() {
+            return route;
+        }
+
+        self.apply_filters(&backend.filters, &mut route, target, candidate);
+        if let Some(redirect) =
+            redirects::compile(&backend.filters, candidate.matched, target.listener)
+        {
+            route.action = RouteAction::Redirect(redirect);
+            return route;
+        }
+
+        let role = BackendRole::Primary;
+        let Some(cluster) =
+            self.resolve_backend(backend, &mut route.policy, role, target, candidate.route)
+        else {
+            return route;
+        };
+
+        // The hostname of a filter takes precedence over that of an annotation.
+        if let Some(host) = &candidate.route.effects().rewriting.host {
+            let host = host.fill(&ServiceBackend {
+                service: cluster.service.clone(),
+                port: cluster.port.clone(),
+            });
+            let rewrite = route.rewrite.get_or_insert_default();
+            rewrite.host = rewrite.host.take().or(host);
+        }
+        route.action = RouteAction::Forward(cluster);
+        route
+    }
+
     /// Sets the protocol and TLS for a backend. `None` if the backend or its BackendTLSPolicy is invalid.
-    fn connect(
+    fn resolve_backend(
         &mut self,
         backend: &BackendRef,
         policy: &mut Arc<RoutePolicy>,
-        has_stated_protocol: bool,
+        role: BackendRole,
         target: RuleTarget<'_>,
         route: &GatewayRoute,
     ) -> Option<Arc<ClusterKey>> {
         use BackendProtocol::{Grpcs, H2c, Https};
         let (cluster, port) = backends::resolve(self.store, route, backend).ok()?;
         let name = port.and_then(|port| port.name.as_deref());
+
+        // TLS follows from `backend-protocol`, or else from the port. A BackendTLSPolicy overrides
+        // both, unless the gateway only relays the client's bytes.
+        let has_stated_protocol =
+            role == BackendRole::Primary && route.effects().backend.protocol.is_some();
         let mut is_tls = matches!(policy.protocol, Https | Grpcs)
-            || !has_stated_protocol && backends::expects_tls(route, port);
+            || (!has_stated_protocol && backends::expects_tls(route, port));
         if (route.is_http() || target.listener.terminates_tls())
             && let Some(tls) =
                 self.tls
@@ -421,6 +482,7 @@ impl<'a> RouteBuilder<'a> {
             Arc::make_mut(policy).backend_tls = Some(tls.ok()?);
             is_tls = true;
         }
+
         let is_http2 = route.owner.kind == Kind::GrpcRoute
             || matches!(policy.protocol, H2c | Grpcs)
             || backends::expects_h2c(port);
@@ -429,9 +491,10 @@ impl<'a> RouteBuilder<'a> {
         } else {
             policy.protocol
         };
+        // An unchanged policy stays shared.
         if protocol != policy.protocol {
             Arc::make_mut(policy).protocol = protocol;
         }
-        Some(shared(cluster, &self.snapshot.clusters))
+        Some(shared_key(cluster, &self.snapshot.clusters))
     }
 }

@@ -37,13 +37,9 @@ pub(super) fn target_port(
     service: &ObjectName,
     port: (PortProtocol, u16),
 ) -> Option<u16> {
-    match store
-        .service(service)?
-        .ports
-        .iter()
-        .find(|it| (it.protocol, it.port) == port)?
-        .target
-    {
+    let mut ports = store.service(service)?.ports.iter();
+    let found = ports.find(|known| (known.protocol, known.port) == port)?;
+    match found.target {
         Some(ServicePortRef::Number(target)) => Some(target),
         _ => None,
     }

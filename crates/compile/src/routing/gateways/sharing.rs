@@ -18,6 +18,7 @@ use crate::routing::host_ingresses::HostIngresses;
 
 pub(super) type PathEntry = (PathMatch, Arc<str>, Arc<Route>);
 
+/// Whether a route has nothing but HTTP-01 challenges.
 pub(super) fn is_solver_route(route: &GatewayRoute) -> bool {
     only_challenges(Candidate::all(route).map(|candidate| &*candidate.matched.path))
 }
@@ -26,7 +27,9 @@ pub(super) fn is_solver_route(route: &GatewayRoute) -> bool {
 pub(super) fn oldest<'a>(
     mut attachments: impl Iterator<Item = &'a Arc<Attachment>> + Clone,
 ) -> Option<&'a Attachment> {
-    let serving = attachments.clone().find(|it| !is_solver_route(&it.route));
+    let serving = attachments
+        .clone()
+        .find(|attached| !is_solver_route(&attached.route));
     serving.or_else(|| attachments.next()).map(Arc::as_ref)
 }
 
@@ -56,12 +59,15 @@ pub(super) fn keeper<'a>(
 ) -> Option<&'a Arc<RouteSet>> {
     let first = claims.first()?;
     let route = &oldest.route.owner;
+
     // `prefer-gateway-api` moves a host to the other API, not to another namespace.
     let is_migration = attachments
         .iter()
-        .any(|it| it.route.owner.is_beside(&first.owner))
+        .any(|attached| attached.route.owner.is_beside(&first.owner))
         && claims.iter().any(|set| set.owner.is_beside(route));
+
     claims.iter().copied().find(|set| {
+        // Against another namespace, a route is no older than its listener.
         let since = if set.owner.is_beside(route) {
             route.age_order().0
         } else {
@@ -78,10 +84,13 @@ pub(super) fn challenges(
     host: &HostPattern,
     listener: &CheckedListener,
 ) -> Vec<PathEntry> {
-    let is_open = listener.is_shared() && listener.closed_by.is_none();
-    let Some(host) = ingresses.get(host).filter(|_| is_open) else {
+    if !listener.is_shared() || listener.closed_by.is_some() {
+        return Vec::new();
+    }
+    let Some(host) = ingresses.get(host) else {
         return Vec::new();
     };
+
     let entries = host.routes.entries().filter(|(_, path, route)| {
         is_challenge(path) && listener.allows_namespace(store, &route.owner.namespace)
     });
@@ -106,13 +115,13 @@ impl GatewayState {
         for host in changed {
             if ingresses
                 .get(host)
-                .is_some_and(|it| it.routes.iter().any(|route| is_challenge(&route.path)))
+                .is_some_and(|host| host.routes.iter().any(|route| is_challenge(&route.path)))
             {
                 self.challenged.insert(host.clone());
-            } else if self.challenged.remove(host).is_none() {
-                continue;
+                dirty.hosts.insert(host.clone());
+            } else if self.challenged.remove(host).is_some() {
+                dirty.hosts.insert(host.clone());
             }
-            dirty.hosts.insert(host.clone());
         }
     }
 }

@@ -28,7 +28,8 @@ impl GatewayState {
             let key = (Kind::ListenerSet, name.clone());
             let mut new = parents::check_set(gate, snapshot, &self.parents, name);
             for listener in new.iter_mut().flat_map(|set| &mut set.listeners) {
-                listener.overlaps = self.place(listener, changed)?;
+                listener.overlaps = self.check_overlap(listener, changed)?;
+                // The changed sets must not conflict with each other either.
                 for site in &listener.sites {
                     if !taken.insert((*site, listener.spec.host.clone())) {
                         return None;
@@ -36,20 +37,8 @@ impl GatewayState {
                 }
                 listener.conclude(gate.store);
             }
-            // A wider listener stops overlapping with the last narrower one.
-            let overlapping = new
-                .iter()
-                .flat_map(|set| &set.listeners)
-                .filter(|it| it.overlaps);
-            let overlapping: BTreeSet<_> =
-                overlapping.map(|it| (&it.spec.host, &it.sites)).collect();
-            let stays = |old: &CheckedListener| overlapping.contains(&(&old.spec.host, &old.sites));
-            let mut old = self
-                .parents
-                .get(&key)
-                .into_iter()
-                .flat_map(|set| &set.listeners);
-            if !old.all(|old| self.occupancy.admits(old) && (!old.overlaps || stays(old))) {
+
+            if !self.can_replace(&key, new.as_ref()) {
                 return None;
             }
             sets.push((key, new));
@@ -57,11 +46,35 @@ impl GatewayState {
         Some(sets)
     }
 
+    /// Whether the old listeners of a set can go without changing the result of any other listener.
+    fn can_replace(&self, key: &ObjectKey, new: Option<&Parent>) -> bool {
+        let Some(old) = self.parents.get(key) else {
+            return true;
+        };
+
+        // A wider listener stops overlapping with the last narrower one, so each overlap must stay.
+        let overlapping: BTreeSet<_> = new
+            .iter()
+            .flat_map(|set| &set.listeners)
+            .filter(|listener| listener.overlaps)
+            .map(|listener| (&listener.spec.host, &listener.sites))
+            .collect();
+        old.listeners.iter().all(|old| {
+            let ends_overlap = old.overlaps && !overlapping.contains(&(&old.spec.host, &old.sites));
+            self.occupancy.admits(old) && !ends_overlap
+        })
+    }
+
     /// Returns whether `listener` overlaps with a wider one. `None` if it changes the result of another listener.
-    fn place(&self, listener: &CheckedListener, changed: &HashSet<ObjectName>) -> Option<bool> {
+    fn check_overlap(
+        &self,
+        listener: &CheckedListener,
+        changed: &HashSet<ObjectName>,
+    ) -> Option<bool> {
         if !self.occupancy.admits(listener) {
             return None;
         }
+
         let name = listener.spec.host.to_string();
         let mut overlaps = false;
         let ids = self.by_hostname.covering(Some(&name)).flatten();
@@ -72,8 +85,10 @@ impl GatewayState {
             if !other.sites.iter().any(|site| listener.sites.contains(site)) {
                 continue;
             }
+
+            // The same hostname is a conflict, and a first overlap changes the other listener.
             let is_overlap = listener.is_https() && other.is_https();
-            if other.is_exact() || is_overlap && !other.overlaps {
+            if other.is_exact() || (is_overlap && !other.overlaps) {
                 return None;
             }
             overlaps |= is_overlap;

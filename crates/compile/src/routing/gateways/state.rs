@@ -53,7 +53,7 @@ pub(super) type ListenerIndex = HostTree<Vec<Arc<ListenerId>>>;
 pub(super) struct Attachment {
     pub route: Arc<GatewayRoute>,
     pub listener: Arc<ListenerId>,
-    /// As in the route. More specific ones take precedence.
+    /// The hostname as the route states it. More specific ones take precedence.
     pub hostname: HostPattern,
     /// Intersection of `hostname` with that of the listener.
     pub host: HostPattern,
@@ -69,7 +69,12 @@ impl Attachment {
 }
 
 /// A route with the indexes of a rule and of one of its matches.
-pub(super) type MatchKey = (ObjectKey, usize, usize);
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct MatchKey {
+    pub route: ObjectKey,
+    pub rule: usize,
+    pub matched: usize,
+}
 
 /// One host across all listeners that have routes for it.
 #[derive(Default)]

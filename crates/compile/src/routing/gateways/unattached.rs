@@ -24,6 +24,7 @@ impl Unattached {
             Some(route) => self.routes.insert(key.clone(), route.clone()),
             None => self.routes.remove(key),
         };
+
         let entry = |hostname| (key.1.namespace.clone(), reversed(hostname));
         for entry in old.iter().flat_map(|old| old.hostnames()).map(entry) {
             match self.hostnames.get_mut(&entry) {
@@ -31,6 +32,7 @@ impl Unattached {
                 _ => _ = self.hostnames.remove(&entry),
             }
         }
+
         // In order, most insertions find their nodes in the cache.
         let mut added: Vec<_> = route
             .iter()
@@ -49,16 +51,18 @@ impl Unattached {
         if self.hostnames.is_empty() {
             return false;
         }
+
         let start = reversed(hostname);
         let next = self.hostnames.get_next(&(namespace.clone(), start.clone()));
-        next.is_some_and(|((other, name), _)| {
-            other == namespace
-                && if matches!(hostname, HostPattern::Exact(_)) {
-                    *name == start
-                } else {
-                    name.starts_with(&*start)
-                }
-        })
+        let Some(((other, name), _)) = next else {
+            return false;
+        };
+
+        let is_covered = match hostname {
+            HostPattern::Exact(_) => *name == start,
+            HostPattern::Wildcard(_) | HostPattern::Any => name.starts_with(&*start),
+        };
+        other == namespace && is_covered
     }
 }
 

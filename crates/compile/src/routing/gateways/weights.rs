@@ -9,15 +9,19 @@ use portcullis_store::routes::gateway::BackendRef;
 
 use crate::derived::{Change, Derived};
 
-/// A backend without a weight only keeps its sessions.
+/// Splits requests by weight. A backend with weight 0 only keeps its sessions.
 pub(super) fn split(legs: Vec<(&BackendRef, Route)>, derived: &Derived) -> RouteAction {
+    // Redirects and CORS respond before forwarding, so the backend must be chosen early.
     let is_early = legs
         .iter()
-        .any(|(it, _)| it.filters.redirect.is_some() || it.filters.cors.is_some());
+        .any(|(backend, _)| backend.filters.redirect.is_some() || backend.filters.cors.is_some());
     let legs = legs
         .into_iter()
         .filter(|(backend, leg)| backend.weight > 0 || leg.policy.affinity.is_some());
     let mut legs: Vec<_> = legs.map(|(backend, leg)| (backend.weight, leg)).collect();
+
+    // With session affinity, each leg must know its range of the weights. A Service can be listed
+    // more than once, so its legs are numbered.
     let total = legs.iter().map(|(weight, _)| u64::from(*weight)).sum();
     let mut start = 0;
     let mut repetitions = HashMap::new();
@@ -25,7 +29,7 @@ pub(super) fn split(legs: Vec<(&BackendRef, Route)>, derived: &Derived) -> Route
         if let (Some(_), RouteAction::Forward(cluster)) = (&leg.policy.affinity, &leg.action) {
             let repetition = *repetitions
                 .entry(cluster.clone())
-                .and_modify(|it| *it += 1)
+                .and_modify(|count| *count += 1)
                 .or_insert(0);
             let share = WeightedShare {
                 start,
@@ -41,6 +45,7 @@ pub(super) fn split(legs: Vec<(&BackendRef, Route)>, derived: &Derived) -> Route
         }
         start += u64::from(*weight);
     }
+
     let split = Split::new(
         legs.into_iter()
             .map(|(weight, leg)| (weight, Arc::new(leg))),

@@ -50,54 +50,62 @@ impl<'a> Aliases<'a, '_> {
         ingresses: &HostIngresses<'_, '_>,
         settings: &Settings,
     ) -> Vec<Diagnostic> {
-        let alias = ingresses.host;
-        let conflict = |set: &Arc<RouteSet>| {
-            let field = annotations::field_in(set, ANNOTATION, settings);
-            let first = set.named_hosts().next();
-            // Two objects with the same alias for the same host.
-            if ingresses.origin.is_some_and(|origin| set.has_host(origin)) {
-                return Vec::new();
-            }
-            let foreign = |host: &&'_ HostPattern| {
-                self.oldest(host)
-                    .filter(|it| !it.owner.is_beside(&set.owner))
-            };
-            if let Some((host, oldest)) = first.and_then(|host| Some((host, foreign(&host)?))) {
-                let consequence = format!("has no effect: add rules for {alias} instead");
-                let ownership = Ownership {
-                    host,
-                    oldest: &oldest.owner,
-                };
-                return ownership
-                    .report(set.object(), field, Severity::Warning, &consequence)
-                    .into();
-            }
-            if ingresses.is_guest(set) {
-                return ingresses.report(
-                    set,
-                    field,
-                    Severity::Warning,
-                    "has no effect there: remove the name",
-                );
-            }
-            let with_rules = ingresses
-                .own()
-                .find(|set| set.has_host(alias) && !set.index.is_solver);
-            let why = match (with_rules, self.request(alias), first) {
-                (Some(other), ..) => format!("Ingress {} has rules for this host", other.name()),
-                (_, Some((host, other)), _) => {
-                    format!("Ingress {} uses it for host {host}", other.name())
-                }
-                (.., Some(host)) => format!("an older Ingress defines the aliases of host {host}"),
-                (.., None) => "the Ingress has no rule with a host".to_owned(),
-            };
-            let message = format!("The alias {alias} has no effect: {why}.");
-            vec![set.warning(field, Reason::AliasConflict, message)]
-        };
-        self.requesting(alias)
+        self.requesting(ingresses.host)
             .into_iter()
-            .flat_map(conflict)
+            .flat_map(|set| self.diagnose_request(set, ingresses, settings))
             .collect()
+    }
+
+    fn diagnose_request(
+        self,
+        set: &RouteSet,
+        ingresses: &HostIngresses<'_, '_>,
+        settings: &Settings,
+    ) -> Vec<Diagnostic> {
+        // The request is fulfilled, if only because another object has the same alias for the host.
+        if ingresses.origin.is_some_and(|origin| set.has_host(origin)) {
+            return Vec::new();
+        }
+        let alias = ingresses.host;
+        let field = annotations::field_in(set, ANNOTATION, settings);
+        let first = set.named_hosts().next();
+
+        // The namespace of the set must own both its host and the alias.
+        if let Some(host) = first
+            && let Some(oldest) = self.oldest(host)
+            && !oldest.owner.is_beside(&set.owner)
+        {
+            let consequence = format!("has no effect: add rules for {alias} instead");
+            let ownership = Ownership {
+                host,
+                oldest: &oldest.owner,
+            };
+            return ownership
+                .report(set.object(), field, Severity::Warning, &consequence)
+                .into();
+        }
+        if ingresses.is_guest(set) {
+            return ingresses.report(
+                set,
+                field,
+                Severity::Warning,
+                "has no effect there: remove the name",
+            );
+        }
+
+        let with_rules = ingresses
+            .own()
+            .find(|set| set.has_host(alias) && !set.index.is_solver);
+        let why = match (with_rules, self.request(alias), first) {
+            (Some(other), ..) => format!("Ingress {} has rules for this host", other.name()),
+            (_, Some((host, other)), _) => {
+                format!("Ingress {} uses it for host {host}", other.name())
+            }
+            (.., Some(host)) => format!("an older Ingress defines the aliases of host {host}"),
+            (.., None) => "the Ingress has no rule with a host".to_owned(),
+        };
+        let message = format!("The alias {alias} has no effect: {why}.");
+        vec![set.warning(field, Reason::AliasConflict, message)]
     }
 
     /// Main route sets with this alias, the oldest first.
@@ -113,8 +121,9 @@ impl<'a> Aliases<'a, '_> {
             return false;
         };
         let mut aliasing = self.store.routes_aliasing(host).into_iter();
-        let first = aliasing
-            .find(|it| self.classes.serves_as_main(it) && it.owner.is_beside(&oldest.owner));
+        let first = aliasing.find(|other| {
+            self.classes.serves_as_main(other) && other.owner.is_beside(&oldest.owner)
+        });
         first.is_some_and(|first| first.name() == set.name())
     }
 
@@ -142,6 +151,8 @@ pub(super) fn without_room<'a>(
         MAX_ROUTES
     };
     let mut room = limit / requester.host_effects.aliases.len().max(1);
+
+    // Sums the routes of each namespace, and stops counting once they cannot fit.
     let mut needs = vec![(&*requester.name().namespace, 0)];
     let mut positions: HashMap<_, _> = needs.iter().copied().collect();
     for set in sets {
@@ -158,16 +169,20 @@ pub(super) fn without_room<'a>(
             *needed += rules.map(Rule::weight).sum::<usize>();
         }
     }
+
     if needs.first().is_some_and(|(_, needed)| *needed > room) {
         return positions.into_keys().collect();
     }
-    let exceeds =
-        |(_, needed): &(_, usize)| room.checked_sub(*needed).map(|left| room = left).is_none();
-    needs
-        .into_iter()
-        .filter(exceeds)
-        .map(|(namespace, _)| namespace)
-        .collect()
+
+    let mut excluded = HashSet::default();
+    for (namespace, needed) in needs {
+        if needed <= room {
+            room -= needed;
+        } else {
+            excluded.insert(namespace);
+        }
+    }
+    excluded
 }
 
 /// `set` is `requester`, or a guest. The text is the same for all aliases, so it is reported once.
@@ -190,6 +205,7 @@ pub(super) fn too_many_routes(
             "The paths of this namespace are not served for the aliases: use fewer paths",
         )
     };
+
     let message = format!(
         "The paths of host {origin} times its {} aliases exceed the limit of {MAX_ROUTES} routes. {consequence}.",
         requester.host_effects.aliases.len()

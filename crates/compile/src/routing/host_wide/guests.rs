@@ -15,7 +15,7 @@ use portcullis_store::routes::RouteSet;
 use super::HostWide;
 use crate::routing::ownership::Ownership;
 
-const BOUND: &str = "does not lift the restrictions in the server-snippet of the owner, as it can in ingress-nginx. \
+const STILL_RESTRICTED: &str = "does not lift the restrictions in the server-snippet of the owner, as it can in ingress-nginx. \
                      To admit more clients, change that snippet";
 
 impl HostWide {
@@ -26,21 +26,21 @@ impl HostWide {
     }
 
     /// Reports the options and paths of `guests` that take precedence over the owner's snippet in ingress-nginx.
-    pub(super) fn report_bound(
+    pub(super) fn report_restricted_guests(
         &self,
         settings: &Settings,
         ownership: Ownership<'_>,
         guests: &[&Arc<RouteSet>],
         found: &mut Vec<Diagnostic>,
     ) {
-        let applies = !guests.is_empty()
-            && self
-                .owner
-                .as_ref()
-                .is_some_and(|owner| owner.restricts_access);
-        let Some(host) = self.snippet.as_ref().filter(|_| applies) else {
+        let owner = self.owner.as_ref();
+        if guests.is_empty() || owner.is_none_or(|owner| !owner.restricts_access) {
+            return;
+        }
+        let Some(host) = &self.snippet else {
             return;
         };
+
         let prefixes = host
             .locations
             .iter()
@@ -51,16 +51,23 @@ impl HostWide {
         let prefixes: HashSet<_> = prefixes.collect();
         let is_taken =
             |path: &str| prefixes.contains(path) || prefixes.contains(path.trim_end_matches('/'));
+
         for guest in guests.iter().filter(|guest| !guest.index.is_solver) {
             if let Some(annotation) = lifting_annotation(host, guest) {
                 let field = annotations::field_in(guest, annotation, settings);
-                found.extend(ownership.report(guest.object(), field, Severity::Warning, BOUND));
+                found.extend(ownership.report(
+                    guest.object(),
+                    field,
+                    Severity::Warning,
+                    STILL_RESTRICTED,
+                ));
             }
+
             let rules = guest
                 .hosts
                 .iter()
-                .filter(|it| it.host == *ownership.host)
-                .flat_map(|it| &it.rules);
+                .filter(|entry| entry.host == *ownership.host)
+                .flat_map(|entry| &entry.rules);
             for rule in rules.filter(|rule| is_taken(&rule.path)) {
                 let consequence = format!(
                     "is not served: a location in the server-snippet of the owner gets the requests for {}. Use a \
@@ -78,30 +85,24 @@ impl HostWide {
     }
 }
 
+/// The first annotation of `guest` that would override the snippet `host` in ingress-nginx.
 fn lifting_annotation(host: &Snippet, guest: &RouteSet) -> Option<&'static str> {
     let effects = &guest.effects;
     let has_rules = !host.access.is_empty();
     let has_own_pages = effects.errors.statuses.is_some() && effects.backend.fallback.is_some();
-    let options = [
-        (
-            "configuration-snippet",
-            effects.snippet.as_ref().is_some_and(|it| !it.is_passive()),
-        ),
-        (
-            "whitelist-source-range",
-            has_rules && effects.sources.allowed.is_some(),
-        ),
-        (
-            "denylist-source-range",
-            has_rules && effects.sources.denied.is_some(),
-        ),
-        (
-            "satisfy",
-            has_rules && effects.policy.satisfy == Some(Satisfy::Any),
-        ),
-        ("custom-http-errors", has_own_pages),
-    ];
-    options
-        .into_iter()
-        .find_map(|(annotation, is_set)| is_set.then_some(annotation))
+    let snippet = effects.snippet.as_ref();
+
+    if snippet.is_some_and(|snippet| !snippet.is_passive()) {
+        Some("configuration-snippet")
+    } else if has_rules && effects.sources.allowed.is_some() {
+        Some("whitelist-source-range")
+    } else if has_rules && effects.sources.denied.is_some() {
+        Some("denylist-source-range")
+    } else if has_rules && effects.policy.satisfy == Some(Satisfy::Any) {
+        Some("satisfy")
+    } else if has_own_pages {
+        Some("custom-http-errors")
+    } else {
+        None
+    }
 }

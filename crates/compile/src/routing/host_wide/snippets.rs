@@ -24,20 +24,21 @@ pub(crate) fn of_host(
             own.push(snippet.clone());
         }
     }
+
     let setting = settings.server_snippet.snippet();
     derived.joined(setting.iter().cloned().chain(own), |all| {
-        setting
-            .iter()
-            .for_each(|setting| all.defer(setting, &settings.deferring_variables()))
+        if let Some(setting) = &setting {
+            all.defer(setting, &settings.deferring_variables());
+        }
     })
 }
 
 /// The `server-snippet` of a set, if the settings allow it.
 pub(crate) fn of_set<'a>(settings: &Settings, set: &'a RouteSet) -> Option<&'a Arc<Snippet>> {
-    set.host_effects
-        .snippet
-        .as_ref()
-        .filter(|_| settings.allow_snippet_annotations)
+    if !settings.allow_snippet_annotations {
+        return None;
+    }
+    set.host_effects.snippet.as_ref()
 }
 
 /// The annotation of a set that is invalid and may restrict access to other paths of its hosts.
@@ -64,11 +65,14 @@ pub(crate) fn fits_routes(snippet: &Snippet) -> bool {
 /// Makes the snippet of a server, which [`fits_routes`], the first part of a route. `host` is the snippet of its host.
 pub(crate) fn prepend(policy: &mut RoutePolicy, server: &Snippet, host: Option<&Snippet>) {
     let mut headers = server.headers.clone();
-    policy.headers.iter().for_each(|own| headers.extend(own));
+    if let Some(own) = &policy.headers {
+        headers.extend(own);
+    }
     policy.headers = (!headers.is_empty()).then(|| headers.into());
     if server.is_passive() {
         return;
     }
+
     let mut all = server.clone();
     // The access rules of a route replace those of servers.
     if policy
@@ -77,24 +81,28 @@ pub(crate) fn prepend(policy: &mut RoutePolicy, server: &Snippet, host: Option<&
         .is_some_and(|own| !own.access.is_empty())
     {
         all.access = Default::default();
-    } else if let Some(host) = host.filter(|_| !server.access.is_empty()) {
+    } else if let Some(host) = host
+        && !server.access.is_empty()
+    {
         // In one list, an `allow` of the host would end the search before a `deny` of the server.
         all.access.limit_to(&host.access);
     }
-    policy.snippet.iter().for_each(|own| all.extend(own));
+
+    if let Some(own) = &policy.snippet {
+        all.extend(own);
+    }
     policy.snippet = Some(all.into());
 }
 
 /// The setting with `allow` or `deny` rules, which cannot be enforced for connections without HTTP.
 pub(crate) fn restricting_setting(settings: &Settings) -> Option<&'static str> {
-    [
-        ("server-snippet", settings.server_snippet.snippet()),
-        ("location-snippet", settings.location_snippet.snippet()),
-    ]
-    .into_iter()
-    .find_map(|(key, snippet)| {
-        snippet
-            .filter(|it| !it.access.is_empty() || !it.method_rules.is_empty())
-            .map(|_| key)
-    })
+    let restricts =
+        |snippet: Arc<Snippet>| !snippet.access.is_empty() || !snippet.method_rules.is_empty();
+    if settings.server_snippet.snippet().is_some_and(restricts) {
+        Some("server-snippet")
+    } else if settings.location_snippet.snippet().is_some_and(restricts) {
+        Some("location-snippet")
+    } else {
+        None
+    }
 }

@@ -1,6 +1,5 @@
 //! Canary rules of a host and the routes that they belong to.
 
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
 use ahash::HashMap;
@@ -27,7 +26,7 @@ pub(super) type Canaries<'a> = HashMap<Key, CanaryRule<'a>>;
 
 impl<'a> Hosts<'a> {
     /// Assigns canaries to the paths in `claims`. Only the oldest one for a path is used.
-    pub(super) fn canaries(
+    pub(super) fn assign_canaries(
         &mut self,
         ingresses: &HostIngresses<'a, '_>,
         syntax: &Syntax<'_>,
@@ -37,6 +36,7 @@ impl<'a> Hosts<'a> {
         let mut canaries = Canaries::default();
         let is_nginx = self.is_nginx();
         let host = ingresses.host;
+
         for &set in &ingresses.canaries {
             let Role::Canary(rules) = &set.role else {
                 continue;
@@ -46,74 +46,44 @@ impl<'a> Hosts<'a> {
                 let Ok(key) = paths::key(set, rule, patterns, is_nginx, found) else {
                     continue;
                 };
+
                 let canary = CanaryRule { set, rules, rule };
-                match conflict(&canary, claims, &key) {
-                    Some((reason, why)) => found.push(canary.refused(&key, host, reason, &why)),
-                    None => match canaries.entry(key) {
-                        Entry::Vacant(entry) => {
-                            let main = claims.get(entry.key()).map(|claim| claim.set);
-                            found.extend(main.and_then(|main| self.unprotected(set, main)));
-                            entry.insert(canary);
-                        }
-                        Entry::Occupied(entry) => {
-                            let first = entry.get().set.name();
-                            let why = format!(
-                                "the canary of {first} is used, and there can be only one."
-                            );
-                            found.push(canary.refused(
-                                entry.key(),
-                                host,
-                                Reason::CanaryConflict,
-                                &why,
-                            ));
-                        }
-                    },
+                if let Some((reason, why)) = conflict(&canary, claims, &canaries, &key) {
+                    found.push(canary.refused(&key, host, reason, &why));
+                    continue;
                 }
+                if let Some(main) = claims.get(&key) {
+                    found.extend(self.report_ignored_guard(set, main.set));
+                }
+                canaries.insert(key, canary);
             }
         }
         canaries
     }
 
     /// Reports a guard that only the canary has.
-    fn unprotected(&mut self, canary: &RouteSet, main: &RouteSet) -> Option<Diagnostic> {
-        let [(own, refusal), (of_main, None)] =
-            [canary, main].map(|set| self.policies.with_refusal(&set.effects))
-        else {
+    fn report_ignored_guard(&mut self, canary: &RouteSet, main: &RouteSet) -> Option<Diagnostic> {
+        let (own, refusal) = self.policies.with_refusal(&canary.effects);
+        let (of_main, main_refusal) = self.policies.with_refusal(&main.effects);
+        // A closed route serves no request without the guard.
+        if main_refusal.is_some() {
             return None;
-        };
-        // These are not part of a policy.
-        let others = |set: &RouteSet| {
-            let host = &set.host_effects;
-            [
-                host.client_certificates
-                    .secret
-                    .as_ref()
-                    .map(|_| "auth-tls-secret"),
-                host.snippet
-                    .as_ref()
-                    .filter(|it| !it.is_passive())
-                    .map(|_| "server-snippet"),
-                set.effects.response.as_ref().map(|_| "fixed response"),
-            ]
-        };
+        }
+
         let (defaults, _) = self.policies.with_refusal(&Arc::default());
         let is_lost = |guard: &Guard<'_>| {
             of_main
                 .guards()
                 .chain(defaults.guards())
-                .all(|it| it != *guard)
+                .all(|kept| kept != *guard)
         };
         let lost = own
             .guards()
             .find(is_lost)
             .map(Guard::name)
-            .or(refusal.map(Cause::name));
-        let lost = lost.or_else(|| {
-            others(canary)
-                .into_iter()
-                .zip(others(main))
-                .find_map(|(own, main)| own.filter(|_| main.is_none()))
-        })?;
+            .or(refusal.map(Cause::name))
+            .or_else(|| lost_outside_policy(canary, main))?;
+
         let message = format!(
             "The access rules of a canary are not read, so requests are served without its {lost}: set them on Ingress {}.",
             main.name()
@@ -122,23 +92,46 @@ impl<'a> Hosts<'a> {
     }
 }
 
+/// A guard that only the canary has, among those that are not part of a route's policy.
+fn lost_outside_policy(canary: &RouteSet, main: &RouteSet) -> Option<&'static str> {
+    let only_canary = |has: fn(&RouteSet) -> bool| has(canary) && !has(main);
+    let has_active_snippet = |set: &RouteSet| {
+        let snippet = set.host_effects.snippet.as_ref();
+        snippet.is_some_and(|snippet| !snippet.is_passive())
+    };
+
+    if only_canary(|set| set.host_effects.client_certificates.secret.is_some()) {
+        Some("auth-tls-secret")
+    } else if only_canary(has_active_snippet) {
+        Some("server-snippet")
+    } else if only_canary(|set| set.effects.response.is_some()) {
+        Some("fixed response")
+    } else {
+        None
+    }
+}
+
 /// Why a canary cannot be used for a path.
 fn conflict(
     canary: &CanaryRule<'_>,
     claims: &PathClaims<'_>,
+    assigned: &Canaries<'_>,
     key: &Key,
 ) -> Option<(Reason, String)> {
     let Some(main) = claims.get(key).map(|claim| claim.set.name()) else {
         let why = "no other Ingress has this path with the same type.";
         return Some((Reason::CanaryWithoutMain, why.into()));
     };
+
     // Anyone could otherwise divert requests from the owner of a path.
-    (main.namespace != canary.set.name().namespace).then(|| {
-        (
-            Reason::CanaryOfOtherNamespace,
-            format!("the path belongs to {main} in another namespace."),
-        )
-    })
+    if main.namespace != canary.set.name().namespace {
+        let why = format!("the path belongs to {main} in another namespace.");
+        return Some((Reason::CanaryOfOtherNamespace, why));
+    }
+
+    let first = assigned.get(key)?.set.name();
+    let why = format!("the canary of {first} is used, and there can be only one.");
+    Some((Reason::CanaryConflict, why))
 }
 
 impl CanaryRule<'_> {

@@ -23,10 +23,20 @@ use super::syntax::Syntax;
 use crate::access::outranked::guarded::{SAME_RULES, warning};
 use crate::routing::host_ingresses::HostIngresses;
 
+/// The set that has a path, and what it serves there.
 #[derive(Clone)]
 pub(super) struct PathClaim<'a> {
     pub set: &'a Arc<RouteSet>,
     pub claimed: Claimed<'a>,
+}
+
+impl<'a> PathClaim<'a> {
+    pub fn of_rule(set: &'a Arc<RouteSet>, rule: &'a Rule) -> Self {
+        Self {
+            set,
+            claimed: Claimed::Rule(rule),
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -41,115 +51,119 @@ pub(super) enum Claimed<'a> {
 
 pub(super) type PathClaims<'a> = HashMap<Key, PathClaim<'a>>;
 
+/// The paths that the rules of a host claim.
+#[derive(Default)]
+struct RuleClaims<'a> {
+    valid: PathClaims<'a>,
+    /// The other possible meaning of paths with an unclear type, used if no other rule has them.
+    uncertain: PathClaims<'a>,
+    /// Rules with a guard and an invalid path, each with a key that covers its requests.
+    invalid: Vec<(Key, PathClaim<'a>)>,
+}
+
 impl<'a> Hosts<'a> {
-    pub(super) fn claims(
+    /// Decides which set serves each path. The sources of claims follow in their precedence.
+    pub(super) fn claim_paths(
         &mut self,
         ingresses: &HostIngresses<'a, '_>,
         syntax: &Syntax<'_>,
         found: &mut Vec<Diagnostic>,
     ) -> PathClaims<'a> {
-        let mut claims = PathClaims::default();
-        let is_nginx = self.is_nginx();
-        // The other possible meaning of paths with an unclear type, used if no other rule has them.
-        let mut uncertain = PathClaims::default();
-        let mut refusals = Vec::new();
-        let host = ingresses.host;
-        let mut sets = ingresses.sets.clone();
         // A set that may be a canary must not take a path from another set of its namespace.
-        let is_doubtful = |set: &RouteSet| {
-            set.role == Role::Unreadable
-                && ingresses
-                    .sets
-                    .iter()
-                    .any(|it| it.role == Role::Main && it.owner.is_beside(&set.owner))
-        };
-        sets.sort_by_cached_key(|set| is_doubtful(set));
-        for &set in &sets {
-            let _mark = mark(set.owner.kind, set.name(), Blame::Full);
-            let has_patterns = syntax.has_patterns(set);
-            let is_unreadable = set.host_effects.paths == PathSyntax::Unreadable;
-            for rule in ingresses.rules_of(set) {
-                let rewriting = &rule.effects.rewriting;
-                if let (Some(backend_host), RuleAction::Forward(_)) =
-                    (&rewriting.host, &rule.answer)
-                    && backend_host.of(&rule.answer).is_none()
-                {
-                    found.push(paths::unknown_port(set, rule));
-                }
-                let claim = || PathClaim {
-                    set,
-                    claimed: Claimed::Rule(rule),
-                };
-                let patterns = (has_patterns || is_unreadable).then_some(&mut self.patterns);
-                let key = match paths::key(set, rule, patterns, is_nginx, found) {
-                    Ok(key) => key,
-                    Err(covering) => {
-                        if self.policies.of(&rule.effects).restricts_access {
-                            refusals.push((
-                                covering,
-                                PathClaim {
-                                    set,
-                                    claimed: Claimed::Refusal(rule),
-                                },
-                            ));
-                        }
-                        continue;
-                    }
-                };
-                if is_unreadable && let Some(key) = paths::literal_key(rule, is_nginx) {
-                    uncertain.entry(key).or_insert_with(claim);
-                }
-                match claims.entry(key) {
-                    Entry::Vacant(entry) => _ = entry.insert(claim()),
-                    Entry::Occupied(entry) => {
-                        report_taken(ingresses, &claim(), entry.get().set, found)
-                    }
-                }
-            }
+        let mut sets = ingresses.sets.clone();
+        sets.sort_by_cached_key(|set| may_be_canary(set, ingresses));
+
+        let mut of_rules = RuleClaims::default();
+        for set in &sets {
+            self.claim_rules(set, ingresses, syntax, &mut of_rules, found);
         }
-        // Default backends serve the remaining requests for the hosts of their set, or for unknown hosts if it has no
-        // rules.
-        for (set, rule) in sets
-            .into_iter()
-            .filter_map(|set| Some((set, set.default.as_ref()?)))
-        {
-            if ingresses.is_guest(set) && *host != HostPattern::Any {
-                let consequence =
-                    "has no effect there. To serve the remaining requests, add the path /";
-                found.extend(ingresses.report(
-                    set,
-                    rule.field.to_string(),
-                    Severity::Warning,
-                    consequence,
-                ));
-            } else {
-                claim_rest(
-                    ingresses,
-                    &mut claims,
-                    PathClaim {
-                        set,
-                        claimed: Claimed::Rule(rule),
-                    },
-                    found,
-                );
-                found.extend(self.outranked_default(host, set, rule, &claims));
-            }
+        let mut claims = of_rules.valid;
+        for set in &sets {
+            self.claim_default_backend(set, ingresses, &mut claims, found);
         }
-        for (key, claim) in uncertain {
+        for (key, claim) in of_rules.uncertain {
             claims.entry(key).or_insert(claim);
         }
         remove_respellings(ingresses, &mut claims, found);
-        self.refuse(ingresses, refusals, &mut claims);
+
+        // Only now is it known which rule would get the requests for an invalid path.
+        self.close_invalid_paths(ingresses, of_rules.invalid, &mut claims);
         if let Some((set, annotation)) = ingresses.closed_by() {
-            claims.insert(
-                (PathMatch::Prefix, "/".into()),
-                PathClaim {
-                    set,
-                    claimed: Claimed::Closed(annotation),
-                },
-            );
+            let claimed = Claimed::Closed(annotation);
+            claims.insert((PathMatch::Prefix, "/".into()), PathClaim { set, claimed });
         }
         claims
+    }
+
+    /// Adds the rules of one set. A path that is already taken stays with its set.
+    fn claim_rules(
+        &mut self,
+        set: &'a Arc<RouteSet>,
+        ingresses: &HostIngresses<'a, '_>,
+        syntax: &Syntax<'_>,
+        claims: &mut RuleClaims<'a>,
+        found: &mut Vec<Diagnostic>,
+    ) {
+        let _mark = mark(set.owner.kind, set.name(), Blame::Full);
+        let is_nginx = self.is_nginx();
+        let is_unreadable = set.host_effects.paths == PathSyntax::Unreadable;
+        let has_patterns = syntax.has_patterns(set) || is_unreadable;
+
+        for rule in ingresses.rules_of(set) {
+            if let RuleAction::Forward(_) = rule.answer
+                && let Some(backend_host) = &rule.effects.rewriting.host
+                && backend_host.of(&rule.answer).is_none()
+            {
+                found.push(paths::unknown_port(set, rule));
+            }
+
+            let patterns = has_patterns.then_some(&mut self.patterns);
+            let key = match paths::key(set, rule, patterns, is_nginx, found) {
+                Ok(key) => key,
+                Err(covering) => {
+                    // A shorter path would serve these requests without the rule's guards.
+                    if self.policies.of(&rule.effects).restricts_access {
+                        let claimed = Claimed::Refusal(rule);
+                        claims.invalid.push((covering, PathClaim { set, claimed }));
+                    }
+                    continue;
+                }
+            };
+
+            let claim = PathClaim::of_rule(set, rule);
+            if is_unreadable && let Some(key) = paths::literal_key(rule, is_nginx) {
+                claims.uncertain.entry(key).or_insert(claim.clone());
+            }
+            match claims.valid.entry(key) {
+                Entry::Vacant(entry) => _ = entry.insert(claim),
+                Entry::Occupied(entry) => report_taken(ingresses, &claim, entry.get().set, found),
+            }
+        }
+    }
+
+    /// A default backend serves the remaining requests for the hosts of its set, or for unknown
+    /// hosts if the set has no rules.
+    fn claim_default_backend(
+        &mut self,
+        set: &'a Arc<RouteSet>,
+        ingresses: &HostIngresses<'a, '_>,
+        claims: &mut PathClaims<'a>,
+        found: &mut Vec<Diagnostic>,
+    ) {
+        let Some(rule) = &set.default else {
+            return;
+        };
+
+        if ingresses.is_guest(set) && *ingresses.host != HostPattern::Any {
+            let field = rule.field.to_string();
+            let consequence =
+                "has no effect there. To serve the remaining requests, add the path /";
+            found.extend(ingresses.report(set, field, Severity::Warning, consequence));
+            return;
+        }
+
+        claim_rest(ingresses, claims, PathClaim::of_rule(set, rule), found);
+        found.extend(self.outranked_default(ingresses.host, set, rule, claims));
     }
 
     /// Reports a guard of a default backend that the rule with its requests lacks.
@@ -162,23 +176,21 @@ impl<'a> Hosts<'a> {
     ) -> Option<Diagnostic> {
         let winner = claims
             .get(&(PathMatch::Prefix, "/".into()))
-            .filter(|it| it.set.name() != set.name())?;
-        let Claimed::Rule(
-            serving @ Rule {
-                answer: RuleAction::Forward(_),
-                ..
-            },
-        ) = winner.claimed
-        else {
-            return None;
+            .filter(|claim| claim.set.name() != set.name())?;
+        let serving = match winner.claimed {
+            Claimed::Rule(rule) if matches!(rule.answer, RuleAction::Forward(_)) => rule,
+            _ => return None,
         };
+
         let (own, _) = self.policies.with_refusal(&rule.effects);
+        // A closed winner serves no request without the guard.
         let (other, None) = self.policies.with_refusal(&serving.effects) else {
             return None;
         };
         let guard = own
             .guards()
-            .find(|guard| other.guards().all(|it| it != *guard))?;
+            .find(|guard| other.guards().all(|kept| kept != *guard))?;
+
         Some(warning(
             (set.object(), rule.field.to_string()),
             guard,
@@ -202,63 +214,95 @@ impl<'a> Hosts<'a> {
 
     /// Rejects requests that invalid paths could have matched. This can affect more than the rule, so only paths of
     /// the same namespace are closed: these would expose what the rule protects.
-    fn refuse(
+    fn close_invalid_paths(
         &mut self,
         ingresses: &HostIngresses<'_, '_>,
-        refusals: Vec<(Key, PathClaim<'a>)>,
+        invalid: Vec<(Key, PathClaim<'a>)>,
         claims: &mut PathClaims<'a>,
     ) {
-        if refusals.is_empty() {
+        if invalid.is_empty() {
             return;
         }
-        let served = self.serving(ingresses, claims);
+
+        let served = ServedPaths::new(self.serving(ingresses, claims));
         let mut closing = Vec::new();
         let mut allowance = Allowance::default();
-        let mut texts = HashMap::<_, Vec<_>>::default();
-        for (kind, text, claim) in served
-            .entries()
-            .filter(|(kind, ..)| *kind == PathMatch::Text)
-        {
-            texts
-                .entry(&claim.set.name().namespace)
-                .or_default()
-                .push((kind, text.into(), ()));
-        }
-        let texts: HashMap<_, _> = texts
-            .into_iter()
-            .map(|(namespace, all)| (namespace, PathMap::new(all)))
-            .collect();
-        for ((kind, path), claim) in refusals {
+        for ((kind, path), claim) in invalid {
             let literal = if kind == PathMatch::Pattern {
                 self.patterns.cover(&path).into()
             } else {
                 path.clone()
             };
-            // A younger path of another namespace may match only a part of the requests.
-            let keeps = |other: &&PathClaim<'_>| {
-                let is_own = |it: &PathClaim<'_>| it.set.owner.is_beside(&claim.set.owner);
-                let texts = texts.get(&claim.set.name().namespace);
-                let exposes = || {
-                    served
-                        .find_map(&literal, |it| is_own(it).then_some(()))
-                        .is_some()
-                        || texts.is_some_and(|texts| texts.find(&literal).is_some())
-                };
-                outranks(other.set, claim.set) || !is_own(other) && !exposes()
-            };
-            if allowance.is_exhausted()
-                || !allowance
-                    .meter(|| served.find(&literal).is_some_and(keeps) && !work::is_exhausted())
-            {
+            // Once the work allowance is used up, the path is closed without proof of the need.
+            let stays_open = !allowance.is_exhausted()
+                && allowance.meter(|| {
+                    served.stays_with_other_namespace(&literal, claim.set) && !work::is_exhausted()
+                });
+            if !stays_open {
                 closing.push(((kind, path), claim));
             }
         }
+
         for (key, claim) in closing {
             claims.entry(key).or_insert(claim);
         }
     }
 }
 
+/// Whether the canary annotation of `set` is unreadable, and its namespace has a main set here.
+fn may_be_canary(set: &RouteSet, ingresses: &HostIngresses<'_, '_>) -> bool {
+    let mut others = ingresses.sets.iter();
+    set.role == Role::Unreadable
+        && others.any(|other| other.role == Role::Main && other.owner.is_beside(&set.owner))
+}
+
+/// The valid paths of a host, to find out who would get the requests for an invalid one.
+struct ServedPaths<'c, 'a> {
+    all: PathMap<&'c PathClaim<'a>>,
+    /// The paths that match as text, by namespace.
+    texts: HashMap<&'a str, PathMap<()>>,
+}
+
+impl<'c, 'a> ServedPaths<'c, 'a> {
+    fn new(all: PathMap<&'c PathClaim<'a>>) -> Self {
+        let mut texts = HashMap::<_, Vec<_>>::default();
+        for (kind, text, claim) in all.entries() {
+            if kind == PathMatch::Text {
+                let namespace = &*claim.set.name().namespace;
+                texts
+                    .entry(namespace)
+                    .or_default()
+                    .push((kind, text.into(), ()));
+            }
+        }
+
+        let texts = texts
+            .into_iter()
+            .map(|(namespace, entries)| (namespace, PathMap::new(entries)))
+            .collect();
+        Self { all, texts }
+    }
+
+    /// Whether another namespace serves `path`, so that an invalid rule of `set` must not close it.
+    fn stays_with_other_namespace(&self, path: &str, set: &RouteSet) -> bool {
+        let is_own = |claim: &PathClaim<'_>| claim.set.owner.is_beside(&set.owner);
+        let Some(winner) = self.all.find(path) else {
+            return false;
+        };
+        if outranks(winner.set, set) {
+            return true;
+        }
+        if is_own(winner) {
+            return false;
+        }
+
+        // A younger path of another namespace may match only a part of the requests. The others
+        // must not reach a path of the namespace of `set`.
+        let own_match = self.all.find_map(path, |claim| is_own(claim).then_some(()));
+        let own_texts = self.texts.get(&*set.name().namespace);
+        own_match.is_none() && own_texts.is_none_or(|texts| texts.find(path).is_none())
+    }
+}
 fn path_conflict(set: &RouteSet, rule: &Rule, host: &HostPattern, winner: &RouteSet) -> Diagnostic {
     let path = quoted(&rule.path);
     let (reason, message) = if winner.name() == set.name() {

@@ -27,10 +27,10 @@ impl<'a> Hosts<'a> {
         let is_needed = self.is_nginx()
             && *ingresses.host != HostPattern::Any
             && !claims.contains_key(&(PathMatch::Prefix, "/".into()));
-        ingresses
-            .own()
-            .filter(|_| is_needed)
-            .min_by_key(|set| set.index.is_solver)
+        if !is_needed {
+            return None;
+        }
+        ingresses.own().min_by_key(|set| set.index.is_solver)
     }
 
     /// Redirects `/docs` to `/docs/` if only that has a rule.
@@ -38,28 +38,34 @@ impl<'a> Hosts<'a> {
         if !self.is_nginx() {
             return;
         }
-        let with_slash = |((kind, path), claim): (&(PathMatch, Arc<str>), &PathClaim<'a>)| {
-            let bare = path.strip_suffix('/').filter(|bare| !bare.is_empty())?;
-            let is_literal = *kind != PathMatch::Pattern;
+
+        let mut added = Vec::new();
+        for ((kind, path), claim) in claims.iter() {
+            let Some(bare) = path.strip_suffix('/').filter(|bare| !bare.is_empty()) else {
+                continue;
+            };
             let kinds = [PathMatch::Exact, PathMatch::Prefix, PathMatch::Text];
             let is_served = kinds
                 .iter()
                 .any(|kind| claims.contains_key(&(*kind, bare.into())));
-            let location = Location::parse(&format!("{path}$is_args$args"))
-                .ok()?
-                .absolute();
+            if *kind == PathMatch::Pattern || is_served {
+                continue;
+            }
+
+            let Ok(location) = Location::parse(&format!("{path}$is_args$args")) else {
+                continue;
+            };
             let redirect = Redirect {
                 status: StatusCode::MOVED_PERMANENTLY,
-                location,
+                location: location.absolute(),
                 is_guard: false,
             };
             let claim = PathClaim {
                 set: claim.set,
                 claimed: Claimed::Redirect(redirect.into()),
             };
-            (is_literal && !is_served).then(|| ((PathMatch::Exact, bare.into()), claim))
-        };
-        let added: Vec<_> = claims.iter().filter_map(with_slash).collect();
+            added.push(((PathMatch::Exact, bare.into()), claim));
+        }
         claims.extend(added);
     }
 }

@@ -7,7 +7,7 @@ use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::authentication::AuthRule;
-use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
 use portcullis_snapshot::routing::hosts::guards::Guard;
 use portcullis_snapshot::routing::hosts::{Host, Passthrough, Route, RouteAction};
 use portcullis_snapshot::routing::paths::{PathMap, PathMatch};
@@ -16,6 +16,7 @@ use portcullis_store::routes::{RouteSet, RuleAction, ServiceBackend};
 
 use super::Hosts;
 use crate::backends::backend_tls::has_tls_backend;
+use crate::report::Finding;
 use crate::routing::host_ingresses::HostIngresses;
 use crate::routing::host_wide::HostWide;
 use crate::routing::ownership::CLOSES;
@@ -24,9 +25,10 @@ const SSL_PASSTHROUGH: &str = "ssl-passthrough";
 
 /// Reports the annotation if passthrough is disabled.
 pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic> {
-    set.host_effects
-        .passthrough
-        .filter(|_| !settings.enable_ssl_passthrough)?;
+    if set.host_effects.passthrough.is_none() || settings.enable_ssl_passthrough {
+        return None;
+    }
+
     let mut message =
         "It has no effect without the flag --enable-ssl-passthrough (setting enable-ssl-passthrough): the \
                        gateway terminates TLS."
@@ -35,13 +37,8 @@ pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic
         message +=
             " It connects to the backend with TLS; for one without, set backend-protocol to HTTP.";
     }
-    Some(about(
-        set,
-        settings,
-        Severity::Warning,
-        Reason::PassthroughDisabled,
-        message,
-    ))
+    let finding = Finding::warning(Reason::PassthroughDisabled, message);
+    Some(at_annotation(finding, set, settings))
 }
 
 /// The backends of a host that terminate TLS, for all rules that name them.
@@ -49,23 +46,19 @@ pub(super) fn tls_backends<'a>(
     ingresses: &HostIngresses<'a, '_>,
     settings: &Settings,
 ) -> BTreeSet<&'a ServiceBackend> {
-    let root = |set: &'a Arc<RouteSet>| match &ingresses
-        .rules_of(set)
-        .iter()
-        .chain(set.default.as_deref())
-        .find(|rule| *rule.path == *"/")?
-        .answer
-    {
-        RuleAction::Forward(backend) => Some(backend),
-        RuleAction::NotFound | RuleAction::Refuse => None,
-    };
-    ingresses
-        .sets
-        .iter()
-        .copied()
-        .filter(|set| has_tls_backend(set, settings))
-        .filter_map(root)
-        .collect()
+    let mut backends = BTreeSet::new();
+    for &set in &ingresses.sets {
+        if !has_tls_backend(set, settings) {
+            continue;
+        }
+        let mut rules = ingresses.rules_of(set).iter().chain(set.default.as_deref());
+        if let Some(root) = rules.find(|rule| *rule.path == *"/")
+            && let RuleAction::Forward(backend) = &root.answer
+        {
+            backends.insert(backend);
+        }
+    }
+    backends
 }
 
 impl Hosts<'_> {
@@ -77,10 +70,13 @@ impl Hosts<'_> {
         options: &mut HostWide,
         found: &mut Vec<Diagnostic>,
     ) {
-        let passes = |set: &&Arc<RouteSet>| set.host_effects.passthrough.is_some();
+        if !self.settings.enable_ssl_passthrough {
+            return;
+        }
+
         for guest in ingresses
             .guests()
-            .filter(|set| self.settings.enable_ssl_passthrough && passes(set))
+            .filter(|set| set.host_effects.passthrough.is_some())
         {
             options.close(Cause::Annotation(SSL_PASSTHROUGH).of(guest.object()));
             let field = annotations::field_in(guest, SSL_PASSTHROUGH, self.settings);
@@ -98,65 +94,69 @@ impl Hosts<'_> {
         if !self.settings.enable_ssl_passthrough {
             return None;
         }
+
         let mut result = None;
         for set in ingresses.own() {
             let Some(stated) = set.host_effects.passthrough else {
                 continue;
             };
-            let route = root(&host.routes, &set.name().namespace)
-                .filter(|route| route.owner == *set.name());
-            let is_named = host.pattern != HostPattern::Any;
-            let Some(route) = route.filter(|_| is_named) else {
-                let why = if is_named {
-                    "the Ingress has no path / with a Service for this host"
-                } else {
-                    "passthrough selects the backend by SNI, so the rule needs a host"
-                };
-                let message = format!(
-                    "TLS connections for host {} are not passed through: {why}.",
-                    host.pattern
-                );
-                found.push(about(
-                    set,
-                    self.settings,
-                    Severity::Warning,
-                    Reason::PassthroughWithoutRoot,
-                    message,
-                ));
-                continue;
+            let route = match passthrough_route(host, set) {
+                Ok(route) => route,
+                Err(why) => {
+                    let message = format!(
+                        "TLS connections for host {} are not passed through: {why}.",
+                        host.pattern
+                    );
+                    let finding = Finding::warning(Reason::PassthroughWithoutRoot, message);
+                    found.push(at_annotation(finding, set, self.settings));
+                    continue;
+                }
             };
-            let script = if set.effects.snippet.is_some() {
-                "configuration-snippet"
-            } else {
-                "location-snippet"
-            };
-            let closed_by = route.action.closure().cloned().or_else(|| {
-                Some(Cause::RequiresHttp(http_guard(host, route, script)?).of(set.object()))
-            });
-            if let Some(annotation) = closed_by.as_ref().map(|it| it.cause.name()) {
+
+            let closed_by = closure_of(host, route, set);
+            if let Some(closure) = &closed_by {
+                let annotation = closure.cause.name();
                 let message = format!(
                     "TLS connections for host {} are closed: {annotation} restricts access, and cannot be enforced for \
                      connections that are passed through. Remove one of the two.",
                     host.pattern
                 );
-                found.push(about(
-                    set,
-                    self.settings,
-                    Severity::Error,
-                    Reason::PassthroughRefused,
-                    message,
-                ));
+                let finding = Finding::error(Reason::PassthroughRefused, message);
+                found.push(at_annotation(finding, set, self.settings));
             }
-            let route = route.clone();
-            let proxy_header = stated.proxy_header;
+
             result = Some(Arc::new(Passthrough {
-                route,
-                proxy_header,
+                route: route.clone(),
+                proxy_header: stated.proxy_header,
                 closed_by,
             }));
         }
         result
     }
+}
+
+/// The route of `set` that gets the connections, or why there is none.
+fn passthrough_route<'h>(host: &'h Host, set: &RouteSet) -> Result<&'h Arc<Route>, &'static str> {
+    if host.pattern == HostPattern::Any {
+        return Err("passthrough selects the backend by SNI, so the rule needs a host");
+    }
+    root(&host.routes, &set.name().namespace)
+        .filter(|route| route.owner == *set.name())
+        .ok_or("the Ingress has no path / with a Service for this host")
+}
+
+/// Connections are closed if their route is, or if one of its guards needs to read requests.
+fn closure_of(host: &Host, route: &Route, set: &RouteSet) -> Option<Closure> {
+    if let Some(closure) = route.action.closure() {
+        return Some(closure.clone());
+    }
+
+    let script = if set.effects.snippet.is_some() {
+        "configuration-snippet"
+    } else {
+        "location-snippet"
+    };
+    Some(Cause::RequiresHttp(http_guard(host, route, script)?).of(set.object()))
 }
 
 /// The route of `/` in a namespace that forwards or is closed, ignoring the redirect of `app-root`.
@@ -168,6 +168,7 @@ fn root<'a>(routes: &'a PathMap<Arc<Route>>, namespace: &str) -> Option<&'a Arc<
                 RouteAction::Forward(_) | RouteAction::Refuse(_)
             )
     };
+
     let of_root = |wanted| {
         let mut entries = routes.entries();
         entries
@@ -190,6 +191,7 @@ fn http_guard(host: &Host, route: &Route, script: &'static str) -> Option<&'stat
         Guard::Filter(_) | Guard::Answer(_) => Some(SSL_PASSTHROUGH),
         Guard::Addresses(_) | Guard::Rate(_) => None,
     };
+
     let own = route.guards().find_map(|guard| annotation(guard, script));
     own.or_else(|| {
         host.guards()
@@ -197,13 +199,7 @@ fn http_guard(host: &Host, route: &Route, script: &'static str) -> Option<&'stat
     })
 }
 
-fn about(
-    set: &RouteSet,
-    settings: &Settings,
-    severity: Severity,
-    reason: Reason,
-    message: String,
-) -> Diagnostic {
+fn at_annotation(finding: Finding, set: &RouteSet, settings: &Settings) -> Diagnostic {
     let field = annotations::field_in(set, SSL_PASSTHROUGH, settings);
-    Diagnostic::new(severity, set.object(), field, reason, message)
+    finding.at(set.object(), field)
 }

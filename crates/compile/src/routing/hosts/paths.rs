@@ -25,14 +25,12 @@ pub(super) struct Patterns {
 impl Patterns {
     /// Reuses the patterns of `host`.
     pub fn keep(&mut self, host: &Host) {
-        for (text, pattern) in host
-            .routes
-            .patterns()
-            .filter(|(_, it)| !it.is_covering() && it.regex().is_none())
-        {
-            self.simple
-                .entry(text.into())
-                .or_insert_with(|| Ok(pattern.clone()));
+        for (text, pattern) in host.routes.patterns() {
+            if !pattern.is_covering() && pattern.regex().is_none() {
+                self.simple
+                    .entry(text.into())
+                    .or_insert_with(|| Ok(pattern.clone()));
+            }
         }
     }
 
@@ -42,10 +40,11 @@ impl Patterns {
                 .entry(text.into())
                 .or_insert_with(|| PathPattern::new(text).map(Arc::new))
         });
-        parsed
-            .iter()
-            .filter_map(|pattern| pattern.regex())
-            .for_each(|regex| regex.compile());
+        if let Ok(pattern) = parsed
+            && let Some(regex) = pattern.regex()
+        {
+            regex.compile();
+        }
         parsed
     }
 
@@ -87,25 +86,24 @@ pub(super) fn key(
     if **path == *"/" {
         return Ok((PathMatch::Prefix, path.clone()));
     }
+
     match patterns.compile(set, path) {
         Ok(compiled) => {
-            let target = rule
-                .effects
-                .rewriting
-                .target
-                .as_ref()
-                .filter(|_| !set.is_canary());
-            let wanted = target.map_or(0, |target| target.groups());
-            if compiled.groups() < wanted {
-                found.push(missing_group(set, rule, wanted, compiled.groups()));
-            }
-            if target.is_some_and(|target| target.as_str() == "/") {
-                found.extend(rest_dropped(set, rule));
+            // A canary uses the rewrite of its main route.
+            if !set.is_canary()
+                && let Some(target) = &rule.effects.rewriting.target
+            {
+                if compiled.groups() < target.groups() {
+                    found.push(missing_group(set, rule, target.groups(), compiled.groups()));
+                }
+                if target.as_str() == "/" {
+                    found.extend(rest_dropped(set, rule));
+                }
             }
             Ok((PathMatch::Pattern, path.clone()))
         }
         Err(error) => {
-            // The decoder has already reported it.
+            // The decoder has already reported a rule that it refused.
             if rule.answer != RuleAction::Refuse {
                 let message = format!(
                     "{} is not a valid regular expression: {error}. The path is not served.",
@@ -126,14 +124,12 @@ pub(super) fn key(
 
 /// Key for a valid path if it is not a regular expression.
 pub(super) fn literal_key(rule: &Rule, is_nginx: bool) -> Option<Key> {
-    canonical_path(&rule.path).ok().map(|canonical| {
-        (
-            match_of(rule, &canonical, is_nginx),
-            shared_name(&canonical),
-        )
-    })
+    let canonical = canonical_path(&rule.path).ok()?;
+    let kind = match_of(rule, &canonical, is_nginx);
+    Some((kind, shared_name(&canonical)))
 }
 
+/// Like [`key`], for a path that is not a regular expression.
 fn literal(
     set: &RouteSet,
     rule: &Rule,
@@ -142,15 +138,16 @@ fn literal(
 ) -> Result<Key, Key> {
     let path = &*rule.path;
     let mut report = |severity, reason, message: String| {
-        // The decoder has already reported it.
+        // The decoder has already reported a rule that it refused.
         if rule.answer != RuleAction::Refuse {
             found.push(about_path(set, rule, severity, reason, message));
         }
     };
+
     match canonical_path(path) {
         Ok(canonical) => {
-            if let Some(message) =
-                literal_path(path, "set the annotation use-regex").filter(|_| !set.is_canary())
+            if !set.is_canary()
+                && let Some(message) = literal_path(path, "set the annotation use-regex")
             {
                 report(Severity::Warning, Reason::LiteralPath, message);
             }
@@ -214,6 +211,7 @@ fn rest_dropped(set: &RouteSet, rule: &Rule) -> Option<Diagnostic> {
     if rule.path_type == PathType::Exact || prefix.contains(['$', '(', '*', '+', '[', '?']) {
         return None;
     }
+
     let message = format!(
         "rewrite-target sends all requests below {} to /. To remove only the prefix, use the path {} with \
          rewrite-target: /$2.",
@@ -245,6 +243,7 @@ pub(super) fn turned_into_patterns(
     let RuleField::Path { rule, .. } = affected.field else {
         return None;
     };
+
     let message = format!(
         "Ingress {cause} uses use-regex or rewrite-target, so all paths of host {host} are regular expressions. \
          They match case-insensitively at the start of a path."

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::names::kind::Kind;
 use portcullis_settings::Settings;
 use portcullis_snapshot::access::authentication::AuthRule;
 use portcullis_snapshot::access::external_auth::ExternalAuth;
@@ -23,6 +24,7 @@ use crate::routing::{contents, header_fields};
 const GLOBAL_AUTH: Cause = Cause::Setting("global-auth-url");
 const CHALLENGES: &str = "/.well-known/acme-challenge";
 
+/// The policy for one set of effects, before the exemptions of single paths.
 #[derive(Clone)]
 pub(crate) struct Resolved {
     pub policy: Arc<RoutePolicy>,
@@ -35,7 +37,7 @@ pub(crate) struct Resolved {
 /// Depends only on the settings and their ConfigMaps, so it is kept between compiles.
 pub(crate) struct PolicyDefaults {
     options: RouteDefaults,
-    /// Without any options, as for most routes.
+    /// The result for a route without any options, as most routes are.
     plain: Resolved,
 }
 
@@ -62,6 +64,7 @@ impl PolicyDefaults {
     }
 }
 
+/// Resolves effects to policies, once for each compile.
 pub(crate) struct RoutePolicies<'a> {
     store: &'a Store,
     settings: &'a Settings,
@@ -70,7 +73,7 @@ pub(crate) struct RoutePolicies<'a> {
     global_auth: Option<Result<Arc<ExternalAuth>, ()>>,
     /// By their effects.
     resolved: HashMap<Identity, Resolved>,
-    /// By the effects without TLS.
+    /// The results of [`Self::with_tls`], by its argument.
     with_tls: HashMap<Identity, Arc<Effects>>,
     pub derived: Rc<Derived>,
 }
@@ -89,30 +92,32 @@ impl<'a> RoutePolicies<'a> {
         }
     }
 
-    /// The policy of a rule for `path`, and what closes it. `is_nginx` for an Ingress with the controller
-    /// class of ingress-nginx, where `no-auth-locations` also lifts the annotations for passwords and `auth-url`.
+    /// The policy of a rule for `path` in an object of `kind`, and what closes it.
     pub fn for_path(
         &mut self,
         effects: &Arc<Effects>,
         path: RulePath<'_>,
-        is_nginx: bool,
+        kind: Kind,
     ) -> (Arc<RoutePolicy>, Option<Cause>) {
         let (mut policy, mut refusal) = self.with_refusal(effects);
         let is_listed =
             |locations: &[String]| locations.iter().any(|location| path.is_below(location));
+
         if is_listed(&self.settings.no_tls_redirect_locations) {
             let is_challenge = path.is_below(CHALLENGES);
-            self.derived.change(
-                &mut policy,
-                Change::Unredirected { is_challenge },
-                |policy| {
-                    (policy.redirect, policy.is_challenge) = (HttpsRedirect::Exempt, is_challenge);
-                    policy.snippet.take_if(|_| is_challenge);
-                },
-            );
+            let change = Change::Unredirected { is_challenge };
+            self.derived.change(&mut policy, change, |policy| {
+                policy.redirect = HttpsRedirect::Exempt;
+                policy.is_challenge = is_challenge;
+                if is_challenge {
+                    policy.snippet = None;
+                }
+            });
         }
+
         if is_listed(&self.settings.no_auth_locations) {
-            if is_nginx {
+            // In ingress-nginx, the setting also lifts the route's own password and `auth-url`.
+            if kind == Kind::Ingress && self.settings.is_nginx() {
                 self.remove_login(&mut policy);
             }
             self.remove_global_auth(&mut policy, &mut refusal, effects);
@@ -126,7 +131,9 @@ impl<'a> RoutePolicies<'a> {
         refusal: &mut Option<Cause>,
         effects: &Effects,
     ) {
-        refusal.take_if(|setting| *setting == GLOBAL_AUTH);
+        if *refusal == Some(GLOBAL_AUTH) {
+            *refusal = None;
+        }
         if self.global_auth.is_some() && effects.login.is_none() {
             self.derived.change(policy, Change::NoGlobalAuth, |policy| {
                 policy.authentication.remove_service()
@@ -138,6 +145,7 @@ impl<'a> RoutePolicies<'a> {
         if policy.authentication.is_empty() {
             return;
         }
+
         self.derived.change(policy, Change::NoLogin, |policy| {
             // The backend trusts these fields, so a client must not send them on this path either.
             for name in policy
@@ -189,33 +197,41 @@ impl<'a> RoutePolicies<'a> {
         if self.global_auth.is_none() && *effects == Effects::default() {
             return self.defaults.plain.clone();
         }
+
         // A forbidden snippet must not answer requests before the route refuses them.
-        let mut policy = match &effects.snippet {
-            Some(_) if !self.settings.allow_snippet_annotations => Effects {
+        let defaults = &self.defaults.options;
+        let mut policy = if effects.snippet.is_some() && !self.settings.allow_snippet_annotations {
+            let without_snippet = Effects {
                 snippet: None,
                 ..effects.clone()
-            }
-            .over(&self.defaults.options),
-            _ => effects.over(&self.defaults.options),
+            };
+            without_snippet.over(defaults)
+        } else {
+            effects.over(defaults)
         };
         let missing = contents::resolve(effects, self.store, self.settings, &mut policy).err();
         let mut refusal = effects.refusal.or(missing.map(Cause::Annotation));
+
+        // Only the route's own annotations count here, so this precedes the global authentication.
         policy.states_identity =
             effects.sources.allowed.is_some() || !policy.authentication.is_empty();
-        let is_global = effects.login.is_none() && effects.global_login.unwrap_or(true);
-        match self.global_auth.as_ref().filter(|_| is_global) {
-            None => {}
-            Some(Ok(auth)) => policy.authentication.set(AuthRule::Service(auth.clone())),
-            Some(Err(())) => refusal = refusal.or(Some(GLOBAL_AUTH)),
+        if effects.login.is_none() && effects.global_login.unwrap_or(true) {
+            match &self.global_auth {
+                None => {}
+                Some(Ok(auth)) => policy.authentication.set(AuthRule::Service(auth.clone())),
+                Some(Err(())) => refusal = refusal.or(Some(GLOBAL_AUTH)),
+            }
         }
+
         let plain = &self.defaults.plain.policy;
-        // The guards of the settings are also those of a shorter path.
+        // The guards of the settings do not count, because a shorter path has them too.
         let restricts_access = refusal.is_some()
             || effects.redirect.is_some()
             || effects.response.is_some()
             || policy
                 .guards()
                 .any(|guard| plain.guards().all(|default| default != guard));
+
         let policy = if policy == **plain {
             plain.clone()
         } else {
@@ -247,7 +263,7 @@ impl RulePath<'_> {
         };
         let wider = self
             .pattern
-            .filter(|it| it.regex().is_some() || it.is_covering());
+            .filter(|pattern| pattern.regex().is_some() || pattern.is_covering());
         !location.is_empty() && self.text.starts_with(location) && wider.is_none_or(stays_below)
     }
 }

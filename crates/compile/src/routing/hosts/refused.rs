@@ -37,6 +37,7 @@ impl<'a> Hosts<'a> {
         if !is_shared {
             return None;
         }
+
         let route = match self.refused.get(&Identity::of(set)) {
             Some(route) => route.clone(),
             None => {
@@ -53,6 +54,7 @@ impl<'a> Hosts<'a> {
                 route
             }
         };
+
         let host = Host {
             unmatched: Some(route),
             has_tls: !set.tls.is_empty(),

@@ -8,7 +8,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::backends::clusters::{ClusterKey, ClusterMap};
-use portcullis_snapshot::routing::closure::Cause;
+use portcullis_snapshot::routing::closure::{Cause, Closure};
 use portcullis_snapshot::routing::hosts::{
     BackendProtocol, Canary, Host, Route, RouteAction, RoutePolicy,
 };
@@ -38,7 +38,7 @@ pub(super) struct SharedByRoutes<'h> {
 }
 
 impl<'a> Hosts<'a> {
-    pub(super) fn routes(
+    pub(super) fn build_routes(
         &mut self,
         claims: PathClaims<'a>,
         canaries: &Canaries<'a>,
@@ -49,19 +49,24 @@ impl<'a> Hosts<'a> {
         let before: HashMap<_, _> = entries
             .map(|(kind, path, route)| ((kind, path, &route.owner), route))
             .collect();
+
         let mut routes = Vec::with_capacity(claims.len());
         let mut patterns = HashMap::default();
         for (key, claim) in claims {
             let (kind, path) = &key;
             let pattern = self.pattern_of(&key, &claim).cloned();
             let previous = before.get(&(*kind, &**path, claim.set.name())).copied();
-            let mut route = self.route(&key, &claim, pattern.as_ref(), common);
+            let mut route = self.build_route(&key, &claim, pattern.as_ref(), common);
             if let (RouteAction::Forward(_), Some(canary)) = (&route.action, canaries.get(&key)) {
                 route.canary = self.canary(&route, *kind, canary, common.clusters, previous);
             }
+
             let route = reuse_route(route, previous, &self.policies.derived);
-            patterns.extend(pattern.map(|pattern| (key.1.clone(), pattern)));
-            routes.push((key.0, key.1, route));
+            let (kind, path) = key;
+            if let Some(pattern) = pattern {
+                patterns.insert(path.clone(), pattern);
+            }
+            routes.push((kind, path, route));
         }
         PathMap::with_patterns(routes, |text| patterns.get(text).cloned())
     }
@@ -80,89 +85,105 @@ impl<'a> Hosts<'a> {
             answer: RuleAction::NotFound,
             effects: set.effects.clone(),
         };
-        let claim = PathClaim {
-            set,
-            claimed: Claimed::Rule(&rule),
-        };
-        let mut route = self.route(&(PathMatch::Prefix, "/".into()), &claim, None, common);
+        let claim = PathClaim::of_rule(set, &rule);
+        let mut route = self.build_route(&(PathMatch::Prefix, "/".into()), &claim, None, common);
+
         // A fixed response covers only the paths of its rules.
         if let RouteAction::Respond(_) = route.action {
             route.action = RouteAction::NotFound;
         }
+
         let derived = &self.policies.derived;
         if let (RouteAction::NotFound, Some(service)) =
             (&route.action, &self.settings.default_backend_service)
         {
             route.action =
-                RouteAction::Forward(shared(ClusterKey::default_of(service), common.clusters));
+                RouteAction::Forward(shared_key(ClusterKey::default_of(service), common.clusters));
             // These options describe the Services of the Ingress.
             derived.change(&mut route.policy, Change::DefaultBackend, |policy| {
-                (policy.protocol, policy.backend_mtls) = (BackendProtocol::Http1, false);
-                (policy.backend_tls, policy.affinity) = (None, None);
+                policy.protocol = BackendProtocol::Http1;
+                policy.backend_mtls = false;
+                policy.backend_tls = None;
+                policy.affinity = None;
             });
         }
-        let previous = previous.and_then(|host| host.unmatched.as_ref());
-        reuse_route(
-            route,
-            previous.filter(|it| it.owner == *set.name() && it.host == *common.host),
-            derived,
-        )
+
+        let previous = previous
+            .and_then(|host| host.unmatched.as_ref())
+            .filter(|old| old.owner == *set.name() && old.host == *common.host);
+        reuse_route(route, previous, derived)
     }
 
-    fn route(
+    /// The policy of a claimed path, and what closes its route, if anything does.
+    fn policy_of(
+        &mut self,
+        claim: &PathClaim<'_>,
+        path: RulePath<'_>,
+        common: &SharedByRoutes<'_>,
+    ) -> (Arc<RoutePolicy>, Option<Closure>) {
+        let effects = &match &claim.claimed {
+            Claimed::Rule(rule) => match &rule.answer {
+                RuleAction::Forward(backend) if common.tls_backends.contains(backend) => {
+                    self.policies.with_tls(&rule.effects)
+                }
+                _ => rule.effects.clone(),
+            },
+            Claimed::Refusal(rule) => rule.effects.clone(),
+            Claimed::Redirect(_) | Claimed::Closed(_) => claim.set.effects.clone(),
+        };
+        let (mut policy, own_cause) = self.policies.for_path(effects, path, Kind::Ingress);
+
+        // The options of the host change the policy even if the route is already closed.
+        let derived = &self.policies.derived;
+        let options = common.options;
+        let tls_cause = options.inherit_backend_tls(effects, self.store, &mut policy, derived);
+        let by_host = options.apply(claim.set.name(), &mut policy, derived);
+
+        let by_route = own_cause
+            .or(tls_cause)
+            .map(|cause| cause.of(claim.set.object()));
+        (policy, by_host.or(by_route))
+    }
+
+    fn build_route(
         &mut self,
         (kind, path): &Key,
         claim: &PathClaim<'_>,
         pattern: Option<&Arc<PathPattern>>,
         common: &SharedByRoutes<'_>,
     ) -> Route {
-        let (rule, effects) = match &claim.claimed {
-            Claimed::Rule(rule) => (Some(*rule), &rule.effects),
-            Claimed::Refusal(rule) => (None, &rule.effects),
-            Claimed::Redirect(_) | Claimed::Closed(_) => (None, &claim.set.effects),
-        };
-        let effects = &match rule.map(|rule| &rule.answer) {
-            Some(RuleAction::Forward(backend)) if common.tls_backends.contains(backend) => {
-                self.policies.with_tls(effects)
-            }
-            _ => effects.clone(),
-        };
-        let exempted = RulePath {
+        let rule_path = RulePath {
             text: path,
             pattern,
         };
-        let is_nginx = self.is_nginx();
-        let (mut policy, own_refusal) = self.policies.for_path(effects, exempted, is_nginx);
-        let owner = claim.set.name();
-        let derived = &self.policies.derived;
-        let own_refusal = own_refusal.or(common.options.inherit_backend_tls(
-            effects,
-            self.store,
-            &mut policy,
-            derived,
-        ));
-        let refusal = common.options.apply(owner, &mut policy, derived);
-        let refusal = refusal.or_else(|| Some(own_refusal?.of(claim.set.object())));
-        let action = refusal.map_or_else(|| self.action(claim, common.clusters), RouteAction::from);
-        let withheld = match &claim.claimed {
-            Claimed::Rule(Rule {
-                answer: RuleAction::Forward(backend),
-                ..
-            })
-            | Claimed::Refusal(Rule {
-                answer: RuleAction::Forward(backend),
-                ..
-            }) if !action.forwards() => [backend.service.clone()].into(),
-            _ => Box::default(),
+        let (policy, closure) = self.policy_of(claim, rule_path, common);
+        let action = match closure {
+            Some(closure) => closure.into(),
+            None => self.action(claim, common.clusters),
         };
+
+        // A route that does not forward still records the Service that it stands in front of.
+        let withheld = if let Claimed::Rule(rule) | Claimed::Refusal(rule) = &claim.claimed
+            && let RuleAction::Forward(backend) = &rule.answer
+            && !action.forwards()
+        {
+            [backend.service.clone()].into()
+        } else {
+            Box::default()
+        };
+        let rule = match claim.claimed {
+            Claimed::Rule(rule) => Some(rule),
+            _ => None,
+        };
+
         Route {
             host: common.host.clone(),
             path: path.clone(),
-            owner: owner.clone(),
+            owner: claim.set.name().clone(),
             kind: Kind::Ingress,
             created: claim.set.owner.created,
             rewrite: rule.and_then(|rule| self.rewrite(rule, pattern, &policy)),
-            policy: fit(policy, *kind, derived),
+            policy: fit_cookie_path(policy, *kind, &self.policies.derived),
             action,
             withheld,
             fallback: rule.and_then(|rule| fallback(rule, common.clusters)),
@@ -189,6 +210,7 @@ impl<'a> Hosts<'a> {
             .backend
             .by_service
             .unwrap_or(self.settings.service_upstream);
+
         let mut policy = main.policy.clone();
         let derived = &self.policies.derived;
         if !canary.rules.sticky {
@@ -196,8 +218,9 @@ impl<'a> Hosts<'a> {
             derived.change(&mut policy, change, |policy| {
                 policy.affinity.clone_from(&effects.affinity)
             });
-            policy = fit(policy, kind, derived);
+            policy = fit_cookie_path(policy, kind, derived);
         }
+
         // A client that the main route denies is denied here too.
         let route = Route {
             action: forward(backend, by_service, clusters),
@@ -214,6 +237,7 @@ impl<'a> Hosts<'a> {
         }))
     }
 
+    /// What a route that is not closed by an annotation does with its requests.
     fn action(&self, claim: &PathClaim<'_>, clusters: &ClusterMap) -> RouteAction {
         let (rule, answer) = match &claim.claimed {
             Claimed::Redirect(redirect) => return RouteAction::Redirect(redirect.clone()),
@@ -223,6 +247,7 @@ impl<'a> Hosts<'a> {
             Claimed::Refusal(rule) => (rule, &RuleAction::Refuse),
             Claimed::Rule(rule) => (rule, &rule.answer),
         };
+
         match (own_response(None, &rule.effects), answer) {
             (None | Some(RouteAction::Respond(_)), RuleAction::Refuse) => {
                 Cause::Path.of(claim.set.object()).into()
@@ -252,11 +277,13 @@ impl<'a> Hosts<'a> {
             .host
             .as_ref()
             .and_then(|host| host.of(&rule.answer));
+        // A target that equals the path of the rule is no rewrite.
         let target = rewriting
             .target
             .as_ref()
             .filter(|target| target.as_str() != &*rule.path)
             .cloned();
+
         let prefix = rewriting.prefix.clone();
         let groups = target.as_ref().map_or(0, |target| target.groups());
         let groups = groups.max(prefix.as_ref().map_or(0, |prefix| prefix.groups()));
@@ -269,12 +296,17 @@ impl<'a> Hosts<'a> {
             host,
             prefix,
         };
-        let reads_groups = policy.snippet.as_ref().is_some_and(|it| it.reads_groups)
+
+        // The pattern is kept only if something needs its captures.
+        let reads_groups = policy
+            .snippet
+            .as_ref()
+            .is_some_and(|snippet| snippet.reads_groups)
             || policy
                 .hash_by
                 .as_ref()
-                .is_some_and(|it| it.key.has_groups());
-        let has_readers = reads_groups && pattern.is_some_and(|it| it.groups() > 0);
+                .is_some_and(|hash| hash.key.has_groups());
+        let has_readers = reads_groups && pattern.is_some_and(|pattern| pattern.groups() > 0);
         if groups > 0 || rewrite.redirect.is_some() || has_readers {
             rewrite.pattern = pattern.cloned();
         }
@@ -294,7 +326,7 @@ pub(crate) fn own_response(
 }
 
 /// Adapts a policy to the kind of path: a cookie cannot have a regular expression as its path, so it gets `/`.
-pub(crate) fn fit(
+pub(crate) fn fit_cookie_path(
     mut policy: Arc<RoutePolicy>,
     kind: PathMatch,
     derived: &Derived,
@@ -303,7 +335,7 @@ pub(crate) fn fit(
         && policy
             .affinity
             .as_ref()
-            .is_some_and(|it| it.cookie.path.is_none())
+            .is_some_and(|affinity| affinity.cookie.path.is_none())
     {
         derived.change(&mut policy, Change::CookieOfRoot, |policy| {
             if let Some(affinity) = &mut policy.affinity {
@@ -315,7 +347,7 @@ pub(crate) fn fit(
 }
 
 fn forward(backend: &ServiceBackend, by_service: bool, clusters: &ClusterMap) -> RouteAction {
-    RouteAction::Forward(shared(backend.cluster(by_service), clusters))
+    RouteAction::Forward(shared_key(backend.cluster(by_service), clusters))
 }
 
 /// The backend that is used while the rule's Service has no endpoints.
@@ -324,7 +356,7 @@ fn fallback(rule: &Rule, clusters: &ClusterMap) -> Option<Arc<ClusterKey>> {
         return None;
     };
     let service = rule.effects.backend.fallback.as_ref()?;
-    Some(shared(ClusterKey::default_of(service), clusters))
+    Some(shared_key(ClusterKey::default_of(service), clusters))
 }
 
 /// The route of requests that no rule matches.
@@ -333,16 +365,17 @@ pub(super) fn of_default_backend(
     policy: Arc<RoutePolicy>,
     clusters: &ClusterMap,
 ) -> Route {
-    let action = RouteAction::Forward(shared(ClusterKey::default_of(service), clusters));
+    let action = RouteAction::Forward(shared_key(ClusterKey::default_of(service), clusters));
     Route::catch_all(Kind::Ingress, ObjectName::new("", ""), action, policy)
 }
 
 /// Reuses the key of an existing cluster, so that routes share one allocation.
-pub(crate) fn shared(key: ClusterKey, clusters: &ClusterMap) -> Arc<ClusterKey> {
+pub(crate) fn shared_key(key: ClusterKey, clusters: &ClusterMap) -> Arc<ClusterKey> {
     let known = clusters.get(&key).map(|cluster| cluster.key.clone());
     known.unwrap_or_else(|| Arc::new(key))
 }
 
+/// Returns `previous` if it is equal. Otherwise the new route continues its counters.
 fn reuse_route(new: Route, previous: Option<&Arc<Route>>, derived: &Derived) -> Arc<Route> {
     let Some(previous) = previous else {
         return Arc::new(new);
@@ -358,6 +391,7 @@ fn reuse_route(new: Route, previous: Option<&Arc<Route>>, derived: &Derived) -> 
     {
         return previous.clone();
     }
+
     Arc::new(Route {
         stats: previous.stats.clone(),
         ..new
@@ -365,35 +399,38 @@ fn reuse_route(new: Route, previous: Option<&Arc<Route>>, derived: &Derived) -> 
 }
 
 pub(super) fn reuse_host(new: Host, previous: Option<&Arc<Host>>, derived: &Derived) -> Arc<Host> {
-    let is_unchanged = |previous: &&Arc<Host>| {
-        let of_locations = |host: &Host| {
-            host.location_route.as_ref().map(|it| {
-                (
-                    it.action.clone(),
-                    it.policy.clone(),
-                    Arc::as_ptr(&it.stats),
-                    it.created,
-                )
-            })
-        };
-        previous.has_tls == new.has_tls
-            && of_locations(previous) == of_locations(&new)
-            && derived.equal_if_set(previous.snippet.as_ref(), new.snippet.as_ref())
-            && same(&previous.tls, &new.tls)
-            && previous.owner == new.owner
-            && previous.passthrough == new.passthrough
-            && same(&previous.unmatched, &new.unmatched)
-            && same(&previous.client_auth, &new.client_auth)
-            && previous.routes.reserves_like(&new.routes)
-            && previous.routes.iter().count() == new.routes.iter().count()
-            && previous.routes.entries().zip(new.routes.entries()).all(
-                |((old_kind, old_path, old), (kind, path, route))| {
-                    old_kind == kind && old_path == path && Arc::ptr_eq(old, route)
-                },
-            )
-    };
-    match previous.filter(is_unchanged) {
-        Some(previous) => previous.clone(),
-        None => Arc::new(new),
+    match previous {
+        Some(previous) if is_same_host(previous, &new, derived) => previous.clone(),
+        _ => Arc::new(new),
     }
+}
+
+fn is_same_host(previous: &Host, new: &Host, derived: &Derived) -> bool {
+    // This route is built for each compile, so it cannot be compared by address.
+    let has_same_locations = match (&previous.location_route, &new.location_route) {
+        (Some(old), Some(new)) => {
+            old.action == new.action
+                && old.policy == new.policy
+                && Arc::ptr_eq(&old.stats, &new.stats)
+                && old.created == new.created
+        }
+        (None, None) => true,
+        _ => false,
+    };
+
+    previous.has_tls == new.has_tls
+        && has_same_locations
+        && derived.equal_if_set(previous.snippet.as_ref(), new.snippet.as_ref())
+        && same(&previous.tls, &new.tls)
+        && previous.owner == new.owner
+        && previous.passthrough == new.passthrough
+        && same(&previous.unmatched, &new.unmatched)
+        && same(&previous.client_auth, &new.client_auth)
+        && previous.routes.reserves_like(&new.routes)
+        && previous.routes.iter().count() == new.routes.iter().count()
+        && previous.routes.entries().zip(new.routes.entries()).all(
+            |((old_kind, old_path, old), (kind, path, route))| {
+                old_kind == kind && old_path == path && Arc::ptr_eq(old, route)
+            },
+        )
 }

@@ -29,20 +29,18 @@ impl<'a> Syntax<'a> {
             of_owner,
             of_guests: HashMap::default(),
         };
-        for guest in ingresses
-            .guests()
-            .filter(|set| of_owner.is_none() && requests(set))
-        {
-            syntax
-                .of_guests
-                .entry(&guest.name().namespace)
-                .or_insert(guest);
+        if of_owner.is_none() {
+            for guest in ingresses.guests().filter(requests) {
+                let namespace = &*guest.name().namespace;
+                syntax.of_guests.entry(namespace).or_insert(guest);
+            }
         }
+
         for set in ingresses.sets.iter().filter(|set| !requests(set)) {
-            let report = |cause: &RouteSet| {
-                paths::turned_into_patterns(set, ingresses.name_in(set), cause.name())
-            };
-            found.extend(syntax.cause(set).and_then(report));
+            if let Some(cause) = syntax.cause(set) {
+                let host = ingresses.name_in(set);
+                found.extend(paths::turned_into_patterns(set, host, cause.name()));
+            }
         }
         for guest in syntax.of_guests.values() {
             syntax.report_limit(ingresses, guest, found);
@@ -68,6 +66,7 @@ impl<'a> Syntax<'a> {
     ) {
         let literal = ingresses.sets.iter().filter(|set| !self.has_patterns(set));
         let rules = literal.flat_map(|set| ingresses.rules_of(set));
+
         // A path with operators relies on the guest, and a shorter path now serves its requests.
         let has_operators = |path: &str| path.contains(|char| r"\+*?()|[]{}^$".contains(char));
         let severities = rules.filter(|rule| paths::depends_on_syntax(rule));
@@ -78,6 +77,7 @@ impl<'a> Syntax<'a> {
                 Severity::Warning
             }
         });
+
         if let Some(severity) = severities.max() {
             let consequence = "has regular expressions (use-regex, rewrite-target) only for the paths of its own \
                                namespace. If other paths are regular expressions too, set use-regex on their Ingresses";

@@ -4,6 +4,7 @@
 //! An expression of a guest therefore does not match the paths of other namespaces that are at least as specific. The
 //! measure is the stem: the literal text with which all matches start, without a final slash.
 
+use std::hash::Hash;
 use std::sync::Arc;
 
 use ahash::HashMap;
@@ -15,6 +16,11 @@ use portcullis_store::routes::Owner;
 
 use super::Ownership;
 
+/// Limit for the reserved paths that the diagnostic of one expression tries.
+const MAX_COMPARED: usize = 16;
+/// The diagnostics of a host get the work allowance of a request, divided by this.
+const WORK_DIVISOR: u64 = 16;
+
 /// A path of a host, with the object that has it.
 #[derive(Clone, Copy)]
 pub(crate) struct HeldPath<'a> {
@@ -23,6 +29,9 @@ pub(crate) struct HeldPath<'a> {
     pub pattern: Option<&'a Arc<PathPattern>>,
     pub holder: &'a Owner,
 }
+
+/// A path with its [`stem`].
+type Stemmed<'a> = (String, HeldPath<'a>);
 
 /// The reserved paths for each expression of a guest. Those that it would have matched are reported.
 pub(crate) fn reserve<'a>(
@@ -35,74 +44,121 @@ pub(crate) fn reserve<'a>(
     if !paths.clone().any(|held| yields(&held)) {
         return reservations;
     }
-    // Exact paths take precedence anyway.
+
+    // Exact paths take precedence anyway. The others are sorted, so that all paths below a stem
+    // follow each other.
     let mut paths: Vec<_> = paths
-        .filter(|it| it.kind != PathMatch::Exact)
-        .map(|it| (stem(it), it))
+        .filter(|held| held.kind != PathMatch::Exact)
+        .map(|held| (stem(held), held))
         .collect();
     paths.sort_by(|(a, one), (b, other)| (a, one.path, one.kind).cmp(&(b, other.path, other.kind)));
 
-    let seniority = |holder: &'a Owner| (ownership.is_guest(holder), holder.age_order());
-    // Objects of one namespace without another one between them in seniority yield to the same paths.
+    // Objects of one namespace without another one between them in seniority yield to the same
+    // paths. So the expressions of such a run share the result for their stem.
     let mut holders: Vec<_> = paths.iter().map(|(_, held)| held.holder).collect();
-    holders.sort_by_key(|holder| seniority(holder));
-    let runs = holders.chunk_by(|a, b| a.is_beside(b)).enumerate();
-    let runs: HashMap<_, _> = runs
-        .flat_map(|(run, all)| all.iter().map(move |it| (seniority(it), run)))
-        .collect();
-    let mut known = HashMap::default();
-    let mut allowance = Allowance::fraction(16);
-    for (stem, guest) in paths.iter().filter(|(_, held)| yields(held)) {
-        let precedes = |(other_stem, other): &&(String, HeldPath<'a>)| {
-            let is_longer_prefix = other.pattern.is_none() && other_stem != stem;
-            !other.holder.is_beside(guest.holder)
-                && (is_longer_prefix || seniority(other.holder) < seniority(guest.holder))
-        };
-        let entry = known
-            .entry((stem, runs.get(&seniority(guest.holder))))
-            .or_insert_with(|| {
-                let from = paths
-                    .iter()
-                    .skip(paths.partition_point(|(other, _)| other < stem));
-                let reserved = from
-                    .take_while(|(other, _)| other.starts_with(stem))
-                    .filter(precedes);
-                let first: Vec<_> = reserved.clone().take(MAX_COMPARED).collect();
-                (!first.is_empty()).then(|| (path_map(reserved), first))
-            });
-        let Some((map, first)) = entry else { continue };
-        reservations.insert(guest.path.into(), map.clone());
+    holders.sort_by_key(|holder| seniority(ownership, holder));
+    let mut runs = HashMap::default();
+    for (run, holders) in holders.chunk_by(|a, b| a.is_beside(b)).enumerate() {
+        for holder in holders {
+            runs.insert(seniority(ownership, holder), run);
+        }
+    }
 
-        let overlaps = |(other_stem, other): &&(String, HeldPath<'_>)| {
-            other_stem == stem
-                || guest
-                    .pattern
-                    .is_some_and(|it| allowance.meter(|| it.matches(other.path)))
-        };
-        if let Some((_, other)) = first.iter().copied().find(overlaps) {
-            let consequence = format!(
-                "does not get the requests for path {} of {} with its regular expression {}. Start the expression \
-                 with more literal text",
-                quoted(other.path),
-                other.holder.object(),
-                quoted(guest.path)
-            );
-            let object = guest.holder.object();
-            found.extend(ownership.report(object, "spec.rules", Severity::Warning, &consequence));
+    let mut known = HashMap::default();
+    let mut allowance = Allowance::fraction(WORK_DIVISOR);
+    for expression @ (stem, guest) in paths.iter().filter(|(_, held)| yields(held)) {
+        let run = runs.get(&seniority(ownership, guest.holder));
+        let reserved = known
+            .entry((stem, run))
+            .or_insert_with(|| Reserved::against(expression, &paths, ownership));
+        let Some(reserved) = reserved else { continue };
+
+        reservations.insert(guest.path.into(), reserved.all.clone());
+        if let Some(other) = reserved.first_overlap(expression, &mut allowance) {
+            found.extend(report_overlap(ownership, guest, other));
         }
     }
     reservations
 }
 
-/// Limits the time for the diagnostic of one expression.
-const MAX_COMPARED: usize = 16;
+/// Sorts the objects of the owner first, and then by age.
+fn seniority<'a>(ownership: Ownership<'_>, holder: &'a Owner) -> impl Ord + Hash + use<'a> {
+    (ownership.is_guest(holder), holder.age_order())
+}
 
-fn path_map<'p, 'a: 'p>(
-    paths: impl Iterator<Item = &'p (String, HeldPath<'a>)> + Clone,
-) -> Arc<PathMap<()>> {
+/// The paths of other namespaces that one expression must not match.
+struct Reserved<'a> {
+    all: Arc<PathMap<()>>,
+    /// The first few of them, for the diagnostic.
+    sample: Vec<&'a Stemmed<'a>>,
+}
+
+impl<'a> Reserved<'a> {
+    /// `paths` are sorted by stem. Returns `None` if none of them is reserved.
+    fn against(
+        (stem, guest): &Stemmed<'a>,
+        paths: &'a [Stemmed<'a>],
+        ownership: Ownership<'_>,
+    ) -> Option<Self> {
+        let precedes = |(other_stem, other): &&Stemmed<'a>| {
+            let is_longer_prefix = other.pattern.is_none() && other_stem != stem;
+            !other.holder.is_beside(guest.holder)
+                && (is_longer_prefix
+                    || seniority(ownership, other.holder) < seniority(ownership, guest.holder))
+        };
+        let start = paths.partition_point(|(other, _)| other < stem);
+        let reserved = paths
+            .iter()
+            .skip(start)
+            .take_while(|(other, _)| other.starts_with(stem))
+            .filter(precedes);
+
+        let sample: Vec<_> = reserved.clone().take(MAX_COMPARED).collect();
+        if sample.is_empty() {
+            return None;
+        }
+        Some(Self {
+            all: path_map(reserved),
+            sample,
+        })
+    }
+
+    /// A reserved path that the expression would have matched.
+    fn first_overlap(
+        &self,
+        (stem, guest): &Stemmed<'_>,
+        allowance: &mut Allowance,
+    ) -> Option<&HeldPath<'a>> {
+        let pattern = guest.pattern?;
+        for (other_stem, other) in &self.sample {
+            if other_stem == stem || allowance.meter(|| pattern.matches(other.path)) {
+                return Some(other);
+            }
+        }
+        None
+    }
+}
+
+fn report_overlap(
+    ownership: Ownership<'_>,
+    guest: &HeldPath<'_>,
+    other: &HeldPath<'_>,
+) -> [Diagnostic; 2] {
+    let consequence = format!(
+        "does not get the requests for path {} of {} with its regular expression {}. Start the \
+         expression with more literal text",
+        quoted(other.path),
+        other.holder.object(),
+        quoted(guest.path)
+    );
+    let object = guest.holder.object();
+    ownership.report(object, "spec.rules", Severity::Warning, &consequence)
+}
+
+fn path_map<'p, 'a: 'p>(paths: impl Iterator<Item = &'p Stemmed<'a>> + Clone) -> Arc<PathMap<()>> {
     let patterns: HashMap<_, _> = paths
         .clone()
-        .filter_map(|(_, it)| Some((it.path, it.pattern?)))
+        .filter_map(|(_, held)| Some((held.path, held.pattern?)))
         .collect();
     let entries = paths.map(|(_, held)| (held.kind, held.path.into(), ()));
     Arc::new(PathMap::with_patterns(entries, |text| {
@@ -110,7 +166,7 @@ fn path_map<'p, 'a: 'p>(
     }))
 }
 
-/// In lower case, because expressions of Ingresses ignore case.
+/// The stem is in lower case, because expressions of Ingresses ignore case.
 fn stem(held: HeldPath<'_>) -> String {
     held.pattern
         .map_or(held.path, |pattern| pattern.stem())

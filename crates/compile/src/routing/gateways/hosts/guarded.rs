@@ -12,7 +12,7 @@ use crate::access::outranked::guarded::{GuardedHost, SAME_RULES, has_guards, war
 use crate::routing::gateways::GatewayState;
 use crate::routing::gateways::rules::{Candidate, RuleTarget};
 
-/// For one host on one listener. Further matches are not checked.
+/// Limit for the hidden matches that are checked for one host on one listener.
 const MAX_HIDDEN: usize = 100;
 
 fn may_have_guard(candidate: &Candidate<'_>) -> bool {
@@ -20,7 +20,8 @@ fn may_have_guard(candidate: &Candidate<'_>) -> bool {
 }
 
 impl HostBuilder<'_, '_> {
-    /// `host` was compiled from `routes`.
+    /// Records the guards of `host`, which was compiled from `routes`. That includes the guards of
+    /// hidden matches, which another match has kept out of the host.
     pub(super) fn note_guards(
         &mut self,
         target: RuleTarget<'_>,
@@ -33,36 +34,28 @@ impl HostBuilder<'_, '_> {
             .flat_map(Candidate::all)
             .filter(may_have_guard)
             .collect();
+
+        // The counters of a compiled route identify the match that it came from.
         if !candidates.is_empty() {
             let served = host.routes.iter().flat_map(Route::with_alternatives);
             let served: HashSet<_> = served.map(|route| Arc::as_ptr(&route.stats)).collect();
-            candidates.retain(
-                |Candidate {
-                     route,
-                     position: (rule, matched),
-                     ..
-                 }| {
-                    let stats = self.stats.get(&(route.key(), *rule, *matched));
-                    stats.is_none_or(|stats| !served.contains(&Arc::as_ptr(stats)))
-                },
-            );
+            candidates.retain(|candidate| {
+                let stats = self.stats.get(&candidate.key());
+                stats.is_none_or(|stats| !served.contains(&Arc::as_ptr(stats)))
+            });
         }
-        let hidden = candidates.into_iter().take(MAX_HIDDEN).map(|candidate| {
-            let conditions = candidate.matched.conditions.clone();
-            let conditional = Some(Box::new(Conditional {
-                conditions,
+
+        let mut hidden = Vec::new();
+        for candidate in candidates.into_iter().take(MAX_HIDDEN) {
+            let mut route = self.route(target, candidate);
+            route.conditional = Some(Box::new(Conditional {
+                conditions: candidate.matched.conditions.clone(),
                 prefers_grpc: false,
                 otherwise: None,
             }));
-            (
-                candidate.matched.kind,
-                Arc::new(Route {
-                    conditional,
-                    ..self.route(target, candidate)
-                }),
-            )
-        });
-        let hidden: Vec<_> = hidden.collect();
+            hidden.push((candidate.matched.kind, Arc::new(route)));
+        }
+
         if !hidden.is_empty() || has_guards(host) {
             let sites = target.listener.sites.to_vec();
             self.guarded.push(GuardedHost {
@@ -73,33 +66,37 @@ impl HostBuilder<'_, '_> {
         }
     }
 
-    /// Without HTTP, the oldest of `routes` gets all connections.
+    /// Reports guards that never apply: without HTTP, the oldest of `routes` gets all connections.
     pub(super) fn report_unused(
         &mut self,
         target: RuleTarget<'_>,
         used: &Passthrough,
         routes: &[&GatewayRoute],
     ) {
+        if used.closed_by.is_some() {
+            return;
+        }
+
         let winner = &used.route;
-        let others = routes.iter().copied().filter(|it| {
-            used.closed_by.is_none() && it.key() != (winner.kind, winner.owner.clone())
-        });
+        let others = routes
+            .iter()
+            .copied()
+            .filter(|route| route.key() != (winner.kind, winner.owner.clone()));
         for candidate in others
             .flat_map(Candidate::all)
             .filter(may_have_guard)
             .take(MAX_HIDDEN)
         {
             let route = self.route(target, candidate);
-            self.found
-                .extend(route.guard_missing_from(winner).map(|guard| {
-                    warning(
-                        (candidate.route.owner.object(), "spec.parentRefs".to_owned()),
-                        guard,
-                        format_args!("host {}", target.host),
-                        format_args!("the older {} {}", winner.kind, winner.owner),
-                        SAME_RULES,
-                    )
-                }));
+            if let Some(guard) = route.guard_missing_from(winner) {
+                self.found.push(warning(
+                    (candidate.route.owner.object(), "spec.parentRefs".to_owned()),
+                    guard,
+                    format_args!("host {}", target.host),
+                    format_args!("the older {} {}", winner.kind, winner.owner),
+                    SAME_RULES,
+                ));
+            }
         }
     }
 }
@@ -113,6 +110,6 @@ impl GatewayState {
     pub(crate) fn rule_of(&self, route: &Route) -> Option<usize> {
         let mut all = self.hosts.get(&route.host)?.stats.iter();
         all.find(|(_, stats)| Arc::ptr_eq(stats, &route.stats))
-            .map(|((_, rule, _), _)| *rule)
+            .map(|(key, _)| key.rule)
     }
 }

@@ -22,7 +22,7 @@ use crate::routing::ownership::reservations::{HeldPath, reserve};
 type ByPath<'a> = BTreeMap<(PathMatch, &'a str), Vec<Candidate<'a>>>;
 
 impl HostBuilder<'_, '_> {
-    /// `routes` are sorted, the oldest first.
+    /// Builds the path map of a host. `routes` are sorted, the oldest first.
     pub(super) fn paths(
         &mut self,
         target: RuleTarget<'_>,
@@ -45,7 +45,7 @@ impl HostBuilder<'_, '_> {
         });
         let patterns: HashMap<_, _> = held
             .clone()
-            .filter_map(|it| Some((it.path, it.pattern?)))
+            .filter_map(|held| Some((held.path, held.pattern?)))
             .collect();
         let reservations = reserve(ownership, held, &mut self.found);
 
@@ -57,6 +57,8 @@ impl HostBuilder<'_, '_> {
                     .map(|route| (kind, path.into(), route)),
             );
         }
+
+        // The listener takes the host from its Ingresses, so it must serve their ACME challenges.
         let mut challenges = sharing::challenges(
             self.store,
             &self.snapshot.hosts,
@@ -68,6 +70,7 @@ impl HostBuilder<'_, '_> {
                 .retain(|(.., route)| route.owner.namespace == ownership.oldest.name.namespace);
         }
         entries.extend(challenges);
+
         PathMap::with_patterns(entries, |source| patterns.get(source).copied().cloned())
             .reserving(&reservations)
     }
@@ -78,17 +81,18 @@ impl HostBuilder<'_, '_> {
         ownership: Ownership<'_>,
         candidates: &mut Vec<Candidate<'_>>,
     ) {
-        let is_unconditional = |it: &Candidate<'_>| it.matched.conditions.is_empty();
+        let is_unconditional = |candidate: &Candidate<'_>| candidate.matched.conditions.is_empty();
         let Some(oldest) = candidates
             .iter()
-            .find(|it| is_unconditional(it))
-            .map(|it| it.route)
+            .find(|candidate| is_unconditional(candidate))
+            .map(|candidate| candidate.route)
         else {
             return;
         };
         if oldest.owner.kind == Kind::GrpcRoute && !oldest.restricts_http() {
             return;
         }
+
         candidates.retain(|candidate| {
             let owner = &candidate.route.owner;
             let loses = is_unconditional(candidate)
@@ -115,7 +119,13 @@ impl HostBuilder<'_, '_> {
         mut candidates: Vec<Candidate<'_>>,
     ) -> Option<Arc<Route>> {
         // The sort is stable: among equals, the order of routes and rules decides.
-        candidates.sort_by_key(|it| (Reverse(it.matched.specificity()), !is_any_grpc_call(it)));
+        candidates.sort_by_key(|candidate| {
+            (
+                Reverse(candidate.matched.specificity()),
+                !is_any_grpc_call(candidate),
+            )
+        });
+
         // After a match without conditions, only one of the other kind can get requests.
         let mut has_grpc = false;
         let mut has_all = false;
@@ -129,29 +139,28 @@ impl HostBuilder<'_, '_> {
             *is_taken |= candidate.matched.conditions.is_empty();
             is_reachable
         });
-        candidates
-            .into_iter()
-            .rev()
-            .fold(None, |otherwise, candidate| {
-                let route = self.route(target, candidate);
-                let conditions = candidate.matched.conditions.clone();
-                // Another content type must not evade the access rules for some services or methods.
-                let is_open_pattern =
-                    candidate.matched.kind == PathMatch::Pattern && !route.restricts_access();
-                let prefers_grpc =
-                    is_any_grpc_call(&candidate) || is_open_pattern && implies_grpc(&candidate);
-                let conditional = (prefers_grpc || !conditions.is_empty()).then(|| {
-                    Box::new(Conditional {
-                        conditions,
-                        prefers_grpc,
-                        otherwise,
-                    })
-                });
-                Some(Arc::new(Route {
-                    conditional,
-                    ..route
-                }))
-            })
+
+        // Each route links to the next one, so the chain is built from its end.
+        let mut next = None;
+        for candidate in candidates.into_iter().rev() {
+            let mut route = self.route(target, candidate);
+            let conditions = candidate.matched.conditions.clone();
+            // Another content type must not evade the access rules for some services or methods.
+            let is_open_pattern =
+                candidate.matched.kind == PathMatch::Pattern && !route.restricts_access();
+            let prefers_grpc =
+                is_any_grpc_call(&candidate) || (is_open_pattern && implies_grpc(&candidate));
+
+            if prefers_grpc || !conditions.is_empty() {
+                route.conditional = Some(Box::new(Conditional {
+                    conditions,
+                    prefers_grpc,
+                    otherwise: next,
+                }));
+            }
+            next = Some(Arc::new(route));
+        }
+        next
     }
 
     /// The redirect of the oldest route with `app-root`. That of a guest applies if no other namespace serves `/`.
@@ -168,12 +177,13 @@ impl HostBuilder<'_, '_> {
             let Some(redirect) = &set.host_effects.app_root else {
                 continue;
             };
+
             let others = routes
                 .iter()
                 .filter(|other| !other.owner.is_beside(&route.owner));
             let mut matches = others
                 .flat_map(|other| Candidate::all(other))
-                .map(|it| it.matched);
+                .map(|candidate| candidate.matched);
             if ownership.is_guest(&route.owner) && matches.any(matches_root) {
                 let field = annotations::field_in(set, "app-root", &self.snapshot.settings);
                 let consequence = "has no effect there: remove it";
@@ -185,31 +195,22 @@ impl HostBuilder<'_, '_> {
                 ));
                 continue;
             }
-            let Some(first) = Candidate::all(route)
-                .next()
-                .filter(|_| target.listener.closed_by.is_none())
-            else {
+
+            if target.listener.closed_by.is_some() {
+                continue;
+            }
+            let Some(mut candidate) = Candidate::all(route).next() else {
                 continue;
             };
+
             // No rule has this index, so the redirect has its own counters.
-            let built = self.route(
-                target,
-                Candidate {
-                    position: (route.rules.len(), 0),
-                    ..first
-                },
-            );
-            let action = RouteAction::Redirect(redirect.clone());
-            return Some((
-                PathMatch::Exact,
-                "/".into(),
-                Route {
-                    path: "/".into(),
-                    action,
-                    ..built
-                }
-                .into(),
-            ));
+            candidate.position = (route.rules.len(), 0);
+            let built = Route {
+                path: "/".into(),
+                action: RouteAction::Redirect(redirect.clone()),
+                ..self.route(target, candidate)
+            };
+            return Some((PathMatch::Exact, "/".into(), built.into()));
         }
         None
     }

@@ -62,12 +62,16 @@ pub(in crate::routing::hosts) fn claim_rest<'a>(
     claim: PathClaim<'a>,
     found: &mut Vec<Diagnostic>,
 ) {
-    let (key, set): (Key, _) = ((PathMatch::Prefix, "/".into()), claim.set);
+    let key: Key = (PathMatch::Prefix, "/".into());
+    let set = claim.set;
     if claims
         .get(&key)
-        .is_none_or(|rival| outranks(set, rival.set))
-        && let Some(rival) = claims.insert(key, claim)
+        .is_some_and(|rival| !outranks(set, rival.set))
     {
+        return;
+    }
+
+    if let Some(rival) = claims.insert(key, claim) {
         report_lost(ingresses, &rival, set, found);
     }
 }
@@ -81,26 +85,31 @@ pub(super) fn remove_respellings(
     if ingresses.guests().next().is_none() {
         return;
     }
+
+    // An exact path is more specific than any other spelling, so it takes no part.
     let stem = |(kind, path): &Key| {
         (*kind != PathMatch::Exact).then(|| path.trim_end_matches('/').to_owned())
     };
-    let mut oldest = HashMap::<_, (&Arc<RouteSet>, Arc<str>)>::default();
+    let mut oldest = HashMap::<String, (&Arc<RouteSet>, Arc<str>)>::default();
     for (key, claim) in claims.iter() {
-        let known = oldest
-            .entry(stem(key))
-            .or_insert_with(|| (claim.set, key.1.clone()));
-        if (claim.set.owner.age_order(), &key.1) < (known.0.owner.age_order(), &known.1) {
-            *known = (claim.set, key.1.clone());
+        let Some(stem) = stem(key) else { continue };
+        let (_, path) = key;
+        let is_oldest = oldest.get(&stem).is_none_or(|(set, known)| {
+            (claim.set.owner.age_order(), path) < (set.owner.age_order(), known)
+        });
+        if is_oldest {
+            oldest.insert(stem, (claim.set, path.clone()));
         }
     }
-    oldest.remove(&None);
+
     claims.retain(|key, claim| {
-        let Some((winner, path)) = oldest
-            .get(&stem(key))
-            .filter(|(set, _)| outranks(set, claim.set))
-        else {
+        let Some((winner, path)) = stem(key).and_then(|stem| oldest.get(&stem)) else {
             return true;
         };
+        if !outranks(winner, claim.set) {
+            return true;
+        }
+
         if key.1 == *path {
             report_taken(ingresses, claim, winner, found);
         } else {
@@ -136,8 +145,10 @@ fn report_lost(
         return;
     };
     if !ingresses.is_guest(lost.set) {
-        return found.push(path_conflict(lost.set, rule, ingresses.host, winner));
+        found.push(path_conflict(lost.set, rule, ingresses.host, winner));
+        return;
     }
+
     let consequence = format!(
         "is not served: the older {} already gets the requests for {}. Use a more specific path",
         winner.object(),
