@@ -12,6 +12,7 @@ use crate::problem::{Problem, required_secret};
 
 pub(crate) const API_KEY_SECRET: &str = "api-key-secret";
 
+/// The requirements for a key, as part of a message.
 pub(crate) fn rule() -> String {
     format!(
         "each needs {MIN_LENGTH} to {MAX_LENGTH} ASCII characters without spaces, and must differ from the others"
@@ -26,6 +27,7 @@ pub(crate) fn resolve(stated: &StatedApiKey, store: &Store) -> Result<Arc<ApiKey
         )));
     };
     let name = name.map_err(|error| invalid(format!("The value of {API_KEY_SECRET} {error}")))?;
+
     let lists = required_secret(store, API_KEY_SECRET, &name)?
         .users
         .as_ref();
@@ -36,6 +38,7 @@ pub(crate) fn resolve(stated: &StatedApiKey, store: &Store) -> Result<Arc<ApiKey
         let why = format!("Secret {name} has no usable API key: {}", rule());
         return Err(Problem::closing(API_KEY_SECRET, Reason::NoApiKeys, why));
     };
+
     let (field, name_field) = fields(stated);
     Ok(Arc::new(ApiKeyAuth {
         keys,
@@ -47,14 +50,10 @@ pub(crate) fn resolve(stated: &StatedApiKey, store: &Store) -> Result<Arc<ApiKey
 
 /// The request fields for the key and for its name.
 pub(crate) fn fields(stated: &StatedApiKey) -> (HeaderName, HeaderName) {
+    let for_key = stated.field.clone();
+    let for_name = stated.name_field.clone();
     (
-        stated
-            .field
-            .clone()
-            .unwrap_or(HeaderName::from_static("x-api-key")),
-        stated
-            .name_field
-            .clone()
-            .unwrap_or(HeaderName::from_static("x-api-key-name")),
+        for_key.unwrap_or(HeaderName::from_static("x-api-key")),
+        for_name.unwrap_or(HeaderName::from_static("x-api-key-name")),
     )
 }

@@ -23,6 +23,8 @@ pub(crate) fn resolve(password: &Password, store: &Store) -> Result<Arc<Password
             )));
         }
     };
+
+    // The Secret must have at least one user who can log in with this scheme.
     let lacks = |what| {
         Problem::closing(
             AUTH_SECRET,
@@ -49,17 +51,24 @@ pub(crate) fn resolve(password: &Password, store: &Store) -> Result<Arc<Password
             "user with a supported password hash (bcrypt, SHA-2, MD5 or SHA-1): write lines of USER:HASH, with hashes from `openssl passwd -6`",
         ));
     }
+
+    Ok(Arc::new(PasswordAuth {
+        users: users.clone(),
+        digest_realm: password.is_digest.then(|| password.realm.clone()),
+        challenge: challenge(password),
+    }))
+}
+
+/// The value of `WWW-Authenticate`, with the realm as a quoted string.
+fn challenge(password: &Password) -> HeaderValue {
     let realm = password.realm.replace('\\', "\\\\").replace('"', "\\\"");
     let scheme = if password.is_digest {
         "Digest"
     } else {
         "Basic"
     };
-    let challenge = HeaderValue::try_from(format!("{scheme} realm=\"{realm}\""));
-    Ok(Arc::new(PasswordAuth {
-        users: users.clone(),
-        digest_realm: password.is_digest.then(|| password.realm.clone()),
-        // The annotation was validated before.
-        challenge: challenge.unwrap_or(HeaderValue::from_static("Basic realm=\"\"")),
-    }))
+
+    // The annotation was validated before, so the fallback is never used.
+    HeaderValue::try_from(format!("{scheme} realm=\"{realm}\""))
+        .unwrap_or(HeaderValue::from_static("Basic realm=\"\""))
 }

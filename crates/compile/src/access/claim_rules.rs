@@ -34,12 +34,12 @@ pub(crate) fn check_tenants(issuer: &str, rules: &ClaimRules) -> Result<(), AnyT
 
 /// Says why probably no token meets the rules.
 pub(crate) fn unmeetable_by_tokens(rules: &ClaimRules) -> Option<String> {
-    let of_login = rules.names(EMAIL_DOMAIN).then(|| {
-        format!(
+    if rules.names(EMAIL_DOMAIN) {
+        return Some(format!(
             "{EMAIL_DOMAIN} is computed only for a login, and tokens lack it: name a claim such as hd or tid."
-        )
-    });
-    of_login.or_else(|| unmeetable(rules))
+        ));
+    }
+    unmeetable(rules)
 }
 
 pub(crate) fn about_user_flow(issuer: &str, rules: &ClaimRules) -> Option<String> {
@@ -51,35 +51,42 @@ pub(crate) fn about_user_flow(issuer: &str, rules: &ClaimRules) -> Option<String
 /// Says why probably no user meets the rules.
 pub(crate) fn unmeetable(rules: &ClaimRules) -> Option<String> {
     let mut previous = None;
-    rules.0.iter().find_map(|rule| {
-        let before = previous.replace(rule);
-        about_values(rule)
-            .or_else(|| about_comma(before?, rule))
-            .or_else(|| about_conflict(rule, rules))
-    })
+    for rule in rules.0.iter() {
+        let problem = about_values(rule)
+            .or_else(|| about_comma(previous?, rule))
+            .or_else(|| about_conflict(rule, rules));
+        if problem.is_some() {
+            return problem;
+        }
+        previous = Some(rule);
+    }
+    None
 }
 
+fn is_domain(text: &str) -> bool {
+    text.split('.')
+        .all(|label| !label.is_empty() && !label.contains(['@', '*', ',', ' ', '/', '|']))
+}
+
+fn is_address(text: &str) -> bool {
+    text.split_once('@')
+        .is_some_and(|(local, domain)| !["", "*"].contains(&local) && is_domain(domain))
+}
+
+/// Finds a value that is no whole domain or address, such as a wildcard.
 fn about_values(rule: &ClaimRule) -> Option<String> {
-    let is_domain = |text: &str| {
-        !text.is_empty()
-            && text
-                .split('.')
-                .all(|it| !it.is_empty() && !it.contains(['@', '*', ',', ' ', '/', '|']))
-    };
-    let (is_valid, advice): (&dyn Fn(&str) -> bool, _) = match rule.name.as_str() {
+    let (is_valid, advice): (fn(&str) -> bool, _) = match rule.name.as_str() {
         EMAIL_DOMAIN | "hd" => (
-            &is_domain,
+            is_domain,
             "write whole domains, as in \"= example.com or example.org\"",
         ),
         EMAIL => (
-            &|text| {
-                text.split_once('@')
-                    .is_some_and(|(local, rest)| !["", "*"].contains(&local) && is_domain(rest))
-            },
+            is_address,
             "write whole addresses, or a rule on their domain",
         ),
         _ => return None,
     };
+
     let value = rule.any_of.iter().find(|value| !is_valid(value))?;
     Some(format!(
         "No user has the {} {}: {advice}.",
@@ -88,20 +95,28 @@ fn about_values(rule: &ClaimRule) -> Option<String> {
     ))
 }
 
+/// Finds a list such as `groups = a, b`, whose second value has become a rule of its own.
 fn about_comma(before: &ClaimRule, rule: &ClaimRule) -> Option<String> {
     let name = rule.name.as_str();
     let is_value = rule.any_of.is_empty() && !SINGLE.contains(&name) && !USUAL.contains(&name);
-    (is_value && !before.any_of.is_empty()).then(|| {
-        format!(
-            "A comma starts another rule, so only users with a claim named {} pass. For another value of {}, write \
+    if !is_value || before.any_of.is_empty() {
+        return None;
+    }
+
+    Some(format!(
+        "A comma starts another rule, so only users with a claim named {} pass. For another value of {}, write \
              \"or\" in place of the comma. If that claim is meant, put it first.",
-            quoted(name),
-            before.name
-        )
-    })
+        quoted(name),
+        before.name
+    ))
 }
 
+/// Finds two rules without a common value, for a claim that has only one.
 fn about_conflict(rule: &ClaimRule, rules: &ClaimRules) -> Option<String> {
+    if !SINGLE.contains(&rule.name.as_str()) || rule.any_of.is_empty() {
+        return None;
+    }
+
     let is_shared = |other: &ClaimRule| {
         other.any_of.is_empty()
             || other
@@ -109,19 +124,15 @@ fn about_conflict(rule: &ClaimRule, rules: &ClaimRules) -> Option<String> {
                 .iter()
                 .any(|a| rule.any_of.iter().any(|b| a.eq_ignore_ascii_case(b)))
     };
-    let is_single = SINGLE.contains(&rule.name.as_str()) && !rule.any_of.is_empty();
-    (is_single
-        && !rules
-            .0
-            .iter()
-            .filter(|it| it.name == rule.name)
-            .all(is_shared))
-    .then(|| {
-        format!(
-            "A user has one {} and must meet all rules: write its values in one rule, with \"or\".",
-            rule.name
-        )
-    })
+    let mut on_same_claim = rules.0.iter().filter(|other| other.name == rule.name);
+    if on_same_claim.all(is_shared) {
+        return None;
+    }
+
+    Some(format!(
+        "A user has one {} and must meet all rules: write its values in one rule, with \"or\".",
+        rule.name
+    ))
 }
 
 /// Says where the addresses of a provider do not mean what the rules of a login assume.
@@ -129,18 +140,19 @@ pub(crate) fn about_provider(issuer: &str, rules: &ClaimRules) -> Option<&'stati
     let is_public = |rule: &ClaimRule| {
         rule.any_of
             .iter()
-            .all(|it| it.eq_ignore_ascii_case("gmail.com"))
+            .all(|domain| domain.eq_ignore_ascii_case("gmail.com"))
     };
     let names_company = rules
         .0
         .iter()
-        .any(|it| it.name.as_str() == EMAIL_DOMAIN && !is_public(it));
+        .any(|rule| rule.name.as_str() == EMAIL_DOMAIN && !is_public(rule));
     if vendors::is_google(issuer) && names_company && !rules.names("hd") {
         return Some(
             "email_domain also admits a private Google account that was created with a company address: write \
              \"hd = DOMAIN\" instead.",
         );
     }
+
     (vendors::is_entra(issuer) && (rules.names(EMAIL) || rules.names(EMAIL_DOMAIN))).then_some(
         "Entra ID marks an address as verified only with the optional claims email and xms_edov, and all users are \
          denied without them: add them to the ID token, or name groups, roles or tid.",

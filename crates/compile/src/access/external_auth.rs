@@ -53,11 +53,12 @@ pub(crate) fn resolve(
     let mut request_fields = login
         .snippet
         .as_ref()
-        .map(|it| it.headers.request.clone())
+        .map(|snippet| snippet.headers.request.clone())
         .unwrap_or_default();
     if let Some(name) = &login.request_fields {
         request_fields.extend(header_fields::resolve(name, &login.variables, store)?);
     }
+
     Ok(Arc::new(ExternalAuth {
         url: login.url.clone(),
         server: server(&login.server, author)?,
@@ -90,6 +91,7 @@ pub(crate) fn server(
             return Err(ExternalNameError::Local);
         }
     };
+
     Ok(match &stated.service {
         None => Server::Name(endpoint),
         Some(backend) => Server::Service(Arc::new(backend.cluster(false)), endpoint),

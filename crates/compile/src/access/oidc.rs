@@ -15,7 +15,7 @@ use portcullis_store::routes::oidc::StatedOidc;
 use super::{claim_rules, providers};
 use crate::problem::{Problem, required_secret};
 
-const LIFETIME: Duration = Duration::from_secs(8 * 3600);
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
 pub(crate) fn resolve(
     stated: &StatedOidc,
@@ -40,6 +40,7 @@ pub(crate) fn resolve(
     };
     claim_rules::check_tenants(&issuer, rules)
         .map_err(|error| Problem::closing("oidc-allow", Reason::InvalidAnnotation, error))?;
+
     let secret = required_secret(store, "oidc-secret", name)?;
     let credentials = secret
         .users
@@ -47,12 +48,10 @@ pub(crate) fn resolve(
         .and_then(|users| users.oidc_client.clone());
     let credentials = credentials.unwrap_or(Err(CredentialsError::Missing("client-id")));
     let credentials = credentials.map_err(|error| {
-        Problem::closing(
-            "oidc-secret",
-            Reason::InvalidClientCredentials,
-            format!("Secret {name} {error}"),
-        )
+        let why = format!("Secret {name} {error}");
+        Problem::closing("oidc-secret", Reason::InvalidClientCredentials, why)
     })?;
+
     let provider = StatedProvider {
         issuer,
         namespace,
@@ -67,11 +66,10 @@ pub(crate) fn resolve(
         };
         Problem::closing(annotation, error.reason(), error)
     })?;
-    let lifetime = stated.lifetime.unwrap_or(LIFETIME);
-    if stated
-        .options
-        .renewal
-        .is_some_and(|interval| interval >= lifetime)
+
+    let lifetime = stated.lifetime.unwrap_or(DEFAULT_LIFETIME);
+    if let Some(interval) = stated.options.renewal
+        && interval >= lifetime
     {
         let why = "oidc-renew-interval must be shorter than oidc-session-lifetime, or sessions end before it";
         return Err(Problem::closing(
@@ -80,6 +78,7 @@ pub(crate) fn resolve(
             why,
         ));
     }
+
     Ok(Arc::new(OidcLogin {
         client: OidcClient::new(name, credentials, provider, stated.options.clone()),
         conditions: Condition::all(rules),

@@ -17,7 +17,7 @@ use portcullis_tokens::discovery;
 
 use crate::backends::external_names::{ExternalNameError, guarded_endpoint};
 
-/// Between the certificate of a server and the CA in the Secret.
+/// Limit for the certificates between that of a server and the CA in the Secret.
 const MAX_INTERMEDIATES: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,20 +66,25 @@ pub(crate) fn resolve(
         ca_secret,
         namespace,
     } = stated.clone();
+
+    // The gateway fetches this URL for a tenant, so the rules for an ExternalName apply.
     let url = match &keys {
         KeySource::Discovery => Some(discovery::url_of(&issuer)),
         KeySource::Url(url) => Some(url.to_string()),
         KeySource::Inline(_) => None,
     };
-    if let Some(url) = url.as_deref().map(HttpUrl::parse_trusted).transpose()? {
+    if let Some(url) = &url {
+        let url = HttpUrl::parse_trusted(url)?;
         guarded_endpoint(&url.host(), url.port, settings)?;
     }
+
     let ca_secret = ca_secret.transpose().map_err(ProviderError::CaName)?;
     let tls = ca_secret
         .as_ref()
         .map(|name| client(name, store))
         .transpose()?;
-    // With the name of the Secret and not its content, so that the keys stay when the CA is renewed.
+
+    // The ID has the Secret's name and not its content, so the keys stay when the CA is renewed.
     let ca = ca_secret.map(|name| name.to_string()).unwrap_or_default();
     let id = format!("{issuer} {} {ca}", url.unwrap_or_default()).into();
     Ok(Arc::new(Provider {
@@ -102,6 +107,7 @@ fn client(name: &ObjectName, store: &Store) -> Result<ClientTls, ProviderError> 
     let authorities = ca
         .authorities()
         .map_err(|error| ProviderError::Ca(name.clone(), error.clone()))?;
+
     let accepted = BackendTrust::IssuedBy(authorities.clone(), MAX_INTERMEDIATES);
     let options = BackendTlsOptions {
         own: None,

@@ -15,25 +15,25 @@ use portcullis_store::routes::effects::Effects;
 
 use super::api_keys;
 
-/// One for each namespace with such annotations.
+/// The reservations of a host: one for each namespace with such annotations.
 pub(crate) fn of<'a>(objects: impl Iterator<Item = (&'a Owner, &'a Effects)>) -> Vec<Reservation> {
     let mut by_namespace = BTreeMap::<_, (Vec<HeaderName>, Vec<HeaderName>)>::new();
     for (owner, effects) in objects {
         let has_login = effects.oidc.is_some()
             || effects
                 .refusal
-                .is_some_and(|it| it.name().starts_with("oidc-"));
+                .is_some_and(|cause| cause.name().starts_with("oidc-"));
         if !has_login && effects.token.is_none() && effects.api_key.is_none() {
             continue;
         }
+
         let (identity, credentials) = by_namespace.entry(&owner.name.namespace).or_default();
-        identity.extend(USER_FIELDS.iter().filter(|_| has_login).cloned());
-        identity.extend(
-            effects
-                .oidc
-                .as_ref()
-                .and_then(|oidc| oidc.options.token_field.clone()),
-        );
+        if has_login {
+            identity.extend(USER_FIELDS.iter().cloned());
+        }
+        if let Some(oidc) = &effects.oidc {
+            identity.extend(oidc.options.token_field.clone());
+        }
         if let Some(token) = &effects.token {
             identity.extend(token.fields.iter().map(|(name, _)| name.clone()));
             credentials.push(token.source.field().cloned().unwrap_or(COOKIE));
@@ -43,6 +43,7 @@ pub(crate) fn of<'a>(objects: impl Iterator<Item = (&'a Owner, &'a Effects)>) ->
             credentials.push(key);
         }
     }
+
     let reservations = by_namespace
         .into_iter()
         .map(|(namespace, (identity, credentials))| {
@@ -71,7 +72,10 @@ pub(crate) fn set(
     if tree.get(host).map_or(&[][..], |old| old) == new {
         return;
     }
-    *count -= usize::from(tree.remove(host).is_some());
+
+    if tree.remove(host).is_some() {
+        *count -= 1;
+    }
     if !new.is_empty() {
         tree.insert(host.clone(), new.into());
         *count += 1;

@@ -72,6 +72,7 @@ impl TokenError {
         }
     }
 
+    /// The annotation that the diagnostic points to.
     fn annotation(&self, stated: &StatedIssuer) -> &'static str {
         match (self, stated.stored_keys.first(), &stated.provider.keys) {
             (Self::Provider(error), ..) if error.is_about_ca() => "jwt-ca-secret",
@@ -86,7 +87,7 @@ impl TokenError {
     }
 }
 
-/// An error comes with its annotation.
+/// Resolves all issuers of a route. A problem with any one of them closes it.
 pub(crate) fn resolve(
     stated: &StatedToken,
     store: &Store,
@@ -103,6 +104,7 @@ pub(crate) fn resolve(
             Problem::closing(annotation, error.reason(), error)
         };
         let issuer = resolve_one(stated, store, settings).map_err(problem)?;
+
         if all
             .iter()
             .any(|other| other.provider.issuer == issuer.provider.issuer)
@@ -119,8 +121,9 @@ pub(crate) fn resolve(
         }
         all.push(issuer);
     }
+
     // The entry for one tenant takes precedence over that for all.
-    all.sort_by_key(|it| vendors::is_alias(&it.provider.issuer));
+    all.sort_by_key(|entry| vendors::is_alias(&entry.provider.issuer));
     Ok(all.into())
 }
 
@@ -140,17 +143,21 @@ fn resolve_one(
     }
     let audiences = audiences.ok_or(TokenError::NoAudiences)?;
     claim_rules::check_tenants(&provider.issuer, &required)?;
-    match (&*provider.issuer == CLUSTER, &provider.keys, &*stored_keys) {
+
+    // The keys have one source: the issuer's server, the API server, or an object.
+    let is_cluster = &*provider.issuer == CLUSTER;
+    match (is_cluster, &provider.keys, &*stored_keys) {
         (false, _, []) => {}
         (true, KeySource::Discovery, []) => provider = of_cluster(provider, &audiences, store)?,
         (false, KeySource::Discovery, [stored]) => {
-            provider.keys = KeySource::Inline(read(stored, store)?)
+            provider.keys = KeySource::Inline(read_key_set(stored, store)?)
         }
         _ => return Err(TokenError::SeveralSources),
     }
     if provider.keys != KeySource::Discovery && vendors::needs_discovery(&provider.issuer) {
         return Err(TokenError::Alias);
     }
+
     Ok(TokenIssuer {
         provider: providers::resolve(&provider, store, settings)?,
         audiences,
@@ -158,6 +165,7 @@ fn resolve_one(
     })
 }
 
+/// The provider for the ServiceAccount tokens of the gateway's own cluster.
 fn of_cluster(
     stated: StatedProvider,
     audiences: &Audiences,
@@ -165,43 +173,47 @@ fn of_cluster(
 ) -> Result<StatedProvider, TokenError> {
     let cluster = store.cluster_issuer().ok_or(TokenError::ClusterForbidden)?;
     let cluster = cluster.clone().map_err(TokenError::ClusterUnavailable)?;
-    match audiences {
-        Audiences::OneOf(named) if named.iter().all(|it| !cluster.own_audiences.contains(it)) => {
-            Ok(StatedProvider {
-                issuer: cluster.issuer.clone(),
-                keys: KeySource::Inline(cluster.keys.clone()),
-                ..stated
-            })
-        }
-        Audiences::OneOf(_) | Audiences::Any => Err(TokenError::ClusterAudience),
+
+    // A backend could use a token for an audience of the API server to act as its client.
+    let includes_api_server = match audiences {
+        Audiences::OneOf(named) => named
+            .iter()
+            .any(|audience| cluster.own_audiences.contains(audience)),
+        Audiences::Any => true,
+    };
+    if includes_api_server {
+        return Err(TokenError::ClusterAudience);
     }
+
+    Ok(StatedProvider {
+        issuer: cluster.issuer.clone(),
+        keys: KeySource::Inline(cluster.keys.clone()),
+        ..stated
+    })
 }
 
-fn read(stored: &StoredKeys, store: &Store) -> Result<Arc<KeySet>, TokenError> {
+fn read_key_set(stored: &StoredKeys, store: &Store) -> Result<Arc<KeySet>, TokenError> {
     let (object, keys) = match stored {
         StoredKeys::Secret(name) => {
             let secret = store
                 .secret(name)
                 .ok_or_else(|| TokenError::SecretNotFound(name.clone()))?;
-            (
-                format!("Secret {name}"),
-                secret
-                    .users
-                    .as_ref()
-                    .and_then(|users| users.key_set.clone()),
-            )
+            let keys = secret
+                .users
+                .as_ref()
+                .and_then(|users| users.key_set.clone());
+            (format!("Secret {name}"), keys)
         }
         StoredKeys::ConfigMap(name) => {
             let map = store
                 .config_map(name)
                 .ok_or_else(|| TokenError::ConfigMapNotFound(name.clone()))?;
             let text = KEY_SET_KEYS.iter().find_map(|key| map.data.get(*key));
-            (
-                format!("ConfigMap {name}"),
-                text.map(|text| KeySet::from_json(text.as_bytes()).map(Arc::new)),
-            )
+            let keys = text.map(|text| KeySet::from_json(text.as_bytes()).map(Arc::new));
+            (format!("ConfigMap {name}"), keys)
         }
     };
+
     match keys {
         Some(keys) => keys.map_err(|error| TokenError::Keys(object, error)),
         None => Err(TokenError::NoKeys(object)),

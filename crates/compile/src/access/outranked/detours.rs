@@ -14,6 +14,7 @@ use super::matches;
 const PAIR_COST: usize = 20;
 const TRIAL_COST: usize = 2000;
 
+/// A rule through which requests reach a protected path of a Service without its guard.
 pub(super) struct Detour<'a> {
     pub guard: Guard<'a>,
     pub via: &'a Route,
@@ -31,12 +32,12 @@ impl<'a> Rules<'a> {
     pub fn of(host: &'a Host) -> Option<Self> {
         let all: Vec<_> = matches(host)
             .map(|(_, route)| &**route)
-            .filter(|it| it.action.forwards())
+            .filter(|route| route.action.forwards())
             .collect();
         let rewriting: Vec<_> = all
             .iter()
             .copied()
-            .filter(|route| written(route).is_some())
+            .filter(|route| rewrite_prefix(route).is_some())
             .collect();
         (!rewriting.is_empty()).then_some(Self {
             host,
@@ -47,55 +48,72 @@ impl<'a> Rules<'a> {
 
     /// Finds another way to the path that the backend of `guarded` gets for the example.
     pub fn detour(&self, guarded: &'a Route, example: &Example) -> Option<Detour<'a>> {
-        let select = |path: &str| {
-            self.host
-                .route_for(path, &example.request)
-                .map(|route| &**route)
-        };
-        select(&example.path).filter(|route| std::ptr::eq(*route, guarded))?;
+        if !self.selects(guarded, &example.path, example) {
+            return None;
+        }
         let wanted = forwarded(guarded, &example.path);
         let services = guarded.backends();
-        let rivals = if written(guarded).is_some() {
+
+        // Two rules can only lead to the same path if at least one of them rewrites.
+        let rivals = if rewrite_prefix(guarded).is_some() {
             &self.all
         } else {
             &self.rewriting
         };
-        rivals
-            .iter()
-            .take_while(|_| work::spend(PAIR_COST))
-            .find_map(|&via| {
-                let shares_service = via.backends().iter().any(|key| services.contains(key));
-                if !shares_service
-                    || !work::spend(TRIAL_COST)
-                    || via.is_entrance_beside(guarded.guards())
-                {
-                    return None;
+        for &via in rivals {
+            if !work::spend(PAIR_COST) {
+                break;
+            }
+            let shares_service = via.backends().iter().any(|key| services.contains(key));
+            if !shares_service
+                || !work::spend(TRIAL_COST)
+                || via.is_entrance_beside(guarded.guards())
+            {
+                continue;
+            }
+
+            let mut guards = guarded.guards();
+            let Some(guard) = guards.find(|guard| self.is_lost(*guard, via, &wanted, example))
+            else {
+                continue;
+            };
+            for path in self.candidates(via, &wanted) {
+                if self.selects(via, &path, example) && forwarded(via, &path) == wanted {
+                    return Some(Detour { guard, via });
                 }
-                let is_refused = |guard: Guard<'_>| {
-                    let is_guarded =
-                        |path: &str| select(path).is_some_and(|route| route.has_guard(guard));
-                    written(via).is_some_and(|start| {
-                        start != wanted && is_guarded(&wanted) && !is_guarded(&start)
-                    })
-                };
-                let guard = guarded.guards().find(|&guard| match guard {
-                    Guard::Rate(_) => via.policy.limits.is_none(),
-                    _ => guard.requires_identity() && !via.has_guard(guard) && !is_refused(guard),
-                })?;
-                let arrives = |path: &String| {
-                    select(path).is_some_and(|route| std::ptr::eq(route, via))
-                        && forwarded(via, path) == wanted
-                };
-                self.candidates(via, &wanted)
-                    .iter()
-                    .any(arrives)
-                    .then_some(Detour { guard, via })
-            })
+            }
+        }
+        None
+    }
+
+    /// Whether a request that `via` turns into the path `wanted` is forwarded without `guard`.
+    fn is_lost(&self, guard: Guard<'_>, via: &Route, wanted: &str, example: &Example) -> bool {
+        if let Guard::Rate(_) = guard {
+            return via.policy.limits.is_none();
+        }
+        if !guard.requires_identity() || via.has_guard(guard) {
+            return false;
+        }
+
+        // The gateway refuses a request whose own part of the path enters the protected area.
+        let is_guarded = |path: &str| {
+            let route = self.host.route_for(path, &example.request);
+            route.is_some_and(|route| route.has_guard(guard))
+        };
+        let is_refused = rewrite_prefix(via)
+            .is_some_and(|start| start != wanted && is_guarded(wanted) && !is_guarded(&start));
+        !is_refused
+    }
+
+    /// Whether the host gives the example's request to `route` if it has this path.
+    fn selects(&self, route: &Route, path: &str, example: &Example) -> bool {
+        let selected = self.host.route_for(path, &example.request);
+        selected.is_some_and(|selected| std::ptr::eq(&**selected, route))
     }
 
     /// Paths that `via` may turn into `wanted`.
     fn candidates(&self, via: &Route, wanted: &str) -> Vec<String> {
-        let Some(start) = written(via) else {
+        let Some(start) = rewrite_prefix(via) else {
             return vec![wanted.to_owned()];
         };
         let Some(rest) = wanted.strip_prefix(start.trim_end_matches('/')) else {
@@ -109,13 +127,13 @@ impl<'a> Rules<'a> {
     }
 }
 
-fn written(route: &Route) -> Option<String> {
-    Some(format!(
-        "/{}",
-        route.rewrite.as_ref()?.written()?.trim_start_matches('/')
-    ))
+/// The path that `route` rewrites to, without the parts from the request.
+fn rewrite_prefix(route: &Route) -> Option<String> {
+    let start = route.rewrite.as_ref()?.written()?;
+    Some(format!("/{}", start.trim_start_matches('/')))
 }
 
+/// The path that the backend of `route` gets for `path`.
 fn forwarded(route: &Route, path: &str) -> String {
     route
         .rewrite

@@ -18,6 +18,8 @@ const BELOW: &str = "/q0/q1";
 
 /// Work units to build and route an example.
 const COST: usize = 500;
+/// Work units to skip one expression in the search for that of a route.
+const SEARCH_COST: usize = 4;
 
 pub(super) struct Example {
     pub path: String,
@@ -27,35 +29,49 @@ pub(super) struct Example {
 }
 
 impl Example {
-    /// For scripts below a prefix, which an expression can take by their extension. Other files may well be public.
+    /// Examples for scripts below a prefix, which an expression can take by their extension. Other
+    /// files may well be public.
     pub fn scripts(&self, host: &Host) -> Vec<Self> {
         let has_expressions = host.snippet.is_some() || host.routes.patterns().next().is_some();
-        let endings = [".php", ".jsp", ".aspx", ".cgi"].into_iter();
-        let with = |ending| Self {
-            path: format!("{}{ending}", self.path),
-            request: self.request.clone(),
-            is_start: false,
-        };
-        endings
-            .filter(|_| has_expressions && self.path.ends_with(BELOW) && work::spend(COST))
-            .map(with)
-            .collect()
+        if !has_expressions || !self.path.ends_with(BELOW) {
+            return Vec::new();
+        }
+
+        let mut scripts = Vec::new();
+        for extension in [".php", ".jsp", ".aspx", ".cgi"] {
+            if work::spend(COST) {
+                scripts.push(Self {
+                    path: format!("{}{extension}", self.path),
+                    request: self.request.clone(),
+                    is_start: false,
+                });
+            }
+        }
+        scripts
     }
 
     /// Whether a rule that wins this request is a deliberate exception. The arguments are the stems of the paths.
     pub fn is_exception(&self, winner: &str, guarded: &str) -> bool {
-        winner.len() + usize::from(self.is_start) > guarded.len()
+        if self.is_start {
+            winner.len() >= guarded.len()
+        } else {
+            winner.len() > guarded.len()
+        }
     }
 }
 
-/// Empty if there is no example for an expression.
+/// Requests that `route` matches: one below its path, then one for the path itself. Empty if there
+/// is no example for an expression.
 pub(super) fn of_route(host: &Host, kind: PathMatch, route: &Route) -> Vec<Example> {
     let below = |path: &str| format!("{}{BELOW}", path.trim_end_matches('/'));
     let paths = match kind {
         PathMatch::Exact => vec![route.path.to_string()],
         PathMatch::Prefix | PathMatch::Text => vec![below(&route.path), route.path.to_string()],
         PathMatch::Pattern => {
-            let mut patterns = host.routes.patterns().take_while(|_| work::spend(4));
+            let mut patterns = host
+                .routes
+                .patterns()
+                .take_while(|_| work::spend(SEARCH_COST));
             let Some((text, pattern)) = patterns.find(|(text, _)| **text == *route.path) else {
                 return Vec::new();
             };
@@ -69,9 +85,14 @@ pub(super) fn of_route(host: &Host, kind: PathMatch, route: &Route) -> Vec<Examp
             paths.filter(|path| pattern.matches(path)).collect()
         }
     };
-    let Some(request) = request_for(route).filter(|_| work::spend(COST + route.path.len())) else {
+
+    let Some(request) = request_for(route) else {
         return Vec::new();
     };
+    if !work::spend(COST + route.path.len()) {
+        return Vec::new();
+    }
+
     let example = |(index, path)| Example {
         path,
         request: request.clone(),
@@ -80,22 +101,21 @@ pub(super) fn of_route(host: &Host, kind: PathMatch, route: &Route) -> Vec<Examp
     paths.into_iter().enumerate().map(example).collect()
 }
 
-/// For the locations of the host's snippet that forward.
+/// One request for each location of the host's snippet that forwards, at any depth.
 pub(super) fn of_locations(host: &Host) -> Vec<Example> {
-    let mut open: Vec<&Snippet> = host
-        .location_route
-        .as_ref()
-        .and(host.snippet.as_deref())
-        .into_iter()
-        .collect();
+    if host.location_route.is_none() {
+        return Vec::new();
+    }
+
+    let mut open: Vec<&Snippet> = Vec::from_iter(host.snippet.as_deref());
     let mut examples = Vec::new();
     while let Some(snippet) = open.pop() {
         open.extend(snippet.locations.iter().map(|location| &*location.snippet));
-        for location in snippet
-            .locations
-            .iter()
-            .filter(|it| it.snippet.pass.is_some() && work::spend(COST))
-        {
+        for location in snippet.locations.iter() {
+            if location.snippet.pass.is_none() || !work::spend(COST) {
+                continue;
+            }
+
             let path = match &location.path {
                 LocationPath::Exact(path) | LocationPath::Prefix { path, .. } => {
                     Some(path.to_string())
@@ -120,7 +140,7 @@ fn absolute(path: String) -> String {
     }
 }
 
-/// Meets the conditions of the route, and no others.
+/// A request that meets the conditions of the route, and no others.
 fn request_for(route: &Route) -> Option<Request<()>> {
     let mut request = Request::new(());
     // No match can name this method.
@@ -130,7 +150,12 @@ fn request_for(route: &Route) -> Option<Request<()>> {
             .headers_mut()
             .insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     }
-    let Some(conditions) = route.conditional.as_ref().map(|it| &it.conditions) else {
+
+    let Some(conditions) = route
+        .conditional
+        .as_ref()
+        .map(|conditional| &conditional.conditions)
+    else {
         return Some(request);
     };
     if let Some(method) = &conditions.method {
@@ -141,12 +166,14 @@ fn request_for(route: &Route) -> Option<Request<()>> {
             .headers_mut()
             .insert(name, HeaderValue::try_from(value(wanted)?).ok()?);
     }
+
+    // Every byte is escaped, so that any name and value give a valid query.
     let mut target = "/?".to_owned();
     for (name, wanted) in &conditions.query {
         for (text, end) in [(&**name, '='), (&value(wanted)?, '&')] {
-            text.bytes()
-                .try_for_each(|byte| write!(target, "%{byte:02X}"))
-                .ok()?;
+            for byte in text.bytes() {
+                write!(target, "%{byte:02X}").ok()?;
+            }
             target.push(end);
         }
     }

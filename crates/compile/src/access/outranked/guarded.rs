@@ -26,7 +26,7 @@ pub(crate) fn has_guards(host: &Host) -> bool {
         .any(|route| guards(host, route).next().is_some())
 }
 
-/// A closed route has an error of its own.
+/// The guards of a route and its host. A closure is left out, because it has an error of its own.
 pub(super) fn guards<'a>(host: &'a Host, route: &'a Route) -> impl Iterator<Item = Guard<'a>> {
     route
         .guards()

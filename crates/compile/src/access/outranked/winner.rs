@@ -1,6 +1,5 @@
 //! The route that forwards an example request.
 
-use std::iter::successors;
 use std::sync::Arc;
 
 use portcullis_snapshot::Snapshot;
@@ -29,12 +28,15 @@ pub(super) enum Via<'a> {
 pub(super) fn hosts<'a>(snapshot: &'a Snapshot, site: SiteKey, name: &str) -> Vec<&'a Arc<Host>> {
     match snapshot.listener(site, Some(name)) {
         Some(listener) => listener.serving(Some(name)).collect(),
-        None => snapshot
-            .hosts
-            .find(name)
-            .filter(|_| !matches!(site, SiteKey::Own(_)))
-            .into_iter()
-            .collect(),
+        None => Vec::from_iter(ingress_host(snapshot, site, name)),
+    }
+}
+
+/// Ingresses are served only on the shared ports.
+fn ingress_host<'a>(snapshot: &'a Snapshot, site: SiteKey, name: &str) -> Option<&'a Arc<Host>> {
+    match site {
+        SiteKey::Own(_) => None,
+        _ => snapshot.hosts.find(name),
     }
 }
 
@@ -53,34 +55,42 @@ impl<'a> Winner<'a> {
                 .map(|found| (found.host, found.route))?,
             Some(listener) => return Self::relayed(listener.backends.covering(Some(name)).next()?),
             None => {
-                let host = snapshot
-                    .hosts
-                    .find(name)
-                    .filter(|_| !matches!(site, SiteKey::Own(_)))?;
-                if let Some(passthrough) =
-                    host.passthrough.as_ref().filter(|_| site == SiteKey::Https)
+                let host = ingress_host(snapshot, site, name)?;
+                if site == SiteKey::Https
+                    && let Some(passthrough) = &host.passthrough
                 {
                     return Self::relayed(passthrough);
                 }
                 (host, host.routes.find(path))
             }
         };
+
+        // A location of the host's snippet takes the request from the route, unless that is exempt.
         let has_snippet = route.is_none_or(|route| route.policy.redirect != HttpsRedirect::Exempt);
-        let Some(outer) = host.location_for(path, route).filter(|_| has_snippet) else {
-            let route = route.filter(|route| route.action.forwards())?;
-            return Some(Self {
-                route,
-                via: Via::Route(host),
-            });
-        };
-        let location = successors(Some(outer), |it| {
-            locations::find(&it.snippet.locations, path, None)
+        if let Some(outer) = host.location_for(path, route)
+            && has_snippet
+        {
+            return Self::in_location(host, outer, path);
+        }
+
+        let route = route.filter(|route| route.action.forwards())?;
+        Some(Self {
+            route,
+            via: Via::Route(host),
         })
-        .last()?;
+    }
+
+    /// The innermost location that matches decides whether the request is forwarded.
+    fn in_location(host: &'a Host, outer: &'a LocationBlock, path: &str) -> Option<Self> {
+        let mut location = outer;
+        while let Some(inner) = locations::find(&location.snippet.locations, path, None) {
+            location = inner;
+        }
+
         let route = host
             .location_route
             .as_ref()
-            .filter(|it| !matches!(it.action, RouteAction::Refuse(_)))?;
+            .filter(|route| !matches!(route.action, RouteAction::Refuse(_)))?;
         let is_open = location.snippet.pass.is_some() && !location.snippet.is_internal;
         is_open.then_some(Self {
             route,
@@ -115,16 +125,17 @@ impl<'a> Winner<'a> {
             Via::Route(own) | Via::Location(own, _) => Some(own),
             Via::Passthrough => None,
         };
-        self.route.has_guard(guard) || own.is_some_and(|own| own.guards().any(|it| it == guard))
+        self.route.has_guard(guard)
+            || own.is_some_and(|own| own.guards().any(|other| other == guard))
     }
 }
 
-/// At any depth.
+/// Whether `snippet` has the location at any depth.
 pub(super) fn has_location(snippet: &Snippet, location: &LocationBlock) -> bool {
     snippet
         .locations
         .iter()
-        .any(|it| it.path == location.path || has_location(&it.snippet, location))
+        .any(|own| own.path == location.path || has_location(&own.snippet, location))
 }
 
 pub(super) fn path_of(location: &LocationBlock) -> &str {
