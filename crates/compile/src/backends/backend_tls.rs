@@ -66,9 +66,10 @@ pub(crate) fn resolve(stated: &StatedTls, store: &Store) -> Result<Arc<BackendTl
         }
         Some(Ok(name)) => Some((name, &**required_secret(store, PROXY_SSL_SECRET, name)?)),
     };
+
     let tls = ClientTls::to_backends(&client::BackendTlsOptions {
         own: secret.map(own_certificate).transpose()?.flatten(),
-        accepted: accepted(store, stated, secret)?,
+        accepted: backend_trust(store, stated, secret)?,
         versions: &stated.versions,
         ciphers: &stated.ciphers,
         sends_name: !stated.hides_name,
@@ -77,6 +78,7 @@ pub(crate) fn resolve(stated: &StatedTls, store: &Store) -> Result<Arc<BackendTl
         let why = format!("proxy-ssl-ciphers and proxy-ssl-protocols cannot be used: {error}");
         Problem::closing("proxy-ssl-ciphers", Reason::InvalidAnnotation, why)
     })?;
+
     Ok(Arc::new(BackendTls {
         tls,
         name: stated.name.clone(),
@@ -97,7 +99,8 @@ fn own_certificate<'a>(
     }
 }
 
-fn accepted(
+/// The backend certificates to accept. Verification without a Secret uses the public roots.
+fn backend_trust(
     store: &Store,
     stated: &StatedTls,
     secret: Option<(&ObjectName, &Secret)>,
@@ -108,19 +111,14 @@ fn accepted(
     let Some((name, secret)) = secret else {
         return Ok(BackendTrust::Public);
     };
+
     let authorities = store.authorities_of(secret).ok_or_else(|| {
-        unusable(
-            name,
-            Reason::BackendCaMissing,
-            "has no ca.crt to verify backends with",
-        )
+        let why = "has no ca.crt to verify backends with";
+        unusable(name, Reason::BackendCaMissing, why)
     })?;
     let authorities = authorities.map_err(|error| {
-        unusable(
-            name,
-            Reason::InvalidBackendCa,
-            &format!("cannot be used to verify backends with: {error}"),
-        )
+        let why = format!("cannot be used to verify backends with: {error}");
+        unusable(name, Reason::InvalidBackendCa, &why)
     })?;
     Ok(BackendTrust::IssuedBy(
         authorities,

@@ -61,18 +61,19 @@ pub(crate) fn guarded_endpoint(
     port: u16,
     settings: &Settings,
 ) -> Result<Endpoint, ExternalNameError> {
-    let guarded = settings.source.capabilities().shared;
+    let in_cluster = settings.source.capabilities().shared;
     if let Ok(address) = target.parse::<IpAddr>() {
-        return match guarded {
-            false => Ok(Endpoint::Address(SocketAddr::new(address, port))),
-            true if is_local(&address) => Err(ExternalNameError::Local),
-            // Judged like a name, because only the running gateway knows its own addresses.
-            true => Ok(Endpoint::Name {
-                host: address.to_string().into(),
-                port,
-            }),
-        };
+        if !in_cluster {
+            return Ok(Endpoint::Address(SocketAddr::new(address, port)));
+        }
+        if is_local(&address) {
+            return Err(ExternalNameError::Local);
+        }
+        // It is judged like a name, because only the running gateway knows its own addresses.
+        let host = address.to_string().into();
+        return Ok(Endpoint::Name { host, port });
     }
+
     // `externalName` has neither a port nor brackets.
     if target.contains([':', '[']) {
         return Err(HostNameError::Character.into());
@@ -81,7 +82,7 @@ pub(crate) fn guarded_endpoint(
     if is_number(host.as_str()) {
         return Err(ExternalNameError::Number);
     }
-    if guarded && is_local_name(host.as_str()) {
+    if in_cluster && is_local_name(host.as_str()) {
         return Err(ExternalNameError::Local);
     }
     Ok(Endpoint::Name {

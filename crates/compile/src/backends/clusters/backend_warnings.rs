@@ -22,6 +22,7 @@ pub fn about(cluster: &Cluster, settings: &Settings) -> Option<(BackendProblem, 
     if settings.source.capabilities().shared {
         return None;
     }
+
     if let socket @ Endpoint::Unix(_) = &**cluster.endpoints.first()? {
         let message = format!(
             "TLS to {socket} is not supported, so requests get 502. Set backend-protocol to HTTP or GRPC."
@@ -37,28 +38,24 @@ pub fn about(cluster: &Cluster, settings: &Settings) -> Option<(BackendProblem, 
             has_tls,
         ));
     }
+
     let (endpoint, setting) = cluster
         .endpoints
         .iter()
-        .find_map(|it| Some((it, own_port(it, settings)?)))?;
+        .find_map(|endpoint| Some((endpoint, own_port(endpoint, settings)?)))?;
     let message = format!(
         "With these settings, {endpoint} is the gateway itself, so requests come back to it. Correct the port of \
          the backend, or change the setting {setting}."
     );
-    let problem = BackendProblem::error(
-        Reason::BackendIsGateway,
-        "the backend is the gateway",
+    let problem = BackendProblem {
+        severity: Severity::Warning,
+        reason: Reason::BackendIsGateway,
+        unavailable: "the backend is the gateway",
         message,
-    );
+    };
     // With another Host, a request reaches another route.
     let keeps_host: Affects = |set| set.effects.rewriting.host.is_none();
-    Some((
-        BackendProblem {
-            severity: Severity::Warning,
-            ..problem
-        },
-        keeps_host,
-    ))
+    Some((problem, keeps_host))
 }
 
 /// The setting that makes the gateway listen at a loopback `endpoint`.
@@ -69,6 +66,7 @@ fn own_port(endpoint: &Endpoint, settings: &Settings) -> Option<&'static str> {
         ("https-port", settings.https_port),
     ];
     let (setting, _) = ports.into_iter().find(|(_, own)| *own == port)?;
+
     let is_reached = |own: &IpAddr| match endpoint {
         Endpoint::Address(address) => {
             address.ip().is_loopback() && (own.is_unspecified() || *own == address.ip())

@@ -7,8 +7,9 @@ use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_store::Store;
 use portcullis_store::objects::PortProtocol;
 
-use super::{check_size, find_port, slice_ports};
+use super::endpoints::{check_size, find_port, slice_ports};
 
+/// The addresses in the EndpointSlices of a backend that are not ready.
 pub fn not_ready_endpoints(store: &Store, key: &ClusterKey) -> BTreeSet<SocketAddr> {
     let mut found = BTreeSet::new();
     let port = store.service(&key.service).and_then(|service| {
@@ -16,6 +17,7 @@ pub fn not_ready_endpoints(store: &Store, key: &ClusterKey) -> BTreeSet<SocketAd
             .filter(|port| check_size(store, service, port).is_ok())
     });
     let Some(port) = port else { return found };
+
     for slice in store.endpoint_slices_of(&key.service) {
         let ports = slice_ports(slice, &port);
         let not_ready = slice.endpoints.iter().filter(|endpoint| !endpoint.ready);

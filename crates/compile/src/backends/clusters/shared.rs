@@ -15,8 +15,12 @@ pub(super) fn of(
     settings: &Settings,
     key: &ClusterKey,
 ) -> Option<Box<SharedByIngresses>> {
-    let filed = key.reached(false);
-    let stating = store.routes_to(&filed).filter(|set| {
+    if !settings.is_nginx() {
+        return None;
+    }
+
+    let indexed = key.reached(false);
+    let stating = store.routes_to(&indexed).filter(|set| {
         let effects = &set.effects;
         (effects.affinity.is_some()
             || effects.hash_by.is_some()
@@ -25,12 +29,14 @@ pub(super) fn of(
             && matches!(mention(set, key, settings), Some(Mention::Rule(_)))
     });
     let mut sets: Vec<_> = stating.collect();
+    if sets.is_empty() {
+        return None;
+    }
+
     sets.sort_by(|a, b| a.owner.age_order().cmp(&b.owner.age_order()));
-    (!sets.is_empty()).then(|| {
-        Box::new(SharedByIngresses {
-            affinity: sets.iter().find_map(|set| set.effects.affinity.clone()),
-            hash_by: sets.iter().find_map(|set| set.effects.hash_by.clone()),
-            balance: sets.iter().find_map(|set| set.effects.policy.balance),
-        })
-    })
+    Some(Box::new(SharedByIngresses {
+        affinity: sets.iter().find_map(|set| set.effects.affinity.clone()),
+        hash_by: sets.iter().find_map(|set| set.effects.hash_by.clone()),
+        balance: sets.iter().find_map(|set| set.effects.policy.balance),
+    }))
 }

@@ -10,7 +10,7 @@ use portcullis_snapshot::backends::clusters::balancing::ZoneHints;
 use portcullis_store::Store;
 use portcullis_store::objects::ObjectName;
 
-use super::{Port, slice_ports};
+use super::endpoints::{Port, slice_ports};
 
 /// `endpoints` are those of the port, sorted. Only the hints of ready ones count.
 pub(super) fn hints(
@@ -28,33 +28,38 @@ pub(super) fn hints(
         .as_deref()
         .map(Arc::from)
         .or_else(|| store.zone_of_node().cloned());
+
+    // These are positions in `endpoints`: all that have a hint, and those for the gateway's zone.
     let mut hinted = BTreeSet::new();
     let mut local = BTreeSet::new();
     for slice in store.endpoint_slices_of(service) {
         for port in slice_ports(slice, port) {
-            for listed in slice
-                .endpoints
-                .iter()
-                .filter(|it| it.ready && !it.zones.is_empty())
-            {
-                let position = |address| endpoints.binary_search(&Endpoint::Address(address)).ok();
-                let positions = listed
-                    .addresses
-                    .iter()
-                    .filter_map(|it| position(SocketAddr::new(*it, port)));
-                if zone
+            for listed in &slice.endpoints {
+                if !listed.ready || listed.zones.is_empty() {
+                    continue;
+                }
+                let is_local = zone
                     .as_deref()
-                    .is_some_and(|zone| listed.zones.iter().any(|it| it == zone))
-                {
+                    .is_some_and(|zone| listed.zones.iter().any(|hint| hint == zone));
+                let positions = listed.addresses.iter().filter_map(|address| {
+                    let endpoint = Endpoint::Address(SocketAddr::new(*address, port));
+                    endpoints.binary_search(&endpoint).ok()
+                });
+                if is_local {
                     local.extend(positions.clone());
                 }
                 hinted.extend(positions);
             }
         }
     }
+
+    if hinted.is_empty() {
+        return None;
+    }
+    if hinted.len() < endpoints.len() {
+        return Some(ZoneHints::Incomplete);
+    }
     Some(match zone {
-        _ if hinted.is_empty() => return None,
-        _ if hinted.len() < endpoints.len() => ZoneHints::Incomplete,
         None => ZoneHints::UnknownZone,
         Some(zone) if local.is_empty() => ZoneHints::NoneFor { zone },
         Some(zone) => ZoneHints::Followed {

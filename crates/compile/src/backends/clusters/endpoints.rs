@@ -1,0 +1,358 @@
+//! The endpoints of one port of a Service, from its EndpointSlices or its ExternalName.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use portcullis_base::diagnostics::{Reason, Severity, quoted};
+use portcullis_settings::Settings;
+use portcullis_snapshot::backends::clusters::{ClusterKey, Endpoint};
+use portcullis_store::Store;
+use portcullis_store::objects::{
+    EndpointPort, EndpointSlice, ObjectName, PortProtocol, Service, ServiceKind, ServicePort,
+    ServicePortRef,
+};
+
+use super::{BackendProblem, backend_warnings};
+use crate::backends::external_names::{self, ExternalNameError};
+
+/// Each port of a Service has its own endpoints. The port at position N may have an Nth of this
+/// many.
+const MAX_ENDPOINTS: usize = 100_000;
+/// The position of the ports of a Service that lists none.
+const UNLISTED_POSITION: usize = 100;
+/// Limit for the ports of a Service in one message.
+const MAX_SHOWN_PORTS: usize = 10;
+
+pub(super) fn find_endpoints(
+    store: &Store,
+    settings: &Settings,
+    key: &ClusterKey,
+    protocol: PortProtocol,
+) -> Result<Vec<Endpoint>, BackendProblem> {
+    let Some(service) = store.service(&key.service) else {
+        return Err(service_not_found(&key.service, settings));
+    };
+    let Some(port) = find_port(service, &key.port, protocol) else {
+        return Err(port_not_found(service, key, protocol));
+    };
+    if let ServiceKind::ExternalName(target) = &service.kind {
+        let endpoint = external_endpoint(&key.service, target, port, protocol, settings)?;
+        return Ok(vec![endpoint]);
+    }
+
+    // With `service-upstream`, the ClusterIP is the only endpoint. A headless Service has none, so
+    // its endpoints are used instead.
+    let mut cluster_ips = service.addresses.iter();
+    if key.by_service
+        && let Some(address) = cluster_ips.find(|address| is_allowed(address, settings))
+    {
+        let address = SocketAddr::new(*address, port.number());
+        return Ok(vec![Endpoint::Address(address)]);
+    }
+
+    check_size(store, service, &port)?;
+    let found = addresses(store.endpoint_slices_of(&key.service), &port, settings);
+    if found.is_empty() {
+        return Err(BackendProblem {
+            severity: Severity::Warning,
+            reason: Reason::NoEndpoints,
+            unavailable: "the Service has no ready endpoint",
+            message: no_endpoints(store, &key.service, &port, settings),
+        });
+    }
+    Ok(found.into_iter().map(Endpoint::Address).collect())
+}
+
+fn external_endpoint(
+    service: &ObjectName,
+    target: &str,
+    port: Port<'_>,
+    protocol: PortProtocol,
+    settings: &Settings,
+) -> Result<Endpoint, BackendProblem> {
+    let error = match external_names::endpoint(target, port.number_of_external_name(), settings) {
+        Ok(Endpoint::Unix(_)) if protocol == PortProtocol::Udp => {
+            ExternalNameError::SocketForDatagrams
+        }
+        Ok(endpoint) => return Ok(endpoint),
+        Err(error) => error,
+    };
+
+    let message = format!(
+        "The externalName {} of Service {} is not allowed: {error}.",
+        quoted(target),
+        quoted(&service.name)
+    );
+    Err(BackendProblem::error(
+        Reason::ExternalNameRefused,
+        "the externalName of the Service is not allowed",
+        message,
+    ))
+}
+
+fn service_not_found(service: &ObjectName, settings: &Settings) -> BackendProblem {
+    let mut message = format!(
+        "Service {} does not exist in namespace {}.",
+        quoted(&service.name),
+        quoted(&service.namespace)
+    );
+    if !settings.source.capabilities().shared {
+        message += backend_warnings::DEFINE_SERVICE;
+    }
+    BackendProblem::error(
+        Reason::ServiceNotFound,
+        "the Service does not exist",
+        message,
+    )
+}
+
+fn port_not_found(service: &Service, key: &ClusterKey, protocol: PortProtocol) -> BackendProblem {
+    let port = match &key.port {
+        ServicePortRef::Number(port) => port.to_string(),
+        ServicePortRef::Name(port) => quoted(port),
+        ServicePortRef::First => "at all".into(),
+    };
+    let message = format!(
+        "Service {} has no port {port}; its ports are: {}.",
+        quoted(&key.service.name),
+        ports_of(service, protocol)
+    );
+    BackendProblem::error(
+        Reason::ServicePortNotFound,
+        "the Service has no such port",
+        message,
+    )
+}
+
+/// The port of a Service that a backend refers to.
+#[derive(Clone, Copy)]
+pub(super) enum Port<'a> {
+    Listed(&'a ServicePort),
+    /// The Service lists no ports, as is allowed for headless Services and ExternalName.
+    Bare(u16),
+}
+
+impl Port<'_> {
+    pub fn is_https(self) -> bool {
+        let Self::Listed(port) = self else {
+            return false;
+        };
+        let protocol = port.app_protocol.as_deref();
+        protocol.is_some_and(|name| name.eq_ignore_ascii_case("https"))
+    }
+
+    fn number(self) -> u16 {
+        match self {
+            Self::Listed(port) => port.port,
+            Self::Bare(port) => port,
+        }
+    }
+
+    fn number_of_external_name(self) -> u16 {
+        match self {
+            Self::Listed(ServicePort {
+                target: Some(ServicePortRef::Number(target)),
+                ..
+            }) => *target,
+            Self::Listed(_) | Self::Bare(_) => self.number(),
+        }
+    }
+}
+
+/// Finds a port by number or name, otherwise by `targetPort`, as in ingress-nginx.
+pub(super) fn find_port<'a>(
+    service: &'a Service,
+    wanted: &ServicePortRef,
+    protocol: PortProtocol,
+) -> Option<Port<'a>> {
+    // A name that spells a number also matches the port with that number.
+    let as_number = match wanted {
+        ServicePortRef::Name(name) => name
+            .parse::<u16>()
+            .ok()
+            .filter(|number| number.to_string() == **name),
+        _ => None,
+    };
+    let by_port = |port: &&ServicePort| match wanted {
+        ServicePortRef::Number(number) => port.port == *number,
+        ServicePortRef::Name(name) => {
+            port.name.as_deref() == Some(name) || Some(port.port) == as_number
+        }
+        ServicePortRef::First => true,
+    };
+    let by_target = |port: &&ServicePort| port.target.as_ref() == Some(wanted);
+
+    let ports = || {
+        service
+            .ports
+            .iter()
+            .filter(|port| port.protocol == protocol)
+    };
+    if let Some(port) = ports().find(by_port).or_else(|| ports().find(by_target)) {
+        return Some(Port::Listed(port));
+    }
+
+    match (wanted, &service.kind) {
+        (ServicePortRef::Number(number @ 1..), _) if service.ports.is_empty() => {
+            Some(Port::Bare(*number))
+        }
+        // A socket has no ports, so any number does.
+        (ServicePortRef::First, ServiceKind::ExternalName(name)) if name.starts_with("unix:") => {
+            Some(Port::Bare(80))
+        }
+        _ => None,
+    }
+}
+
+/// Limits the endpoints of a port. The result depends only on the Service and its slices, so that
+/// no route of another namespace can make a port fail.
+pub(super) fn check_size(
+    store: &Store,
+    service: &Service,
+    port: &Port,
+) -> Result<(), BackendProblem> {
+    let position = match port {
+        Port::Listed(port) => {
+            let others = service
+                .ports
+                .iter()
+                .filter(|other| other.protocol == port.protocol);
+            1 + others
+                .take_while(|other| !std::ptr::eq(*other, *port))
+                .count()
+        }
+        Port::Bare(_) => UNLISTED_POSITION,
+    };
+    let name = &service.metadata.name;
+    let limit = MAX_ENDPOINTS / position;
+
+    let mut count = 0;
+    for slice in store.endpoint_slices_of(name) {
+        let ports = slice_ports(slice, port).len();
+        if ports == 0 {
+            continue;
+        }
+        for endpoint in &slice.endpoints {
+            count += ports * endpoint.addresses.len();
+            if count > limit {
+                return Err(too_many_endpoints(name, port, limit));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn too_many_endpoints(service: &ObjectName, port: &Port, limit: usize) -> BackendProblem {
+    let message = format!(
+        "Port {} of Service {} has more than {limit} endpoints: the port at position N of \
+         spec.ports may have {MAX_ENDPOINTS} / N. List the port earlier, or give it a Service of \
+         its own.",
+        port.number(),
+        quoted(&service.name)
+    );
+    BackendProblem::error(
+        Reason::TooManyEndpoints,
+        "the Service has too many endpoints",
+        message,
+    )
+}
+
+/// Ready endpoints; if there are none, those that still serve while they terminate. Sorted and without duplicates:
+/// several slices may have the same endpoint.
+fn addresses<'a>(
+    slices: impl Iterator<Item = &'a Arc<EndpointSlice>>,
+    port: &Port,
+    settings: &Settings,
+) -> Vec<SocketAddr> {
+    let mut ready = Vec::new();
+    let mut terminating = Vec::new();
+    for slice in slices {
+        let ports = slice_ports(slice, port);
+        for endpoint in &slice.endpoints {
+            let group = if endpoint.ready {
+                &mut ready
+            } else if endpoint.serving && endpoint.terminating {
+                &mut terminating
+            } else {
+                continue;
+            };
+            for address in &endpoint.addresses {
+                if is_allowed(address, settings) {
+                    group.extend(ports.iter().map(|port| SocketAddr::new(*address, *port)));
+                }
+            }
+        }
+    }
+
+    let mut all = if ready.is_empty() { terminating } else { ready };
+    all.sort();
+    all.dedup();
+    all
+}
+
+/// Container ports of a Service port in a slice, which has them under the name of the Service port.
+pub(super) fn slice_ports(slice: &EndpointSlice, port: &Port) -> Vec<u16> {
+    let (name, protocol) = match port {
+        Port::Bare(number) => return vec![*number],
+        Port::Listed(port) => (port.name.as_deref().unwrap_or(""), port.protocol),
+    };
+    let is_same_port = |port: &&EndpointPort| {
+        port.name.as_deref().unwrap_or("") == name && port.protocol == protocol
+    };
+    let ports = slice.ports.iter().filter(is_same_port);
+    ports
+        .filter_map(|port| port.port)
+        .filter(|port| *port != 0)
+        .collect()
+}
+
+/// In a cluster, EndpointSlices must not give access to services that only the gateway's machine
+/// can reach (CVE-2021-25740). The API server rejects such addresses too.
+fn is_allowed(address: &IpAddr, settings: &Settings) -> bool {
+    !settings.source.capabilities().shared || !external_names::is_local(address)
+}
+
+/// Explains why a port has no endpoint.
+fn no_endpoints(store: &Store, service: &ObjectName, port: &Port, settings: &Settings) -> String {
+    let name = quoted(&service.name);
+    let mut slices = store.endpoint_slices_of(service).peekable();
+    if slices.peek().is_none() {
+        let advice = if settings.source.capabilities().shared {
+            ""
+        } else {
+            backend_warnings::DEFINE_ENDPOINTS
+        };
+        return format!("Service {name} has no EndpointSlice.{advice}");
+    }
+
+    if slices.all(|slice| slice_ports(slice, port).is_empty()) {
+        return match port {
+            Port::Listed(ServicePort {
+                name: Some(port), ..
+            }) => {
+                format!(
+                    "No EndpointSlice of Service {name} has a port named {}.",
+                    quoted(port)
+                )
+            }
+            _ => format!("No EndpointSlice of Service {name} has a port without a name."),
+        };
+    }
+    format!("Service {name} has no ready endpoint.")
+}
+
+fn ports_of(service: &Service, protocol: PortProtocol) -> String {
+    let ports = service
+        .ports
+        .iter()
+        .filter(|port| port.protocol == protocol)
+        .take(MAX_SHOWN_PORTS)
+        .map(|port| match &port.name {
+            Some(name) => format!("{} ({})", port.port, quoted(name)),
+            None => port.port.to_string(),
+        });
+    match ports.collect::<Vec<_>>().join(", ") {
+        none if none.is_empty() => "none".into(),
+        ports => ports,
+    }
+}
