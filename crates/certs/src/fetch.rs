@@ -153,6 +153,7 @@ impl Fetch<'_> {
         self.run(call, http_exchange::status).await
     }
 
+    /// Opens a connection for one request and passes both to `exchange`, all within the deadline.
     async fn run<T, F: Future<Output = Result<T, ExchangeError>>>(
         &self,
         Call {
@@ -173,6 +174,7 @@ impl Fetch<'_> {
             request.headers_mut().extend(headers);
 
             let mut stream: Stream = Box::new(connection.stream);
+            // This kind of deadline tells a slow download from a stalled one by the count of bytes.
             if let Deadline::Stalled(_, received) = self.deadline {
                 let received = received.clone();
                 let count = move |bytes: &[u8]| _ = received.fetch_add(bytes.len(), Relaxed);

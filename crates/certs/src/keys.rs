@@ -113,6 +113,7 @@ impl KeyPair {
         }
     }
 
+    /// Parses the key, then the chain that belongs to it. Other encodings are first converted to PEM.
     fn decode(certificates_pem: &[u8], key_pem: &[u8]) -> Result<Self, KeyPairError> {
         let converted = encoding::to_pem(certificates_pem, Part::Certificate);
         let certificates_pem = converted

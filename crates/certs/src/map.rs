@@ -123,8 +123,10 @@ impl CertificateMap {
         )
     }
 
-    /// Returns `chosen`, unless it is not valid at `now` and another certificate for `sni` is. With
-    /// `only_common`, certificates that an Ingress refers to are no substitute.
+    /// Returns `chosen`, unless it is not valid at `now` and another certificate for `sni` is.
+    ///
+    /// Listeners of Gateways set `only_common`, so that they never present a certificate that is
+    /// bound to the name by an Ingress.
     #[inline]
     pub fn or_valid<'a>(
         &'a self,

@@ -63,10 +63,12 @@ impl KeyPair {
     /// Appends one intermediate of `known` to the chain.
     fn extended(&self, known: &[CaCertificate]) -> Option<Self> {
         let found = self.find_next_issuer(known)?;
+        // Clients have their own copy of the root, so it is not sent.
         if found.is_root {
             return None;
         }
 
+        // The fields that depend on the chain are derived again. These DERs have no line numbers.
         let ders = self
             .certified
             .cert

@@ -29,6 +29,7 @@ pub enum Origin {
 }
 
 impl Origin {
+    /// Classifies a chain, leaf first. `has_public_root` says that it names one of Mozilla's roots.
     fn of(chain: &[ParsedCertificate<'_>], has_public_root: bool) -> Self {
         let Some(leaf) = chain.first() else {
             return Self::Private;
@@ -49,6 +50,8 @@ impl Origin {
         } else if chain.iter().any(is_staging) {
             Self::Staging
         } else if extensions.any(|extension| extension.oid == TIMESTAMPS) {
+            // A public CA whose root the chain does not name. Staging CAs can embed timestamps too,
+            // so they are ruled out first.
             Self::Public
         } else {
             Self::Private

@@ -116,20 +116,18 @@ pub(super) fn blocks<'a>(
     }
 }
 
-/// Attributes a syntax error in a text with both parts to the block that has it.
+/// Decides whether a syntax error is in a certificate or in the key, for a text that has both.
 pub(super) fn attribute_to_part(error: KeyPairError, text: &[u8]) -> KeyPairError {
     let KeyPairError::PemInvalid { line, problem, .. } = error else {
         return error;
     };
 
     // The line of a wrong END may also start the next block.
-    let lines = lines(text).take(line - usize::from(problem == PemProblem::OtherEnd));
-    let begin = lines
-        .filter_map(|line| line.get(memmem::find(line, BEGIN)? + BEGIN.len()..))
-        .last();
-    let label = begin
-        .and_then(|rest| rest.split(|byte| *byte == b'-').next())
-        .unwrap_or_default();
+    let last_line = match problem {
+        PemProblem::OtherEnd => line - 1,
+        _ => line,
+    };
+    let label = last_label(text, last_line).unwrap_or_default();
 
     let part = if memmem::find(label, b"CERT").is_some() {
         Part::Certificate
@@ -141,6 +139,15 @@ pub(super) fn attribute_to_part(error: KeyPairError, text: &[u8]) -> KeyPairErro
         line,
         problem,
     }
+}
+
+/// Finds the label of the last BEGIN up to line number `last_line`, even if that line is malformed.
+fn last_label(text: &[u8], last_line: usize) -> Option<&[u8]> {
+    let after_begin = lines(text)
+        .take(last_line)
+        .filter_map(|line| line.get(memmem::find(line, BEGIN)? + BEGIN.len()..))
+        .last()?;
+    after_begin.split(|byte| *byte == b'-').next()
 }
 
 fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {

@@ -84,6 +84,7 @@ impl PrivateKey {
         Ok(key)
     }
 
+    /// Loads the key of a PEM block, after checking that its format, type and size are supported.
     fn decode(block: &pem::Block<'_>) -> Result<Self, KeyPairError> {
         let line = block.line;
         if block.encrypted || block.label == b"ENCRYPTED PRIVATE KEY" {
@@ -236,7 +237,8 @@ fn check_sec1(der: &[u8], line: usize) -> Result<Kind, KeyPairError> {
     }
 }
 
-/// `PrivateKeyInfo` (RFC 5958): version, algorithm with parameters, key.
+/// Checks that a PKCS#8 key is of a supported kind. Its fields are the version, the algorithm with
+/// its parameters, and the key (RFC 5958, section 2).
 fn check_pkcs8(der: &[u8], line: usize) -> Result<Kind, KeyPairError> {
     let invalid = || KeyPairError::KeyInvalid { line };
     let fields = sequence(der).ok_or_else(invalid)?;

@@ -125,8 +125,9 @@ pub fn verify(
     let data = ResponseData::from_der(signed.message).map_err(|_| ResponseError::Malformed)?;
     let single = single_response(&data, &cert_id(leaf, issuer)?)?;
 
-    // Clients cannot verify a response after the certificate of its signer has expired.
     let (this_update, next_update) = window(single, now)?;
+
+    // Clients cannot verify a response after the certificate of its signer has expired.
     let signer_expiry = verify_signer(&signed, &data.responder_id, issuer, now)?;
     let next_update = next_update.min(signer_expiry);
     if next_update <= now {
@@ -247,8 +248,8 @@ fn seconds(time: &OcspGeneralizedTime) -> u64 {
     time.0.to_unix_duration().as_secs()
 }
 
-/// Verifies that the issuer or a delegated responder signed the response. Returns when the signer's certificate
-/// expires.
+/// Verifies that the issuer or a delegated responder signed the response. Returns when the
+/// responder's certificate expires, or `u64::MAX` if the issuer signed.
 fn verify_signer(
     signed: &Signed<'_>,
     responder: &ResponderId,
@@ -290,8 +291,10 @@ fn is_responder(certificate: &CertificateDer<'_>, responder: &ResponderId) -> bo
     }
 }
 
-/// RFC 6960, section 4.2.2.2: the issuer must have signed the delegated responder's certificate, which must be valid
-/// and allow OCSP signing. Its revocation is not checked, as with id-pkix-ocsp-nocheck.
+/// Verifies the response of a delegated responder, and returns when its certificate expires.
+///
+/// The issuer must have signed that certificate, which must be valid and allow OCSP signing (RFC
+/// 6960, section 4.2.2.2). Its revocation is not checked, as with id-pkix-ocsp-nocheck.
 fn verify_delegate(
     signed: &Signed<'_>,
     delegate: &CertificateDer<'_>,

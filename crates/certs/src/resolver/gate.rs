@@ -51,12 +51,14 @@ impl Gate {
         self.check_with(old, new, |_| false)
     }
 
+    /// Decides whether `new` may replace `old`, given what the caller knows about revocations.
     pub(super) fn check_with(
         self,
         old: &KeyPair,
         new: KeyPair,
         is_revoked: impl Fn(&KeyPair) -> bool,
     ) -> Result<Renewal, Error> {
+        // A renewal that lacks an intermediate is completed from the old chain before it is checked.
         let old_issuers: Vec<_> = old
             .chain()
             .iter()

@@ -88,6 +88,7 @@ impl Leaf {
 
 // Every change adds before it removes, so that a leaf that stays keeps its staple.
 impl Inventory {
+    /// Adds `pair`, and removes the certificates that it renews.
     pub fn insert(&mut self, pair: KeyPair, now: i64) {
         let predecessors = self
             .by_lineage
@@ -210,7 +211,7 @@ impl Inventory {
         self.table.clone()
     }
 
-    /// A pair that is present only gets a new sequence number.
+    /// Indexes `pair` as the latest insertion. If it is present, it only gets a new sequence number.
     fn add(&mut self, pair: KeyPair) {
         self.last_sequence_number += 1;
         let number = self.last_sequence_number;
@@ -315,6 +316,7 @@ impl Inventory {
         leaf.publish(&mut self.table);
     }
 
+    /// Reports whether `pair` has a staple, and why not. Returns `None` if it is not in the resolver.
     pub fn ocsp_status(&self, pair: &KeyPair, now: u64) -> Option<OcspStatus> {
         if !self.sequence_numbers.contains_key(pair) && !self.table.default.contains(pair) {
             return None;

@@ -37,7 +37,8 @@ pub enum OcspStatus {
 }
 
 impl OcspStatus {
-    /// `now` is in Unix seconds.
+    /// Translates the stapler's last report for the public API. `running` says whether the stapler
+    /// still runs, and `now` is in Unix seconds.
     pub(super) fn of(reported: &ocsp::OcspStatus, running: bool, now: u64) -> Self {
         if let Some(staple) = &reported.staple
             && staple.is_fresh(now)

@@ -34,8 +34,10 @@ impl Table {
         is_unknown.then_some(fallback)
     }
 
-    /// `sni` must be canonical, `now` is in Unix seconds. Validity is checked here, so that a certificate takes over
-    /// on time without a background task.
+    /// Selects the certificate for a handshake, with its staple if it has a fresh one.
+    ///
+    /// `sni` must be canonical, `now` is in Unix seconds. Validity is checked here, so that a
+    /// certificate takes over on time without a background task.
     pub fn resolve(
         &self,
         sni: Option<&str>,
@@ -45,7 +47,8 @@ impl Table {
         let named = sni
             .into_iter()
             .flat_map(|sni| map::find(&self.exact, &self.wildcard, sni));
-        let default = named.clone().next().is_none().then_some(&self.default);
+        let is_unknown_name = named.clone().next().is_none();
+        let default = is_unknown_name.then_some(&self.default);
         let mut candidates = named
             .chain(default)
             .flat_map(|candidates| candidates.iter());

@@ -58,7 +58,8 @@ impl RevocationFacts {
     }
 }
 
-/// The first HTTP URL, and the other names of its distribution point in DER.
+/// Finds the first HTTP URL of a complete CRL, and the other names of its distribution point in DER.
+/// The list may state its scope with any of these names (RFC 5280, section 6.3.3 (b) (2)).
 fn crl_point(leaf: &X509Certificate<'_>) -> Option<(String, Vec<Vec<u8>>)> {
     let is_points =
         |extension: &&X509Extension<'_>| extension.oid == OID_X509_EXT_CRL_DISTRIBUTION_POINTS;

@@ -91,7 +91,7 @@ impl OcspEntry {
     }
 
     /// Restores a withdrawal that was known before this entry existed.
-    pub fn recall(&mut self, withdrawal: Withdrawal) {
+    pub fn restore_withdrawal(&mut self, withdrawal: Withdrawal) {
         if let Some(known) = self.withdrawal
             && known.this_update >= withdrawal.this_update
         {
@@ -127,7 +127,7 @@ impl OcspEntry {
                 *self = Self { order, ..fresh };
                 // Another responder does not undo a revocation.
                 if let Some(withdrawal) = withdrawal {
-                    self.recall(withdrawal);
+                    self.restore_withdrawal(withdrawal);
                 }
                 true
             }
@@ -204,13 +204,13 @@ impl OcspEntry {
 
     /// Uses a staple from the on-disk cache, which must be newer than any withdrawal. Returns the delay until the next
     /// request.
-    pub fn restored(&mut self, staple: Staple, now: Duration, chance: f64) -> Duration {
-        self.answered(Ok(staple), now, chance)
+    pub fn restore_staple(&mut self, staple: Staple, now: Duration, chance: f64) -> Duration {
+        self.record_result(Ok(staple), now, chance)
     }
 
     /// Processes the result of an attempt. `now` is the time since the Unix epoch. Returns the delay until the next
     /// attempt.
-    pub fn answered(
+    pub fn record_result(
         &mut self,
         result: Result<Staple, Failure>,
         now: Duration,
@@ -218,7 +218,7 @@ impl OcspEntry {
     ) -> Duration {
         let delay = match result {
             Ok(staple) => self.renewed(staple, now, chance),
-            Err(failure) => self.failed(&failure, now, chance),
+            Err(failure) => self.record_failure(&failure, now, chance),
         };
         self.next_fetch = Some((now + delay).as_secs());
         delay
@@ -244,7 +244,9 @@ impl OcspEntry {
         delay
     }
 
-    fn failed(&mut self, failure: &Failure, now: Duration, chance: f64) -> Duration {
+    /// Records an attempt that brought no staple, and returns the delay until the next one. `chance`
+    /// is a random number for its jitter.
+    fn record_failure(&mut self, failure: &Failure, now: Duration, chance: f64) -> Duration {
         self.expire(now.as_secs());
         self.failures = self.failures.saturating_add(1);
         self.last_error = Some(failure.to_string().into());
@@ -261,6 +263,7 @@ impl OcspEntry {
             return retry_delay(self.failures, chance);
         };
 
+        // The newest withdrawal is kept, because a `good` response must be newer still to end it.
         let is_newest = self
             .withdrawal
             .is_none_or(|known| known.this_update <= withdrawal.this_update);
@@ -271,7 +274,7 @@ impl OcspEntry {
         self.state = withdrawal.state();
 
         if withdrawal.revoked {
-            // A retry is not urgent, but a certificate hold can be released.
+            // Only a certificate hold can be released, so the retry gets the longest delay at once.
             return retry_delay(u32::MAX, chance);
         }
         retry_delay(self.failures, chance)

@@ -113,6 +113,7 @@ impl OcspTask {
         }
     }
 
+    /// Keeps the staples fresh and reports each change, until one of the channels is closed.
     pub async fn run(
         mut self,
         mut updates: mpsc::UnboundedReceiver<Update>,
@@ -152,6 +153,7 @@ impl OcspTask {
         }
     }
 
+    /// Starts stapling for a certificate. If it is known and unchanged, its status is reported again.
     fn add(&mut self, mut wanted: StapleRequest) {
         let fingerprint = wanted.fingerprint;
         if wanted.url.is_none() {
@@ -170,15 +172,16 @@ impl OcspTask {
         self.remove(&fingerprint);
         let mut entry = OcspEntry::new(wanted, &self.settings);
         if let Some(withdrawal) = self.withdrawals.get(&fingerprint) {
-            entry.recall(*withdrawal);
+            entry.restore_withdrawal(*withdrawal);
         }
         if entry.order.is_none() {
-            // Others are reported after the on-disk cache was read.
+            // An entry with a usable responder is first reported after the on-disk cache was read.
             self.queue_event(fingerprint);
         }
 
         let slot = Slot {
             entry,
+            // `load_cached` assigns the ticket.
             ticket: 0,
             timer: None,
             expiry: None,
@@ -274,7 +277,7 @@ impl OcspTask {
         };
 
         if let Some(withdrawal) = stored.withdrawal {
-            slot.entry.recall(withdrawal);
+            slot.entry.restore_withdrawal(withdrawal);
         }
         let withdrawal = slot.entry.withdrawal();
         let is_good = |staple: &Staple| {
@@ -284,7 +287,7 @@ impl OcspTask {
         let delay = match stored.staple.filter(is_good) {
             Some(staple) => slot
                 .entry
-                .restored(staple, now, (self.environment.chance)()),
+                .restore_staple(staple, now, (self.environment.chance)()),
             None => Duration::ZERO,
         };
 
@@ -318,6 +321,7 @@ impl OcspTask {
                 wanted.must_staple,
             );
 
+            // Removed and replaced entries leave their tickets in the queue.
             let is_current = |(leaf, ticket): &Ticket| {
                 self.entries
                     .get(leaf)
@@ -330,6 +334,7 @@ impl OcspTask {
     /// Starts queued requests, as far as the limits on concurrency allow.
     fn start_attempts(&mut self) {
         while let Some(queue_slot) = self.queue.next(&self.settings) {
+            // The entry may have been removed or replaced while its request waited.
             let Some(slot) = current_slot(&mut self.entries, queue_slot.ticket) else {
                 self.queue.release(&queue_slot);
                 continue;
@@ -403,7 +408,7 @@ impl OcspTask {
             .is_err_and(|failure| failure.withdrawal().is_some());
         let delay = slot
             .entry
-            .answered(result, now, (self.environment.chance)());
+            .record_result(result, now, (self.environment.chance)());
         let staple = slot.entry.staple.clone();
         let withdrawal = slot.entry.withdrawal();
         self.record_withdrawal(fingerprint, withdrawal);
