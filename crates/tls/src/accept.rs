@@ -303,17 +303,7 @@ pub async fn accept<P>(
             let _ = alert.write_all(&mut record);
             let _ = start.io.write_all(&record).await;
 
-            let cause = match causes::of_error(&error) {
-                // rustls checks groups first, and a client without ECDHE suites has no reason to offer any.
-                HandshakeCause::KeyExchangeGroup if !shares_cipher_suite => {
-                    HandshakeCause::CipherSuite
-                }
-                cause => cause,
-            };
-            return Err(HandshakeError::Failed(
-                cause,
-                io::Error::new(io::ErrorKind::InvalidData, error),
-            ));
+            return Err(negotiation_error(error, shares_cipher_suite));
         }
     };
 
@@ -340,6 +330,17 @@ pub async fn accept<P>(
         resumed,
         stapled,
     }))
+}
+
+/// Classifies the failure of rustls to agree on parameters with a ClientHello.
+#[cold]
+fn negotiation_error(error: rustls::Error, shares_cipher_suite: bool) -> HandshakeError {
+    let cause = match causes::of_error(&error) {
+        // rustls checks groups first, and a client without ECDHE suites has no reason to offer any.
+        HandshakeCause::KeyExchangeGroup if !shares_cipher_suite => HandshakeCause::CipherSuite,
+        cause => cause,
+    };
+    HandshakeError::Failed(cause, io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// The protocol of the backend is unknown. A client gets its only one, or else the one that more servers speak.

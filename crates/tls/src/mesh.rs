@@ -76,11 +76,12 @@ impl MeshTrust {
     /// There is no valid root, or the bundle contains something invalid. A revocation list with a wrong signature
     /// would make every handshake fail, so it is an error here.
     pub fn new(bundle: TrustBundle, now: i64) -> Result<Self, MeshTrustError> {
-        let roots = pem::saved::<CertificateDer>(bundle.roots.as_bytes())
-            .ok()
-            .filter(|all| !all.is_empty());
-        let roots = roots.ok_or(MeshTrustError::NoCertificate)?;
+        let roots = match pem::saved::<CertificateDer>(bundle.roots.as_bytes()) {
+            Ok(roots) if !roots.is_empty() => roots,
+            _ => return Err(MeshTrustError::NoCertificate),
+        };
 
+        // Lists may also be appended to the file of the roots.
         let mut lists = Vec::<CertificateRevocationListDer>::new();
         for text in [&bundle.roots, &bundle.revocations] {
             lists.extend(
@@ -94,12 +95,14 @@ impl MeshTrust {
             TrustError::List(_) => MeshTrustError::Revocations(error.to_string()),
         })?;
 
-        let ends = || trust.periods().map(|(_, last)| last.cast_signed());
-        let not_after = ends()
+        // The set of usable roots changes when the next one expires. The count of expired roots
+        // shows such a change between two verifiers with the same bundle.
+        let expiries = || trust.periods().map(|(_, last)| last.cast_signed());
+        let not_after = expiries()
             .filter(|end| now <= *end)
             .min()
             .ok_or(MeshTrustError::Expired)?;
-        let expired = ends().filter(|end| *end < now).count();
+        let expired = expiries().filter(|end| *end < now).count();
         let hints = trust.subjects(now.max(0).cast_unsigned());
 
         Ok(Self {
@@ -139,7 +142,8 @@ impl MeshTrust {
         Ok(self.trust.admits(chain, Purpose::Server).map(drop)?)
     }
 
-    /// Verifies a chain, leaf first, that was valid under `before`. Its own end at `not_after` is not judged here.
+    /// Checks whether the chain of an open connection, which was valid under `before`, is still
+    /// trusted. The leaf comes first. The chain's own expiry at `not_after` does not count here.
     fn verify_again(
         &self,
         chain: &[CertificateDer<'static>],

@@ -78,7 +78,7 @@ pub struct ValidPath {
 }
 
 impl Trust {
-    /// Fails for lists that would leave a mesh without a revocation, or the edge without any client.
+    /// Parses the trusted certificates and their revocation lists, all in DER.
     pub fn new(
         profile: Profile,
         certificates: &[CertificateDer<'_>],
@@ -96,6 +96,8 @@ impl Trust {
             .map(parse)
             .collect::<Result<Vec<_>, _>>()?;
 
+        // In a mesh lists are optional, so an unusable one could let revoked peers in. At the edge
+        // it locks out the clients of its issuer, which is only an error if no list is usable.
         let faults: Vec<_> = lists
             .iter()
             .filter_map(|list| list.fault_in(&bundle))

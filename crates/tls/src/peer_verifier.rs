@@ -83,6 +83,7 @@ impl<E: ExpectedPeer> ServerCertVerifier for PeerVerifier<E> {
         Ok(ServerCertVerified::assertion())
     }
 
+    /// Verifies that the peer has the key of its certificate, even of one that rustls cannot use.
     fn verify_tls12_signature(
         &self,
         message: &[u8],

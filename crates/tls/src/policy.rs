@@ -111,6 +111,8 @@ impl TlsPolicy {
         self.with_client_validation(authorities, false)
     }
 
+    /// Derives a policy that requests client certificates and verifies them against `authorities`.
+    ///
     /// With `is_required`, the handshake fails for clients without a valid certificate.
     pub fn with_client_validation(
         &self,

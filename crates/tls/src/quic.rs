@@ -285,7 +285,7 @@ impl Session {
     }
 }
 
-/// Returns `None` while the ClientHello is incomplete.
+/// Parses the ClientHello at the start of the CRYPTO stream. Returns `None` while it is incomplete.
 pub(crate) fn parse_hello(received: &[u8]) -> Result<Option<Accepted>, TransportError> {
     let Some(&[kind, a, b, c]) = received.first_chunk() else {
         return Ok(None);
@@ -348,6 +348,10 @@ fn keys(rustls::quic::Keys { local, remote }: rustls::quic::Keys) -> Keys {
 }
 
 impl crypto::Session for Session {
+    /// Takes the bytes of CRYPTO frames: collects the ClientHello, then passes everything to rustls.
+    ///
+    /// `true` would make quinn announce `HandshakeDataReady`. Nothing waits for that event, so the
+    /// result is always `false`.
     fn read_handshake(&mut self, bytes: &[u8]) -> Result<bool, TransportError> {
         match &mut self.phase {
             Phase::Hello {
@@ -382,6 +386,7 @@ impl crypto::Session for Session {
         }
     }
 
+    /// Writes the pending handshake messages. Returns new keys if the encryption level changes.
     fn write_handshake(&mut self, output: &mut Vec<u8>) -> Option<Keys> {
         let Phase::Handshake(tls) = &mut self.phase else {
             return None;

@@ -69,8 +69,8 @@ impl ServiceTls {
         Ok(Self(Arc::new(config)))
     }
 
-    /// With optional client authentication: the handshake fails only for certificates that are revoked or do not
-    /// chain to `trust`.
+    /// Builds a server with optional client authentication: the handshake fails only for
+    /// certificates that are revoked or do not chain to `trust`.
     ///
     /// # Errors
     /// The key does not match the chain, or all roots have expired at `now`, in Unix seconds.

@@ -50,6 +50,7 @@ impl DefaultRoots {
 }
 
 impl ExpectedPeer for DefaultRoots {
+    /// Tries the public roots with webpki, then the private ones with our own path validation.
     fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
         let algorithms = provider().signature_verification_algorithms.all;
         let public = ParsedCertificate::try_from(chain.leaf).and_then(|leaf| {

@@ -103,6 +103,8 @@ impl SecuredStream {
 }
 
 impl AsyncRead for SecuredStream {
+    /// Reads plaintext, and detects a server that requests a TLS 1.2 renegotiation. rustls refuses
+    /// that without an error: the only sign is that a read leaves it with something to write.
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -115,7 +117,7 @@ impl AsyncRead for SecuredStream {
             // rustls queues its `no_renegotiation` for the next write, but the server waits for it.
             Poll::Pending if self.tls.get_ref().1.wants_write() => {
                 self.has_refused |= !was_writing && self.is_tls12();
-                // The next read finds a broken connection.
+                // An error can be ignored, because the next read finds the broken connection.
                 let _ = Pin::new(&mut self.tls).poll_flush(cx);
                 Poll::Pending
             }

@@ -53,6 +53,7 @@ impl AuthoritiesError {
 }
 
 impl ClientCa {
+    /// Returns the shared instance for these contents, so that equal bundles are parsed only once.
     pub fn new(certificates: &[u8], lists: Option<&[u8]>) -> Arc<Self> {
         static KNOWN: LazyLock<Mutex<HashMap<[u8; 32], Weak<ClientCa>>>> =
             LazyLock::new(Mutex::default);

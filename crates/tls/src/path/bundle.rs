@@ -35,6 +35,7 @@ impl Trusted {
 }
 
 impl Bundle {
+    /// Parses the distinct certificates, and sorts them into anchors and intermediates.
     pub fn new(certificates: &[CertificateDer<'_>]) -> Result<Self, TrustError> {
         let mut bundle = Self {
             all: Vec::new(),

@@ -26,6 +26,8 @@ pub struct Checks<'a> {
 }
 
 impl<'a> Checks<'a> {
+    /// Checks the signatures, then each certificate, then the policies of a path that the search built.
+    ///
     /// `path` ends with its anchor. An error comes with the certificate that causes it.
     pub fn check(
         &mut self,
@@ -194,7 +196,8 @@ impl<'a> Checks<'a> {
                 Err(error)
             }
             _ if !self.trust.needs_lists => Ok(NO_EXPIRY),
-            // Many roots are offline, and their lists are not at hand.
+            // An intermediate of the bundle needs no list: many roots are offline, and their lists
+            // are not at hand.
             Err(ChainError::NoList | ChainError::ListScope)
                 if matches!(link, Link::Trusted(_)) && !self.trust.awaits_list =>
             {

@@ -65,6 +65,7 @@ impl Trust {
         None
     }
 
+    /// Finds the reasons why a certificate of the bundle may not work as its operator expects.
     fn findings_about(&self, trusted: &Trusted, purpose: Purpose, now: u64) -> Vec<Finding> {
         let certificate = &trusted.certificate;
         let name = || trusted.certificate.describe();

@@ -301,7 +301,9 @@ impl RevocationList {
         self.issuer == authority.subject && self.signed.known_signer() == Some(&authority.key)
     }
 
-    /// Why it is of no use with `bundle`. If its issuer is not there, a peer may still present that.
+    /// Returns why this list cannot be used with `bundle`, as text for the operator.
+    ///
+    /// An issuer that is not in the bundle is no fault, because a peer may still present it.
     pub(super) fn fault_in(&self, bundle: &Bundle) -> Option<&'static str> {
         if self.is_unsupported {
             return Some(
@@ -316,6 +318,7 @@ impl RevocationList {
             .collect();
         named.sort_by_key(|issuer| issuer.has_other_key_id(self.issuer_key_id.as_deref()));
 
+        // A fault of the CA that did sign the list takes precedence over mismatches with other CAs.
         let mut fault = None;
         let mut signatures = SignatureBudget(MAX_SIGNERS);
         for issuer in named {

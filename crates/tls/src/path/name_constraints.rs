@@ -51,6 +51,7 @@ impl Constraints {
     /// A name must be in one of the permitted subtrees of its kind, if there are any, and in no excluded one. A name that
     /// cannot be compared is rejected if there is any constraint for its kind.
     pub fn check(&self, names: &[GeneralName], comparisons: &mut usize) -> Result<(), ChainError> {
+        // A peer can supply both the names and the constraints, so their product has a budget.
         let work = names
             .len()
             .saturating_mul(self.permitted.len() + self.excluded.len());

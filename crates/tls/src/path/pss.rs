@@ -20,7 +20,7 @@ pub struct Parameters {
     pub salt_length: usize,
 }
 
-/// `key` is an `RSAPublicKey` in DER.
+/// Returns whether `key`, an `RSAPublicKey` in DER, has signed `message`.
 pub fn verify(key: &[u8], parameters: Parameters, message: &[u8], signature: &[u8]) -> bool {
     let Ok(salt_length) = c_int::try_from(parameters.salt_length) else {
         return false;
@@ -46,6 +46,7 @@ pub fn verify(key: &[u8], parameters: Parameters, message: &[u8], signature: &[u
                 signature.len(),
             ) == 1;
         RSA_free(rsa);
+        // A failure leaves entries in the error queue of this thread.
         ERR_clear_error();
         is_valid
     }

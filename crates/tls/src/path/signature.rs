@@ -124,7 +124,8 @@ impl PublicKey {
     }
 }
 
-/// `RSASSA-PSS-params` (RFC 4055, section 3.1). `None` for SHA-1, which is their default.
+/// Reads `RSASSA-PSS-params` (RFC 4055, section 3.1). Returns `None` if they are malformed or have
+/// an unsupported hash, such as their default, SHA-1.
 fn pss_parameters(der: &[u8]) -> Option<pss::Parameters> {
     const HASH: u8 = 0xa0;
     const MASK_GENERATION: u8 = 0xa1;
