@@ -8,13 +8,13 @@ use portcullis_base::backoff::{Backoff, with_jitter};
 use super::ApiError;
 
 /// Short, because the gateway must be up to date within 5 s after an outage.
-const PAUSE: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+const OUTAGE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// For missing permissions and resource types, which only an administrator can add.
-const REFUSED: Duration = Duration::from_secs(5);
+const MISCONFIGURED_DELAY: Duration = Duration::from_secs(5);
 /// After a 403: an API server that has just started denies all requests until it has loaded its roles.
-const FORBIDDEN: Backoff = Backoff::new(Duration::from_secs(1), REFUSED);
+const FORBIDDEN_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MISCONFIGURED_DELAY);
 /// Upper limit for `Retry-After`.
-const RETRY_AFTER: Duration = Duration::from_secs(60);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// Counts consecutive failures, and computes the delay after each.
 #[derive(Debug, Default)]
@@ -37,22 +37,22 @@ impl Retries {
             // The next step is a new list, which can follow immediately. Only a server that repeats the error needs a
             // delay.
             ApiError::Expired | ApiError::Rewound if earlier_failures == 0 => Duration::ZERO,
-            ApiError::Refused { code: 403, .. } => FORBIDDEN.delay(earlier_failures),
+            ApiError::Refused { code: 403, .. } => FORBIDDEN_BACKOFF.delay(earlier_failures),
             ApiError::Absent
             | ApiError::Refused {
                 code: 400 | 401 | 404,
                 ..
-            } => REFUSED,
+            } => MISCONFIGURED_DELAY,
             ApiError::Refused {
                 retry_after: Some(wait),
                 ..
             } => {
                 // The usual jitter shortens a delay, but the server asked for at least this one.
                 return (*wait)
-                    .clamp(PAUSE.first, RETRY_AFTER)
+                    .clamp(OUTAGE_BACKOFF.first, MAX_RETRY_AFTER)
                     .mul_f64(1.0 + fastrand::f64() / 2.0);
             }
-            _ => PAUSE.delay(earlier_failures),
+            _ => OUTAGE_BACKOFF.delay(earlier_failures),
         };
         with_jitter(pause, fastrand::f64())
     }
@@ -74,16 +74,16 @@ mod tests {
     fn delays_grow_to_a_low_limit() {
         let mut backoff = Retries::default();
         let pauses: Vec<_> = (0..40).map(|_| backoff.next(&ApiError::Ended)).collect();
-        assert!(pauses[0] >= PAUSE.first / 2 && pauses[0] <= PAUSE.first);
-        assert!(pauses[3] >= PAUSE.first * 4 && pauses[3] <= PAUSE.first * 8);
+        assert!(pauses[0] >= OUTAGE_BACKOFF.first / 2 && pauses[0] <= OUTAGE_BACKOFF.first);
+        assert!(pauses[3] >= OUTAGE_BACKOFF.first * 4 && pauses[3] <= OUTAGE_BACKOFF.first * 8);
         assert!(
             pauses
                 .iter()
                 .skip(5)
-                .all(|pause| *pause >= PAUSE.max / 2 && *pause <= PAUSE.max)
+                .all(|pause| *pause >= OUTAGE_BACKOFF.max / 2 && *pause <= OUTAGE_BACKOFF.max)
         );
         backoff.reset();
-        assert!(backoff.next(&ApiError::Ended) <= PAUSE.first);
+        assert!(backoff.next(&ApiError::Ended) <= OUTAGE_BACKOFF.first);
     }
 
     #[test]
@@ -97,16 +97,16 @@ mod tests {
     fn retry_after_is_respected_within_limits() {
         let next = |error| Retries::default().next(&error);
         assert!(next(refused(429, Some(Duration::from_secs(32)))) >= Duration::from_secs(32));
-        assert!(next(refused(429, Some(Duration::from_secs(3600)))) <= RETRY_AFTER * 2);
+        assert!(next(refused(429, Some(Duration::from_secs(3600)))) <= MAX_RETRY_AFTER * 2);
         assert!(next(refused(429, Some(Duration::ZERO))) > Duration::ZERO);
     }
 
     #[test]
     fn after_a_403_the_first_retry_is_early() {
         let mut backoff = Retries::default();
-        assert!(backoff.next(&refused(403, None)) <= FORBIDDEN.first);
+        assert!(backoff.next(&refused(403, None)) <= FORBIDDEN_BACKOFF.first);
         backoff.next(&refused(403, None));
         backoff.next(&refused(403, None));
-        assert!(backoff.next(&refused(403, None)) >= REFUSED / 2);
+        assert!(backoff.next(&refused(403, None)) >= MISCONFIGURED_DELAY / 2);
     }
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use http::{Request, Response, StatusCode, Uri};
 use kube::client::Body;
-use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
+use kube::config::{Context as KubeContext, KubeConfigOptions, Kubeconfig, KubeconfigError};
 use kube::{Client, Config};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -152,6 +152,7 @@ impl Source {
         Ok(Self::Kubeconfig(paths, context))
     }
 
+    /// Reads the configuration, and returns it with the files whose change calls for another read.
     async fn load(&self) -> Result<(Config, Vec<WatchedFile>), ApiError> {
         let Self::Kubeconfig(paths, context) = self else {
             // `kube` itself reads the files of a ServiceAccount again.
@@ -163,15 +164,22 @@ impl Source {
         // Each file is stamped before it is read, so that a change during the read is noticed.
         let mut files: Vec<_> = paths.iter().cloned().map(WatchedFile::of).collect();
         let file = merge(paths)?;
-        let (named, authority) = named_files(&file, context.as_deref());
-        files.extend(named.into_iter().map(WatchedFile::of));
+        let mut ca_path = None;
+        if let Some(context) = find_context(&file, context.as_deref()) {
+            files.extend(
+                credential_files(&file, context)
+                    .into_iter()
+                    .map(WatchedFile::of),
+            );
+            ca_path = ca_file(&file, context);
+        }
 
         let options = KubeConfigOptions {
             context: context.clone(),
             ..KubeConfigOptions::default()
         };
         let mut config = configure(file, &options).await?;
-        config.root_cert_file = authority;
+        config.root_cert_file = ca_path;
         Ok((config, files))
     }
 }
@@ -237,36 +245,37 @@ pub(super) async fn configure(
     Ok(config)
 }
 
-/// The credential files and the CA file that a context names. The CA file is used only if the kubeconfig has no
-/// inline CA; `transport` reads it again every minute.
-fn named_files(file: &Kubeconfig, context: Option<&str>) -> (Vec<PathBuf>, Option<PathBuf>) {
-    let context = file
-        .contexts
-        .iter()
-        .find(|named| Some(&*named.name) == context);
-    let Some(context) = context.and_then(|named| named.context.as_ref()) else {
-        return Default::default();
-    };
+fn find_context<'a>(file: &'a Kubeconfig, name: Option<&str>) -> Option<&'a KubeContext> {
+    let name = name?;
+    let named = file.contexts.iter().find(|named| named.name == name)?;
+    named.context.as_ref()
+}
 
-    let cluster = file
+/// The CA file of the context's cluster, unless an inline CA takes precedence. It needs no stamp,
+/// because `transport` reads it again every minute.
+fn ca_file(file: &Kubeconfig, context: &KubeContext) -> Option<PathBuf> {
+    let named = file
         .clusters
         .iter()
-        .find(|named| named.name == context.cluster);
-    let cluster = cluster.and_then(|named| named.cluster.as_ref());
-    let authority = cluster.filter(|cluster| cluster.certificate_authority_data.is_none());
-    let authority = authority
-        .and_then(|cluster| cluster.certificate_authority.as_ref())
-        .map(PathBuf::from);
+        .find(|named| named.name == context.cluster)?;
+    let cluster = named.cluster.as_ref()?;
+    if cluster.certificate_authority_data.is_some() {
+        return None;
+    }
+    cluster.certificate_authority.as_ref().map(PathBuf::from)
+}
 
-    let user = file
+/// The files with the certificate, the key and the token of the context's user.
+fn credential_files(file: &Kubeconfig, context: &KubeContext) -> Vec<PathBuf> {
+    let named = file
         .auth_infos
         .iter()
         .find(|named| Some(&named.name) == context.user.as_ref());
-    let user = user.and_then(|named| named.auth_info.as_ref());
-    let of_user = user
-        .into_iter()
-        .flat_map(|user| [&user.client_certificate, &user.client_key, &user.token_file]);
-    (of_user.flatten().map(PathBuf::from).collect(), authority)
+    let Some(user) = named.and_then(|named| named.auth_info.as_ref()) else {
+        return Vec::new();
+    };
+    let paths = [&user.client_certificate, &user.client_key, &user.token_file];
+    paths.into_iter().flatten().map(PathBuf::from).collect()
 }
 
 /// Omits the message of the YAML parser, because it quotes the file, which can contain a token.

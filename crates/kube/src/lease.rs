@@ -81,13 +81,16 @@ impl Election {
             self.record_outcome(error);
             self.publish_leadership();
 
+            // The renewal deadline can pass during the pause, so leadership is published again.
+            let pause = RETRY_PERIOD.mul_f64(0.75 + fastrand::f64() / 2.0);
             tokio::select! {
-                () = sleep(RETRY_PERIOD.mul_f64(0.75 + fastrand::f64() / 2.0)) => self.publish_leadership(),
+                () = sleep(pause) => self.publish_leadership(),
                 _ = stop.wait_for(|stop| *stop) => break,
             }
         }
 
-        if self.leader.send_replace(false) {
+        let was_leader = self.leader.send_replace(false);
+        if was_leader {
             let _ = timeout(REQUEST_TIMEOUT, self.release()).await;
         }
     }
@@ -130,7 +133,8 @@ impl Election {
 
         let spec = lease.spec.clone().unwrap_or_default();
         let holder = spec.holder_identity.as_deref().unwrap_or_default();
-        if holder != self.identity && !holder.is_empty() && !self.is_abandoned(&spec) {
+        let has_other_holder = holder != self.identity && !holder.is_empty();
+        if has_other_holder && !self.is_abandoned(&spec) {
             self.renewed = None;
             return Ok(());
         }
@@ -146,6 +150,7 @@ impl Election {
             .await
         {
             Ok(_) => self.renewed = Some(started),
+            // The Lease has just been written, so the wait for its expiry starts again.
             Err(Error::Api(status)) if status.code == CONFLICT => self.seen = None,
             Err(error) => return Err(error),
         }

@@ -183,16 +183,20 @@ impl Api {
         media_type: &'static str,
         body: Zeroizing<String>,
     ) -> Result<Zeroizing<Vec<u8>>, ApiError> {
-        let response = self.send(method, path, Some((media_type, body))).await?;
+        let response = self
+            .send(method, path, Some(Content { media_type, body }))
+            .await?;
         read_body(response.into_body()).await
     }
 
+    /// Sends a request and waits for the response head. Any status but 2xx is an error.
     async fn send(
         &self,
         method: Method,
         path: &str,
-        content: Option<(&'static str, Zeroizing<String>)>,
+        content: Option<Content>,
     ) -> Result<Response<Body>, ApiError> {
+        // The key set is not an API object, and has a media type of its own (RFC 7517).
         let accepted = if path == KEY_SET {
             "application/jwk-set+json"
         } else {
@@ -205,7 +209,7 @@ impl Api {
 
         let body = match content {
             None => Body::empty(),
-            Some((media_type, body)) => {
+            Some(Content { media_type, body }) => {
                 request = request.header(CONTENT_TYPE, media_type);
                 Body::from(body.as_bytes().to_vec())
             }
@@ -219,10 +223,17 @@ impl Api {
             .map_err(|_| ApiError::Timeout)??;
         match response.status() {
             status if status.is_success() => Ok(response),
+            // The server no longer has the version that a watch or a continued list asks for.
             StatusCode::GONE => Err(ApiError::Expired),
             _ => Err(refusal(response).await),
         }
     }
+}
+
+/// The body of a request, which may be a Secret.
+struct Content {
+    media_type: &'static str,
+    body: Zeroizing<String>,
 }
 
 /// `v1 Status`, the body of an error response.
@@ -242,7 +253,7 @@ async fn refusal(response: Response<Body>) -> ApiError {
     let body = read_body(response.into_body()).await.unwrap_or_default();
     let status: Status = serde_json::from_slice(&body).unwrap_or_default();
     let message = match status.message {
-        // Sent by a proxy rather than an API server.
+        // A response without a `Status` comes from a proxy rather than an API server.
         message if message.is_empty() => "the API server rejected the request".to_owned(),
         message => message,
     };

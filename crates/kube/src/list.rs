@@ -91,6 +91,7 @@ impl List {
             .into_iter()
             .filter_map(ApiObject::new)
             .collect();
+        // `check_version` is cheaper in a namespace that has a matching object.
         if let Some(object) = objects.first() {
             self.namespace = Some(object.name.namespace.clone());
         }

@@ -22,15 +22,27 @@ use super::list::{List, Page};
 use super::object::{ApiObject, version_of};
 use super::{ApiError, Retries};
 
-/// Lifetime of a watch and its random variation. Short, because only the normal end of a silent watch proves that there
+/// Lifetime of a watch. It is short, because only the normal end of a silent watch proves that there
 /// were no changes: a proxy may keep a connection alive while the API server behind it is gone.
-const LIFE: (Duration, Duration) = (Duration::from_secs(25), Duration::from_secs(10));
-/// The same for a single object. There can be many such watches, and each end costs two requests.
-const LIFE_OF_SINGLE: (Duration, Duration) = (Duration::from_secs(45), Duration::from_secs(45));
+const LIFETIME: Lifetime = Lifetime {
+    shortest: Duration::from_secs(25),
+    spread: Duration::from_secs(10),
+};
+/// Lifetime of the watch of a single object.
+const SINGLE_OBJECT_LIFETIME: Lifetime = Lifetime {
+    shortest: Duration::from_secs(45),
+    spread: Duration::from_secs(45),
+};
 /// Time after the requested lifetime until the server counts as hung.
 const GRACE: Duration = Duration::from_secs(5);
 /// After a watch that was closed sooner than this, the next one is delayed.
 const MIN_LIFETIME: Duration = Duration::from_secs(1);
+
+/// The range from which each watch draws its `timeoutSeconds`.
+struct Lifetime {
+    shortest: Duration,
+    spread: Duration,
+}
 
 /// What a [`Watch`] reports: objects, or the state of the watch itself.
 pub enum WatchEvent<'a> {
@@ -77,7 +89,7 @@ struct OpenWatch {
     /// When the server counts as hung.
     deadline: Instant,
     /// Changes were returned since the last [`WatchEvent::Idle`].
-    is_busy: bool,
+    in_burst: bool,
 }
 
 impl Watch {
@@ -114,7 +126,8 @@ impl Watch {
         }
     }
 
-    /// Returns the next event without objects, or `None` if objects can be read.
+    /// Opens, awaits and confirms watches until there is something to report. Returns an event about
+    /// the watch itself, or `None` if the caller is to [`read`] a page or a line.
     async fn advance(&mut self) -> Result<Option<WatchEvent<'static>>, ApiError> {
         if let Some(resume) = self.resume {
             sleep_until(resume).await;
@@ -145,6 +158,7 @@ impl Watch {
                 },
                 Step::Confirm(version, after) => {
                     sleep_until(*after).await;
+                    // A watch would stay silent after a restore of etcd, so that is ruled out first.
                     self.list.check_version().await?;
                     let version = std::mem::take(version);
                     self.step = Step::Open(version.clone());
@@ -180,37 +194,40 @@ enum Waited {
 }
 
 impl OpenWatch {
+    /// Requests the changes after `version`. The server is to close the watch after a random time,
+    /// and counts as hung if it does not.
     async fn open(list: &List, version: &str) -> Result<Self, ApiError> {
         let opened = Instant::now();
-        let (shortest, spread) = if list.collection.is_single {
-            LIFE_OF_SINGLE
+        // There can be many watches of single objects, and each end costs two requests.
+        let Lifetime { shortest, spread } = if list.collection.is_single {
+            SINGLE_OBJECT_LIFETIME
         } else {
-            LIFE
+            LIFETIME
         };
-        let life = shortest + spread.mul_f64(fastrand::f64());
+        let lifetime = shortest + spread.mul_f64(fastrand::f64());
 
         let path = list.collection.path(&[
             ("watch", "1"),
             ("allowWatchBookmarks", "true"),
-            ("timeoutSeconds", &life.as_secs().to_string()),
+            ("timeoutSeconds", &lifetime.as_secs().to_string()),
             ("resourceVersion", version),
         ]);
         let lines = list.api.watch(&path).await?;
 
-        let deadline = opened + life + GRACE;
+        let deadline = opened + lifetime + GRACE;
         Ok(Self {
             lines,
             version: version.to_owned(),
             opened,
             deadline,
-            is_busy: false,
+            in_burst: false,
         })
     }
 
     /// Waits for a complete line. After a burst of lines, it reports `Idle` once before it waits.
     async fn wait(&mut self) -> Result<Waited, ApiError> {
         while !self.lines.has_line() {
-            let filled = if self.is_busy {
+            let filled = if self.in_burst {
                 // Only data that has already arrived is read. If the response has ended, the next
                 // call sees that again.
                 self.lines.fill().now_or_never().unwrap_or(Ok(false))?
@@ -221,8 +238,8 @@ impl OpenWatch {
             };
 
             if !filled {
-                let was_busy = std::mem::take(&mut self.is_busy);
-                return Ok(if was_busy {
+                let was_in_burst = std::mem::take(&mut self.in_burst);
+                return Ok(if was_in_burst {
                     Waited::Idle
                 } else {
                     Waited::Closed
@@ -230,10 +247,11 @@ impl OpenWatch {
             }
         }
 
-        self.is_busy = true;
+        self.in_burst = true;
         Ok(Waited::Line)
     }
 
+    /// Turns the buffered line into an event. A line without a change results in `Idle`.
     fn next_change(
         &mut self,
         list: &mut List,
