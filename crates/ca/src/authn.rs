@@ -202,6 +202,8 @@ impl Authenticators {
         verified
     }
 
+    /// Verifies a bearer token with the keys of the configured issuers, and otherwise by TokenReview.
+    /// If both fail, the error has both reasons.
     async fn authenticate_token(
         &self,
         token: &str,

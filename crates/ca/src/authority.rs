@@ -105,6 +105,7 @@ pub(crate) struct Inherited {
 }
 
 impl Authority {
+    /// Builds an authority, and proves with a test certificate that its chain leads to `roots`.
     /// `chain` may contain the signing certificate and roots, in any order.
     pub fn new(
         signer: Certificate,
@@ -131,6 +132,7 @@ impl Authority {
         // A CRL of an intermediate must have a valid signature too.
         trust_in(chain.iter().chain(roots.iter()), &revocations)?;
 
+        // `self_test` determines the final `expires_at` and `revoked`.
         let authority = Self {
             trust: trust_in(roots.iter(), &revocations)?,
             edition: Edition::of(&signer, &roots),
@@ -175,7 +177,8 @@ impl Authority {
         inherited: Inherited,
         now: OffsetDateTime,
     ) -> Result<Self, CaMaterialError> {
-        // What is published must stay so after the signer has expired.
+        // Roots and lists must stay published after the signer has expired, so the self-test runs
+        // at a time when it was still valid.
         let now = now.min(self.expires_at - time::Duration::SECOND);
 
         let roots = self.roots.union(&inherited.roots);
@@ -263,6 +266,7 @@ impl Authority {
             tracing::warn!(names = ?forbidden, "the name constraints of the CA forbid these names of its service, so clients must use others");
         }
 
+        // A certificate needs at least one name, and the process needs a certificate to run.
         if permitted.is_empty() {
             sign(names)
         } else {
@@ -330,6 +334,8 @@ impl Authority {
         self.accepted.check(&self.trust, chain, seconds(now))
     }
 
+    /// Signs a leaf that expires after `ttl`, or with the chain if that is earlier. Name constraints
+    /// and revocation are left to [`Self::verified`].
     fn sign(
         &self,
         public_key: &PublicKey,

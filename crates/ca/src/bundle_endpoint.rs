@@ -74,7 +74,7 @@ impl BundleEndpoint {
         Ok(endpoint)
     }
 
-    /// Returns when the port has drained.
+    /// Serves the bundle, and keeps it and the server certificate current until the port has drained.
     pub async fn serve(mut self, listener: TcpListener, stop: Stop) {
         let tls = self.certificate.tls();
         let document = self.document.subscribe();

@@ -28,6 +28,8 @@ pub enum CaClientError {
 /// The connection closes when the last clone is dropped.
 pub type RequestSender = http2::SendRequest<tonic::body::Body>;
 
+/// Opens an HTTP/2 connection over TLS to the CSR service at `address` (`HOST:PORT`).
+///
 /// `server_name` is the name in the server certificate, if it differs from the host in `address`. `identity` is the
 /// client certificate.
 pub async fn connect<'a>(

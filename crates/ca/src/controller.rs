@@ -66,6 +66,7 @@ struct SteadyState {
 }
 
 impl<S: CaStore> Controller<S> {
+    /// Loads or creates the signing CA. Other objects are first written by [`Self::reconcile`].
     pub async fn start(
         store: S,
         options: ControllerOptions,
@@ -155,6 +156,7 @@ impl<S: CaStore> Controller<S> {
                 Some(is_leader) => is_leader.changed().await.is_ok(),
                 None => false,
             };
+            // Without an election, or after its end, the leadership never changes.
             if !alive {
                 std::future::pending().await
             }
@@ -199,6 +201,7 @@ impl<S: CaStore> Controller<S> {
 
         let is_leader = self.is_leader();
         if !is_leader {
+            // The leader changes the Secrets meanwhile, which would make this record stale.
             self.history = History::default();
             if self.root_error.is_none() {
                 self.steady_state = Some(SteadyState {
@@ -391,6 +394,7 @@ fn log_store_error<T>(of: &'static str, result: Result<T, StoreError>) -> Option
     result.ok()
 }
 
+/// Logs the writes to one kind of Secret, and adds its failures to `errors`.
 fn log_summary(of: &'static str, done: &ReconcileSummary, errors: &mut BTreeSet<String>) {
     let ReconcileSummary {
         created,

@@ -57,6 +57,7 @@ impl PublicKey {
         Self::from_csr_der(&pem::signing_request(text)?)
     }
 
+    /// Verifies a request in DER and returns its key. The requested names and extensions are ignored.
     pub fn from_csr_der(der: &[u8]) -> Result<Self, CsrError> {
         if der.len() > MAX_CSR_BYTES {
             return Err(CsrError::TooLarge(der.len()));

@@ -143,6 +143,7 @@ pub async fn distribute<S: CaStore>(
     let namespaces = store.namespaces().await?;
     let existing = read_maps(store, maps).await?;
     let writer = Writer::new(storage_namespace, authority);
+    // A command must respect the ConfigMaps of a service of the same installation, if one has run.
     let is_served = existing.values().any(|map| writer.serves(&map.labels));
     let planner = Planner {
         authority,
@@ -211,8 +212,10 @@ struct Planner<'a> {
 }
 
 impl Planner<'_> {
+    /// Decides whether the ConfigMap `name` is current, needs a write, or belongs to another CA.
     fn plan(&self, name: &ObjectName, namespace: Option<&Namespace>) -> Step {
         let existing = self.existing.get(name);
+        // The namespace may be outside the scope of the service, which a command does not know.
         if existing.is_none() && self.is_served && matches!(self.role, Role::Command { .. }) {
             return Step::Keep;
         }
@@ -244,6 +247,7 @@ impl Planner<'_> {
                 // The other CA issues nothing here, so it lets one that does take the ConfigMap.
                 Ownership::Contested(OtherWriter::Installation(_))
                     if self.issues_in(namespace) && ownership::is_yielded(labels) => {}
+                // A conflict is reported only if it keeps data out of a namespace that this CA wants.
                 Ownership::Contested(other) if has_new_data && !yields => {
                     return leave(Some(other));
                 }

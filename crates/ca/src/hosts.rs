@@ -71,7 +71,8 @@ pub struct RequestedHosts {
     pub refused: Vec<(ObjectName, HostError)>,
 }
 
-/// Requests for the same Secret are merged.
+/// Groups the requested hosts by Secret. Refuses invalid and reserved names, and those that another
+/// namespace claimed first.
 pub fn collect_requests(
     ingresses: &[IngressHosts],
     namespaces: &BTreeSet<&str>,
@@ -186,6 +187,8 @@ impl<'a> Claims<'a> {
     }
 }
 
+/// Decides what to do with the TLS Secret `name`.
+///
 /// `hosts` is `None` if no Ingress requests the Secret. `existing` must be a managed Secret.
 pub fn plan(
     name: &ObjectName,
@@ -214,11 +217,9 @@ pub fn plan(
         return RenewalAction::Issue(IssueReason::Unusable);
     };
 
-    // Certificates that are also valid for clients are replaced.
-    if !leaf.uris.is_empty()
-        || !leaf.dns_names.iter().eq(hosts)
-        || leaf.permissions.allows_mutual_tls
-    {
+    // A certificate for hosts must not also serve as the identity of a workload or client.
+    let is_server_only = leaf.uris.is_empty() && !leaf.permissions.allows_mutual_tls;
+    if !is_server_only || !leaf.dns_names.iter().eq(hosts) {
         return RenewalAction::Issue(IssueReason::NamesChanged);
     }
 
@@ -297,6 +298,7 @@ pub fn is_managed(secret: &RawSecret) -> bool {
         .is_some_and(|value| value == LABEL.1)
 }
 
+/// Generates a key and a server certificate for `hosts`, and returns the Secret with them.
 fn issue<'a>(
     name: &ObjectName,
     hosts: impl Iterator<Item = &'a String>,
@@ -306,6 +308,7 @@ fn issue<'a>(
     now: OffsetDateTime,
 ) -> Result<RawSecret, SecretError> {
     let names: Vec<_> = hosts.cloned().map(SubjectName::Dns).collect();
+    // No key is generated for a signer that cannot certify it.
     authority.can_issue(now)?;
     let key = PrivateKey::generate(options.key)?;
     let issued = authority.issue_server(

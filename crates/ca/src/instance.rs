@@ -286,6 +286,7 @@ impl Instance {
             renew_own_certificates(&mut server_certificate, own.as_mut(), &authority);
         }
 
+        // The election releases its Lease as it ends, so that the next leader need not wait.
         let _ = leadership.task.await;
         Ok(threads.join().await?)
     }
@@ -486,8 +487,8 @@ pub fn lower_thread_priority() {
     }
 }
 
-/// Starts the controller, and waits while there is no signer for the published roots. A crash loop
-/// would hide the metric, and take the gateway with it.
+/// Starts the controller, and waits while there is no signer for the published roots. Exiting
+/// instead would hide the metric `portcullis_ca_waiting`, and stop a gateway in the same process.
 async fn wait_for_signer(
     store: &AnyStore,
     options: &InstanceOptions,

@@ -26,6 +26,7 @@ pub struct Leadership {
 }
 
 impl Leadership {
+    /// Spawns the task that competes for the leadership until `stop` is true.
     pub fn start(
         store: &AnyStore,
         storage_namespace: &str,
@@ -67,6 +68,7 @@ impl Leadership {
     }
 }
 
+/// Polls for the lock in the state directory, and leads from then on until `stop` is true.
 async fn hold_lock(
     store: DirectoryStore,
     is_leader: watch::Sender<bool>,

@@ -41,6 +41,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_CONCURRENT_CALLS: u32 = 128;
 const MAX_HEADER_BYTES: u32 = 32 * 1024;
 
+/// Serves the CSR service, with limits on all connections and on those of each client address.
 /// Returns when the port has drained.
 pub async fn serve(
     listener: TcpListener,
@@ -92,6 +93,7 @@ pub async fn serve(
     port.serve(serve).await;
 }
 
+/// Serves one connection until it is idle, the TLS configuration changes, or the port drains.
 async fn serve_connection(
     stream: TcpStream,
     address: PeerAddress,

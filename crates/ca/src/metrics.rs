@@ -279,18 +279,22 @@ impl Metrics {
             .register(own.sub_registry_with_prefix("pod_certificate"));
     }
 
-    /// Seconds until expiry are negative after it.
+    /// Sets expiry and lifetime of the first root and of the chain. The seconds until an expiry are
+    /// negative after it.
     pub fn set_expiry(&self, authority: &Authority, now: OffsetDateTime) {
-        let root = authority
+        let root_expiry = authority
             .roots()
             .iter()
             .next()
             .map_or(now, |root| root.not_after);
-        let chain = authority.expires_at();
-        self.root_expiry_timestamp.set(root.unix_timestamp());
-        self.root_expiry_seconds.set((root - now).whole_seconds());
-        self.chain_expiry_timestamp.set(chain.unix_timestamp());
-        self.chain_expiry_seconds.set((chain - now).whole_seconds());
+        let chain_expiry = authority.expires_at();
+        self.root_expiry_timestamp.set(root_expiry.unix_timestamp());
+        self.root_expiry_seconds
+            .set((root_expiry - now).whole_seconds());
+        self.chain_expiry_timestamp
+            .set(chain_expiry.unix_timestamp());
+        self.chain_expiry_seconds
+            .set((chain_expiry - now).whole_seconds());
 
         let lifetime = |certificate: &Certificate| {
             (certificate.not_after - certificate.not_before).whole_seconds()
@@ -301,7 +305,7 @@ impl Metrics {
             .chain()
             .iter()
             .chain(authority.roots().iter())
-            .find(|link| link.not_after == chain);
+            .find(|link| link.not_after == chain_expiry);
         self.chain_lifetime
             .set(lifetime(first_to_expire.unwrap_or(authority.signer())));
     }
@@ -325,6 +329,7 @@ impl Metrics {
             .inc_by(count(done.failed.len()));
     }
 
+    /// Adds one reconciliation of ServiceAccount Secrets to the counters.
     pub fn count_accounts(&self, done: &ReconcileSummary, causes: Causes) {
         let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
         self.secrets_created.inc_by(count(done.created));
@@ -348,6 +353,7 @@ impl Metrics {
                 SecretError::Key(_) | SecretError::Identity(_) | SecretError::Names(_) => {
                     self.secret_request_errors.inc();
                 }
+                // These are not failures to issue, so only `secrets_failed` counts them.
                 SecretError::Store(_) | SecretError::Unmanaged(_) | SecretError::Contested(_) => {}
             }
         }

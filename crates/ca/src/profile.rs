@@ -238,6 +238,7 @@ pub fn is_canonical_name(der: &[u8]) -> bool {
         .is_some_and(|again| again == der)
 }
 
+/// Encodes and signs an X.509 v3 certificate with a random serial number.
 fn sign(
     subject: Name,
     public_key_info: &[u8],

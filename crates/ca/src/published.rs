@@ -128,6 +128,7 @@ impl Published {
         // Even under its own roots, name constraints can exclude the trust domain.
         verify_as_workload(next, next.roots(), &[], trust_domain, now).map_err(unfit)?;
 
+        // A signer that is already in use changes nothing for workloads. A new one must be usable.
         if let Some(current) = current {
             let has_same_key = current.signer().public_key_info == next.signer().public_key_info;
             if has_same_key && current.chain() == next.chain() {
@@ -216,7 +217,8 @@ impl Published {
         Ok(())
     }
 
-    /// `stored` with the roots and lists that it must keep publishing. `removed` are roots that the operator took out.
+    /// Returns `stored`, extended by the published roots and CRLs that workloads still depend on, or
+    /// unchanged if they do not form a valid authority. The roots that the operator `removed` stay out.
     pub fn continued(
         &self,
         stored: &Arc<Authority>,

@@ -130,7 +130,7 @@ impl StoredChain {
         })
     }
 
-    /// Decides for a certificate with the expected names.
+    /// Decides whether to renew a certificate whose names the caller has already checked.
     pub fn plan(
         &self,
         name: &ObjectName,

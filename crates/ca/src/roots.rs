@@ -207,6 +207,7 @@ pub async fn check<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<RootCheck, RootError> {
     let mut material = read(store, options).await?;
+    // A later replacement of the key must know how long issued certificates can be valid.
     if may_renew && material.record_max_workload_ttl(options.max_workload_ttl) {
         store.write_secret(&material.secret).await?;
         material = read(store, options).await?;

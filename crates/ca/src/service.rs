@@ -83,6 +83,7 @@ impl CertificateService {
         IstioCertificateServiceServer::from_arc(self).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
+    /// Handles one call, and returns the chain for the caller or the identity that it impersonates.
     async fn sign(
         &self,
         request: Request<IstioCertificateRequest>,
@@ -135,6 +136,7 @@ impl CertificateService {
         Ok((authority.csr_response(&issued.leaf), issued.serial))
     }
 
+    /// Identifies the caller by its client certificate or bearer token.
     async fn authenticate(
         &self,
         request: &Request<IstioCertificateRequest>,

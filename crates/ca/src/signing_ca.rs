@@ -113,6 +113,7 @@ impl SigningCa {
         }
     }
 
+    /// Loads the plugged-in CA or else the self-signed root, provided that workloads accept it.
     async fn load_once<S: CaStore>(
         store: &S,
         source: &CaSource,
@@ -356,6 +357,7 @@ pub async fn self_signed<S: CaStore>(
     let is_read_only = *source == CaSource::ExistingRoot;
     if !is_read_only {
         match published.complete_backup(store, options, None, now).await {
+            // After a conflict, the load below reads what the other writer has stored.
             Ok(()) | Err(RootError::Store(StoreError::Conflict(_))) => {}
             Err(error) => return Err(error.into()),
         }

@@ -158,6 +158,8 @@ impl WebhookIdentity {
         }
     }
 
+    /// Keeps the root, the server certificate and `caBundle` in step with the webhook configuration,
+    /// which names the hosts that the API server calls.
     async fn refresh(&mut self, now: OffsetDateTime) -> Result<(), IdentityError> {
         let name = self
             .settings
@@ -214,6 +216,7 @@ impl WebhookIdentity {
             self.others_since = Some(now);
         }
 
+        // Other replicas may still present a certificate under one of the other roots.
         let drops_others = leads && self.others_since.is_none_or(|since| now - since >= OVERLAP);
         let bundle = if drops_others {
             own.to_pem()

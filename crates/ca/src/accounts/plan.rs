@@ -75,6 +75,7 @@ pub fn plan(
         }
     };
 
+    // The Secret is about to be deleted with its namespace.
     if terminating && matches!(wanted, RenewalAction::Issue(_) | RenewalAction::UpdateRoots) {
         return RenewalAction::Keep { until: None };
     }

@@ -132,14 +132,14 @@ pub async fn reconcile_all<S: CaStore>(
 
     let mut done = ReconcileSummary::default();
     while let Some((name, action, outcome)) = outcomes.next().await {
+        // `History` compares these states between runs, to count created Secrets by cause.
         if let Some(account) = accounts.get(&name) {
-            let state = match (&action, &outcome) {
-                (
-                    RenewalAction::Issue(IssueReason::Missing | IssueReason::AccountReplaced),
-                    Ok(ReconcileOutcome::Done),
-                ) => SecretState::Created,
-                _ if secrets.contains_key(&secret_name(&name)) => SecretState::Existing,
-                _ => SecretState::Missing,
+            let state = if is_created(&action, &outcome) {
+                SecretState::Created
+            } else if secrets.contains_key(&secret_name(&name)) {
+                SecretState::Existing
+            } else {
+                SecretState::Missing
             };
             done.accounts.insert(account.clone(), state);
         }
@@ -154,6 +154,15 @@ pub enum ReconcileOutcome {
     Done,
     /// The object changed after it was read; the next run decides again.
     Deferred,
+}
+
+/// Whether an account has got a Secret that it lacked. The one of a replaced account was not its own.
+fn is_created(action: &RenewalAction, outcome: &Result<ReconcileOutcome, SecretError>) -> bool {
+    let was_missing = matches!(
+        action,
+        RenewalAction::Issue(IssueReason::Missing | IssueReason::AccountReplaced)
+    );
+    was_missing && matches!(outcome, Ok(ReconcileOutcome::Done))
 }
 
 /// Generates a key and a certificate, and returns the account's Secret with them.
@@ -175,6 +184,7 @@ fn issue(
         _ => Vec::new(),
     };
 
+    // No key is generated for a signer that cannot certify it.
     authority.can_issue(now)?;
     let key = PrivateKey::generate(options.key)?;
     let sign = |names: WorkloadNames| {

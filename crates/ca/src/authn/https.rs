@@ -16,7 +16,7 @@ use crate::bundle::RootBundle;
 const MAX_BODY: usize = 256 * 1024;
 const DEADLINE: Deadline<'_> = Deadline::Total(Duration::from_secs(10));
 
-/// `url` must have the scheme https.
+/// Downloads an https URL. `roots` replace the default roots for verifying the server.
 pub async fn get(url: &Uri, roots: Option<&RootBundle>) -> Result<Bytes, FetchError> {
     let url = HttpUrl::parse_trusted(&url.to_string())
         .ok()

@@ -191,6 +191,7 @@ impl Issuers {
             tokio::select! {
                 () = sleep(POLL_INTERVAL) => {}
                 () = unknown_key.notified() => {
+                    // Any caller can name an unknown key, so the pause keeps this loop from spinning.
                     sleep(MIN_INTERVAL).await;
                     self.schedule_early_fetch();
                 }
@@ -276,6 +277,7 @@ impl IssuerState {
             })
     }
 
+    /// Downloads the key set, and records it in `known`. Returns whether the keys changed.
     async fn fetch(
         &mut self,
         url: &Uri,

@@ -116,12 +116,13 @@ pub enum ReviewError {
 }
 
 impl ReviewStatus {
-    /// Checks the audiences again: an API server without support for `spec.audiences` accepts any token.
+    /// Returns the ServiceAccount that the review has authenticated.
     pub fn caller(self, audiences: &[String], trust_domain: &str) -> Result<Caller, ReviewError> {
         if !self.authenticated || !self.error.is_empty() {
             return Err(ReviewError::NotAuthenticated(self.error));
         }
 
+        // An API server without support for `spec.audiences` accepts a token for any audience.
         if !self
             .audiences
             .iter()

@@ -18,6 +18,7 @@ const MAX_CHAINS: usize = 200_000;
 pub struct AcceptedChains(Mutex<HashMap<Box<[u8]>, RangeInclusive<u64>>>);
 
 impl AcceptedChains {
+    /// Whether `chain`, leaf first, is valid at `now`. Successes are cached by the chain alone, so
     /// `trust` must be the same in each call.
     pub fn check(&self, trust: &Trust, chain: &[Certificate], now: u64) -> bool {
         let Some((leaf, above)) = chain.split_first() else {

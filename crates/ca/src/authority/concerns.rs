@@ -67,6 +67,7 @@ impl Authority {
         if has_root { None } else { Some(anchor) }
     }
 
+    /// Finds the CRLs of the CA's issuers that are expired, inherited from a ConfigMap, or missing.
     fn revocation_list_concerns(&self, now: OffsetDateTime) -> Vec<Concern> {
         let lists: Vec<_> = self
             .trust

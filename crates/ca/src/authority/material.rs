@@ -35,6 +35,7 @@ pub fn check_signer(
         return Err(CaMaterialError::NotYetValid(signer.not_before));
     }
 
+    // Each leaf must repeat the subject byte for byte as its issuer.
     if !profile::is_canonical_name(&signer.subject) {
         return Err(CaMaterialError::SubjectNotCanonical);
     }

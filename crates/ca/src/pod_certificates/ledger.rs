@@ -71,7 +71,8 @@ impl Ledger {
     }
 }
 
-/// The reason against signing with `next`, unless pods have been getting that root for `settle`.
+/// Explains why pods are not ready for certificates under the root `next`. Returns `None` once the
+/// ClusterTrustBundle has held that root for `settle`, or holds it without a time of publication.
 pub async fn missing_root<S: CaStore>(
     store: &S,
     storage_namespace: &str,
@@ -80,11 +81,10 @@ pub async fn missing_root<S: CaStore>(
     now: OffsetDateTime,
 ) -> Result<Option<String>, StoreError> {
     // Without a ledger, pod certificates are not in use.
-    let (name, Some(ledger)) = read(store, storage_namespace).await? else {
+    let (name, Some(Ledger(entries))) = read(store, storage_namespace).await? else {
         return Ok(None);
     };
-    let Some(signer) = ledger
-        .0
+    let Some(signer) = entries
         .get(SIGNER)
         .and_then(|text| text.parse::<SignerName>().ok())
     else {
@@ -129,20 +129,20 @@ pub async fn short_settle_warning<S: CaStore>(
     Ok(ledger.is_some().then(|| WARNING.to_owned()))
 }
 
-/// The reasons against removing all roots except `current`.
+/// Describes the pod certificates that may still depend on a key other than that of `current`.
+/// The old roots must stay trusted until there are none.
 pub async fn outstanding<S: CaStore>(
     store: &S,
     storage_namespace: &str,
     current: &Certificate,
     now: OffsetDateTime,
 ) -> Result<Vec<String>, StoreError> {
-    let (name, Some(ledger)) = read(store, storage_namespace).await? else {
+    let (name, Some(Ledger(entries))) = read(store, storage_namespace).await? else {
         return Ok(Vec::new());
     };
 
     let current = entry_of(current);
-    let of_other_keys = ledger
-        .0
+    let of_other_keys = entries
         .iter()
         .filter(|(key, _)| key.starts_with(VALID_UNTIL) && **key != current);
 

@@ -36,7 +36,7 @@ pub struct Request {
     account: String,
     max_lifetime: Duration,
     /// DER of a PKCS#10 request.
-    stub: Vec<u8>,
+    csr: Vec<u8>,
     has_annotations: bool,
 }
 
@@ -82,7 +82,8 @@ pub enum SignError {
 }
 
 impl Request {
-    /// `None` if the request has an answer. Invalid fields lead to a denial.
+    /// Reads a request, or returns `None` if it already has an answer. Invalid fields get defaults,
+    /// so that the request is still answered: an empty CSR or account leads to a denial.
     pub fn decode(object: &ApiObject<'_>) -> Option<Self> {
         let document = &object.document;
         // The API server only accepts the conditions Issued, Denied and Failed.
@@ -95,6 +96,7 @@ impl Request {
             Some(Element::Integer(seconds)) => {
                 Duration::from_secs(u64::try_from(*seconds).unwrap_or(0))
             }
+            // No valid request has a lower limit than this.
             _ => MIN_LIFETIME,
         };
 
@@ -106,7 +108,7 @@ impl Request {
                 .unwrap_or(OffsetDateTime::UNIX_EPOCH),
             account: text("spec", "serviceAccountName").to_owned(),
             max_lifetime,
-            stub: STANDARD
+            csr: STANDARD
                 .decode(text("spec", "stubPKCS10Request"))
                 .unwrap_or_default(),
             has_annotations: matches!(
@@ -116,6 +118,7 @@ impl Request {
         })
     }
 
+    /// Issues the certificate or denies the request. After an error, the request stays open.
     pub fn answer(
         &self,
         namespace: &Namespace,
@@ -139,6 +142,7 @@ impl Request {
             return Err(SignError::Expiring(authority.expires_at()));
         }
 
+        // The API server rejects a time that is too close to either end of the validity period.
         let refresh_at = renewal::due_at(&leaf, &self.name, &options.grace)
             .max(leaf.not_before + REFRESH_MARGIN)
             .min(leaf.not_after - REFRESH_MARGIN);
@@ -162,7 +166,7 @@ impl Request {
             return Err(Denial::Annotations);
         }
 
-        let key = PublicKey::from_csr_der(&self.stub)?;
+        let key = PublicKey::from_csr_der(&self.csr)?;
         let id = SpiffeId::new(&options.trust_domain, &self.name.namespace, &self.account)
             .map_err(|error| Denial::Identity(error.to_string()))?;
         let dns_names = options
@@ -190,6 +194,7 @@ impl Answer {
         }
     }
 
+    /// The `status` of the PodCertificateRequest, from which the kubelet reads this answer.
     pub fn status(&self, now: OffsetDateTime) -> Value {
         let conditions = |kind: &str, message: String| {
             json!([{

@@ -119,6 +119,7 @@ impl Signer {
 }
 
 impl Running {
+    /// Answers open requests in the order of the schedule, and maintains the bundle in between.
     async fn run(mut self) -> Infallible {
         let mut changes = self.store.changes();
         let mut leadership = self.signer.is_leader.clone();
@@ -316,6 +317,7 @@ impl Running {
         }
 
         match self.update_ledger(None).await {
+            // After a conflict the ledger exists, and the next tick merges with it.
             Ok(()) | Err(StoreError::AlreadyExists(_) | StoreError::Conflict(_)) => {}
             Err(error) => return Err(Problem::Ledger(error)),
         }

@@ -117,6 +117,7 @@ pub async fn advance<S: CaStore>(
     Ok(write_and_reload(store, options, &material, now).await?)
 }
 
+/// Changes the Secret in memory by one phase: trust a new root, sign with it, or drop the old ones.
 fn enter_next_phase(
     material: &mut RootMaterial,
     options: &RootOptions,
@@ -143,6 +144,8 @@ fn enter_next_phase(
     Ok(())
 }
 
+/// Collects the reasons against the next phase. `settle` is the time for which the current phase
+/// must have lasted.
 async fn readiness_of<S: CaStore>(
     store: &S,
     options: &RootOptions,
@@ -244,6 +247,7 @@ async fn secrets_of_mesh<S: CaStore>(
     Ok(secrets)
 }
 
+/// Describes the ConfigMaps of this mesh that do not hold the root `next` yet.
 async fn maps_lacking_root<S: CaStore>(
     store: &S,
     options: &RootOptions,

@@ -44,6 +44,7 @@ impl From<Ingress> for IngressHosts {
                 let Some(secret) = secret.name() else {
                     continue;
                 };
+                // A `tls` entry without hosts stands for the hosts of all rules.
                 let hosts = if hosts.is_empty() {
                     claims.clone()
                 } else {

@@ -87,6 +87,7 @@ impl KubernetesStore {
         }
     }
 
+    /// Creates a store that answers lists from local mirrors, and watches only what the CA `needs`.
     /// Must be called within a Tokio runtime, which then runs the watches.
     pub fn follow(api: Api, needs: &WatchOptions) -> Self {
         let changes = watch::Sender::new(0);
@@ -101,6 +102,8 @@ impl KubernetesStore {
             watches.start(kinds::secret_versions(&needs.storage_namespace, name));
         }
 
+        // An empty list of namespaces stands for the whole cluster.
+        let whole_cluster: &[String] = &[];
         let scope = needs.namespaces.as_slice();
         let storage = slice::from_ref(&needs.storage_namespace);
         let maps = [
@@ -117,16 +120,20 @@ impl KubernetesStore {
                 .then(|| watches.within(scope, kinds::secrets_of_type(accounts::SECRET_TYPE))),
             namespaces: scope
                 .is_empty()
-                .then(|| watches.within(&[], kinds::namespaces())),
+                .then(|| watches.within(whole_cluster, kinds::namespaces())),
             listed_namespaces: scope.to_vec(),
             config_maps: maps.map(|(name, scope)| {
                 (name, watches.within(scope, kinds::config_maps_called(name)))
             }),
-            ingresses: needs.hosts.then(|| watches.within(&[], kinds::ingresses())),
+            ingresses: needs
+                .hosts
+                .then(|| watches.within(whole_cluster, kinds::ingresses())),
             issued: needs
                 .hosts
-                .then(|| watches.within(&[], kinds::issued_secrets())),
-            pods: needs.pods.then(|| watches.within(&[], kinds::pods())),
+                .then(|| watches.within(whole_cluster, kinds::issued_secrets())),
+            pods: needs
+                .pods
+                .then(|| watches.within(whole_cluster, kinds::pods())),
             changes,
         };
 
@@ -164,7 +171,7 @@ impl KubernetesStore {
         }
     }
 
-    /// Returns the object as stored by the API server.
+    /// Creates or patches an object, and returns it as the API server has stored it.
     async fn write(
         &self,
         collection: Collection,
@@ -262,7 +269,8 @@ impl CaStore for KubernetesStore {
         let written = self.write(kinds::secrets(), &secret.name, content).await?;
         let written = ApiObject::parse(&written).map_err(store_error)?;
 
-        // The next reconciliation must see this write, even if the watch lags.
+        // The next reconciliation must see this write, even if the watch lags. Only the replaced
+        // version is overwritten, because the watch may also be ahead.
         if let Some(mirror) = self.mirrors().and_then(|mirrors| mirrors.holding(secret))
             && let Some(stored) = kinds::secret(&written)
         {
@@ -338,6 +346,7 @@ impl CaStore for KubernetesStore {
         let written = self.write(kinds::config_maps(), &map.name, content).await?;
         let written = ApiObject::parse(&written).map_err(store_error)?;
 
+        // As in `write_secret`, the mirror gets the write unless its watch is already ahead.
         if let Some(mirror) = self
             .mirrors()
             .and_then(|mirrors| mirrors.config_maps(&map.name.name)?.of(&map.name.namespace))

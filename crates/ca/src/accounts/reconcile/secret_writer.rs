@@ -60,7 +60,8 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
         )
     }
 
-    /// Defers a write if the namespace of the Secret has used its share.
+    /// Carries out `action` on the Secret `name`, and calls `issue` if that needs a new certificate.
+    /// The write is deferred if the namespace has used its share, or another writer was faster.
     pub async fn apply(
         &self,
         name: &ObjectName,

@@ -92,6 +92,8 @@ impl Manifests {
     }
 }
 
+/// Parses the listed manifests. One that cannot be read keeps its content from `before`, so that its
+/// accounts do not count as deleted.
 fn read_listed(
     listing: &Listing,
     before: &BTreeMap<PathBuf, CachedManifest>,

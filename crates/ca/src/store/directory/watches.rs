@@ -54,7 +54,8 @@ impl Watches {
         })
     }
 
-    /// `scan` returns a hash over all files.
+    /// Returns the number of changes as a token. Every [`RESCAN`] it calls `scan` for a hash over all
+    /// files, to detect changes that caused no event.
     pub fn change_token(
         &self,
         scan: impl FnOnce() -> Result<ChangeToken, StoreError>,

@@ -159,7 +159,7 @@ fn read<T>(page: &Page<'_>, decode: Decode<T>, items: &mut Items<T>) {
     items.extend(objects.filter_map(|object| Some((object.name.clone(), decode(object)?))));
 }
 
-/// Runs until dropped.
+/// Keeps `mirror` up to date until dropped. Only the first of consecutive failures is a warning.
 pub async fn follow<T: Clone + PartialEq>(api: Api, kind: WatchedKind<T>, mirror: &Mirror<T>) {
     let what = kind.collection.path(&[]);
     let mut watch = Watch::new(List::new(api, kind.collection));

@@ -42,6 +42,8 @@ pub struct SignerObjects {
 }
 
 impl SignerStore {
+    /// Starts to watch the requests for `signer`, its ClusterTrustBundle and the ledger.
+    ///
     /// An empty `scope` means all namespaces. Must be called within a Tokio runtime, which then runs the watches.
     pub fn follow(
         api: Api,
