@@ -12,6 +12,9 @@
 //! `planner`, `record` and `document` have no I/O and no clock, so `simulation` runs them through a year. Certificates
 //! and challenges reach the data plane only through the storage: the replica that orders is no special case.
 //!
+//! Start reading at `task`, the loop around the planner. `planner::name` decides when a name needs
+//! an order, and `order` runs it.
+//!
 //! Times are in seconds since the Unix epoch.
 
 mod accounts;
@@ -54,10 +57,16 @@ pub use task::{AcmeTask, Issued, Revocations};
 pub fn check_files(
     settings: &portcullis_settings::Settings,
 ) -> impl Iterator<Item = anyhow::Error> {
-    let [accounts, dns] = [&settings.acme_accounts, &settings.acme_dns]
-        .map(|it| it.as_deref().filter(|file| file.exists()));
-    accounts
-        .and_then(|_| accounts::Accounts::load(settings).err())
-        .into_iter()
-        .chain(dns::DnsProviders::load(dns).err())
+    let mut errors = Vec::new();
+    if let Some(file) = &settings.acme_accounts
+        && file.exists()
+    {
+        errors.extend(accounts::Accounts::load(settings).err());
+    }
+    if let Some(file) = &settings.acme_dns
+        && file.exists()
+    {
+        errors.extend(dns::DnsProviders::load(Some(file)).err());
+    }
+    errors.into_iter()
 }

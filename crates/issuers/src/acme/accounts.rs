@@ -21,6 +21,7 @@ pub fn is_enabled(settings: &Settings) -> bool {
     settings.has_acme()
 }
 
+/// One account at one CA, and the domains for which it orders.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct AccountConfig {
@@ -51,6 +52,7 @@ fn key_type<'de, D: Deserializer<'de>>(field: D) -> Result<AcmeKeyType, D::Error
         .map_err(|error| de::Error::custom(format!("key-type: {error}")))
 }
 
+/// All configured accounts. The planner calls the position of an account its `issuer`.
 #[derive(Default)]
 pub struct Accounts(Vec<Rc<AccountConfig>>);
 
@@ -62,6 +64,7 @@ impl Accounts {
                 .with_context(|| format!("acme-accounts: {}", file.display()))?,
             None => Vec::new(),
         };
+
         if let Some(email) = &settings.acme_email {
             let account = AccountConfig {
                 domains: Vec::new(),
@@ -75,11 +78,12 @@ impl Accounts {
                 preferred_chain: settings.acme_preferred_chain.clone(),
                 fallback: false,
             };
-            accounts.push(
-                account
-                    .validated()
-                    .map_err(|error| anyhow!("acme-{error:#}"))?,
-            );
+
+            // An error starts with its field, and the prefix makes that the name of the setting.
+            let account = account
+                .validated()
+                .map_err(|error| anyhow!("acme-{error:#}"))?;
+            accounts.push(account);
         }
         Ok(Self(accounts.into_iter().map(Rc::new).collect()))
     }
@@ -98,25 +102,33 @@ impl Accounts {
     /// The domain of the fallback must be at least as long, so that a public CA never learns the names of a private
     /// one by default.
     pub fn of(&self, subject: &Subject) -> Vec<usize> {
-        let best = |is_candidate: &dyn Fn(&AccountConfig) -> bool| {
-            let candidates = self
-                .0
-                .iter()
-                .enumerate()
-                .filter(|(_, account)| is_candidate(account));
-            candidates
-                .filter_map(|(position, account)| Some((account.matches(subject)?, position)))
-                .max()
-        };
-        let Some((length, first)) = best(&|account| !account.fallback) else {
+        let Some((length, first)) = self.longest_match(subject, |account| !account.fallback) else {
             return Vec::new();
         };
-        let fallback =
-            best(&|account| account.fallback && account.directory != self.0[first].directory);
-        [first]
-            .into_iter()
-            .chain(fallback.filter(|it| it.0 >= length).map(|it| it.1))
-            .collect()
+
+        let first_ca = &self.0[first].directory;
+        let fallback = self.longest_match(subject, |account| {
+            account.fallback && account.directory != *first_ca
+        });
+        match fallback {
+            Some((fallback_length, fallback)) if fallback_length >= length => vec![first, fallback],
+            _ => vec![first],
+        }
+    }
+
+    /// Returns the length of the longest domain that contains `subject`, and the position of its
+    /// account.
+    fn longest_match(
+        &self,
+        subject: &Subject,
+        is_candidate: impl Fn(&AccountConfig) -> bool,
+    ) -> Option<(usize, usize)> {
+        self.0
+            .iter()
+            .enumerate()
+            .filter(|(_, account)| is_candidate(account))
+            .filter_map(|(position, account)| Some((account.match_length(subject)?, position)))
+            .max()
     }
 }
 
@@ -140,16 +152,16 @@ fn read_text(file: &Path) -> anyhow::Result<Zeroizing<String>> {
 
 impl AccountConfig {
     /// The length of the longest domain that contains `subject`; 0 for an account without domains.
-    fn matches(&self, subject: &Subject) -> Option<usize> {
+    fn match_length(&self, subject: &Subject) -> Option<usize> {
         let name = subject.domain().cloned().or_else(|| subject.host())?;
-        let matching = self
-            .domains
+        if self.domains.is_empty() {
+            return Some(0);
+        }
+        self.domains
             .iter()
-            .filter(|domain| is_within(name.as_str(), domain));
-        matching
+            .filter(|domain| is_within(name.as_str(), domain))
             .map(String::len)
             .max()
-            .or(self.domains.is_empty().then_some(0))
     }
 
     /// Errors start with the name of the field.
@@ -158,16 +170,13 @@ impl AccountConfig {
             self.email.contains('@'),
             "email: expected an address such as you@example.com"
         );
-        ensure!(
-            HttpUrl::parse_trusted(&self.directory)
-                .context("directory")?
-                .https,
-            "directory: must start with https://"
-        );
+        let directory = HttpUrl::parse_trusted(&self.directory).context("directory")?;
+        ensure!(directory.https, "directory: must start with https://");
         ensure!(
             self.eab_key_id.is_some() == self.eab_key_file.is_some(),
             "eab-key-id: external account binding requires both the key ID and the key file"
         );
+
         for domain in &mut self.domains {
             *domain = HostName::new(domain.trim_start_matches("*."))
                 .context("domains")?
@@ -190,7 +199,8 @@ impl AccountConfig {
         let (Some(id), Some(file)) = (&self.eab_key_id, &self.eab_key_file) else {
             return Ok(None);
         };
-        // Without the path, which may be the key itself.
+
+        // The error omits the path, because the key itself may have been pasted there.
         let text = read_text(file).context("cannot read eab-key-file")?;
         let key = BASE64URL_NOPAD.decode(text.trim().trim_end_matches('=').as_bytes());
         let key = key.map_err(|_| {

@@ -28,6 +28,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Concurrent requests between two pauses.
 const BATCH: usize = 16;
 
+/// The client of `acme-ask-url`, with the answers that it has received.
 pub struct Ask {
     endpoint: Endpoint,
     pub approvals: RefCell<Approvals>,
@@ -57,6 +58,7 @@ impl Ask {
             .endpoint
             .status(Method::GET, &path, HeaderMap::new(), Bytes::new())
             .await?;
+
         let is_temporary = matches!(
             status,
             StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS
@@ -76,32 +78,37 @@ impl Ask {
     ) {
         loop {
             tokio::time::sleep(PAUSE).await;
-            let mut names: Vec<_> = {
-                let approvals = self.approvals.borrow();
-                let wanted = wanted.borrow();
-                let is_wanted = |name: &HostName| wanted.contains_key(&Subject::Name(name.clone()));
-                unknown
-                    .take()
-                    .filter(|name| !is_wanted(name) && !approvals.is_decided(name))
-                    .take(BATCH)
-                    .collect()
-            };
-            names.sort_unstable();
-            names.dedup();
-            join_all(names.into_iter().map(async |name| {
-                let answer = self
-                    .approves(&name)
-                    .await
-                    .map_err(|error| with_causes(&error));
-                tracing::debug!(host = %name, ?answer, "acme-ask-url answered");
-                self.approvals.borrow_mut().decide(name, answer, now());
-            }))
-            .await;
+            let names = self.next_batch(unknown, &wanted.borrow());
+            join_all(names.into_iter().map(|name| self.request_approval(name))).await;
             self.store_approvals(storage).await;
         }
     }
 
-    /// A record exists only from the first order on. Its mark is what other replicas and generations go by.
+    /// Takes server names of recent handshakes that are neither configured nor decided.
+    fn next_batch(&self, unknown: &UnknownNames, wanted: &Wanted) -> Vec<HostName> {
+        let approvals = self.approvals.borrow();
+        let is_wanted = |name: &HostName| wanted.contains_key(&Subject::Name(name.clone()));
+        let mut names: Vec<_> = unknown
+            .take()
+            .filter(|name| !is_wanted(name) && !approvals.is_decided(name))
+            .take(BATCH)
+            .collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    async fn request_approval(&self, name: HostName) {
+        let answer = self
+            .approves(&name)
+            .await
+            .map_err(|error| with_causes(&error));
+        tracing::debug!(host = %name, ?answer, "acme-ask-url answered");
+        self.approvals.borrow_mut().decide(name, answer, now());
+    }
+
+    /// Marks the records of approved names, which is how other replicas and generations learn of an
+    /// approval. A record exists only from the first order on, so a name may take several calls.
     async fn store_approvals(&self, storage: &Storage) {
         let unstored: Vec<_> = self
             .approvals
@@ -110,6 +117,7 @@ impl Ask {
             .cloned()
             .map(Subject::Name)
             .collect();
+
         for subject in unstored {
             let is_unmarked = storage
                 .stored()

@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::subject::Subject;
 
+/// An issued certificate. The planner reads its dates without parsing it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Certificate {
+pub struct StoredCertificate {
     pub fingerprint: Fingerprint,
     pub not_before: i64,
     pub not_after: i64,
@@ -22,7 +23,7 @@ pub struct Certificate {
     pub pem: Pem,
 }
 
-impl Certificate {
+impl StoredCertificate {
     pub fn of(pair: &KeyPair, pem: Pem) -> Self {
         let KeyPair {
             fingerprint,
@@ -42,7 +43,8 @@ impl Certificate {
         self.not_after.saturating_sub(self.not_before)
     }
 
-    /// Without names that the CA has added: the gateway serves a pair for all its names, and they may be another's.
+    /// Parses the pair, and removes names that the CA has added: the gateway serves a pair for all
+    /// its names, and they may belong to another tenant.
     pub fn pair_for(&self, subject: &Subject) -> Option<KeyPair> {
         let mut pair = self
             .pem
@@ -55,7 +57,7 @@ impl Certificate {
             Subject::Address(_) => pair
                 .names
                 .iter()
-                .filter(|it| Subject::of(it).as_ref() == Some(subject))
+                .filter(|name| Subject::of(name).as_ref() == Some(subject))
                 .cloned()
                 .collect(),
         };
@@ -63,7 +65,7 @@ impl Certificate {
     }
 
     /// The time from which `1 / parts` of the lifetime is left.
-    pub fn last(&self, parts: i64) -> i64 {
+    pub fn start_of_last(&self, parts: i64) -> i64 {
         self.not_after.saturating_sub(self.lifetime() / parts)
     }
 }
@@ -91,6 +93,7 @@ impl TryFrom<String> for Fingerprint {
     }
 }
 
+/// The PEM text of a key pair, in the parts that are stored separately.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Pem {
     pub leaf: Rc<str>,
@@ -158,7 +161,7 @@ mod tests {
     #[test]
     fn a_certificate_is_served_only_for_the_name_that_was_ordered() {
         let pair = Authority::new("ca").pair(&["a.example", "www.a.example"]);
-        let stored = Certificate::of(&pair, Pem::split(&pair.to_pem()));
+        let stored = StoredCertificate::of(&pair, Pem::split(&pair.to_pem()));
         assert_eq!(
             *stored.pair_for(&subject("a.example")).unwrap().names,
             pair.names[..1]

@@ -8,6 +8,8 @@ use super::subject::Subject;
 
 const MAX_ALTERNATES: usize = 8;
 
+/// Returns the chain whose top issuer has the common name `wanted`, or else `default`.
+///
 /// Must follow the download of `default`. Never fails, because any chain is better than no certificate.
 pub async fn prefer(
     session: &Session<'_>,
@@ -20,15 +22,9 @@ pub async fn prefer(
     if offered == [wanted] {
         return default;
     }
+
     for url in session.alternates().iter().take(MAX_ALTERNATES) {
-        let pair = session
-            .fetch(url)
-            .await
-            .map_err(|refusal| refusal.setback.message)
-            .and_then(|response| {
-                KeyPair::parse(&response.body, key.as_bytes()).map_err(|error| error.to_string())
-            });
-        match pair {
+        match download(session, url, key).await {
             // Only the leaf of the default chain has been checked.
             Ok(pair) if pair.fingerprint != default.fingerprint => {}
             Ok(pair) if top_issuer(&pair) == wanted => return pair,
@@ -36,6 +32,7 @@ pub async fn prefer(
             Err(error) => tracing::warn!(%host, error, "cannot download an alternate chain"),
         }
     }
+
     tracing::warn!(
         %host,
         wanted,
@@ -45,11 +42,20 @@ pub async fn prefer(
     default
 }
 
+async fn download(session: &Session<'_>, url: &str, key: &str) -> Result<KeyPair, String> {
+    let response = session
+        .fetch(url)
+        .await
+        .map_err(|error| error.failure.message)?;
+    KeyPair::parse(&response.body, key.as_bytes()).map_err(|error| error.to_string())
+}
+
 fn top_issuer(pair: &KeyPair) -> String {
     let top = pair
         .certified
         .cert
         .last()
         .and_then(|der| RevocationFacts::read(der));
-    top.map(|it| it.issuer_common_name).unwrap_or_default()
+    top.map(|facts| facts.issuer_common_name)
+        .unwrap_or_default()
 }

@@ -17,11 +17,13 @@ use super::subject::{Request, Subject};
 /// Time for all replicas to read a challenge before the CA validates it.
 const PROPAGATION: Duration = Duration::from_secs(2);
 
+/// Selects the challenge types for a name, from `acme-challenges` and `acme-dns`.
 pub struct Solver {
     inbound: Vec<AcmeChallenge>,
     dns: Result<DnsProviders, String>,
 }
 
+/// One way to answer a challenge.
 #[derive(Clone, Copy)]
 pub enum Proof<'a> {
     /// The CA connects to the gateway.
@@ -62,28 +64,33 @@ impl Solver {
         request: &Request,
     ) -> anyhow::Result<Vec<Proof<'a>>> {
         let namespace = &request.namespace;
-        match (
-            self.provider(subject).filter(|_| !request.is_customer()),
-            subject,
-            &self.dns,
-        ) {
-            (Some((provider, domain)), ..) if provider.permits(namespace) => {
-                Ok(vec![Proof::Dns(provider, domain)])
-            }
-            (_, Subject::Name(_) | Subject::Address(_), _) => {
-                Ok(self.inbound.iter().copied().map(Proof::Inbound).collect())
-            }
-            (Some(_), ..) => {
-                bail!(
-                    "a wildcard requires DNS-01: add namespace {namespace} to its domain in acme-dns"
-                )
-            }
-            (None, _, Ok(_)) => bail!("a wildcard requires DNS-01: add its domain to acme-dns"),
-            (None, _, Err(_)) => bail!("a wildcard requires DNS-01: correct the file acme-dns"),
+        let provider = if request.is_customer() {
+            None
+        } else {
+            self.provider(subject)
+        };
+        if let Some((provider, domain)) = provider
+            && provider.permits(namespace)
+        {
+            return Ok(vec![Proof::Dns(provider, domain)]);
         }
+
+        if matches!(subject, Subject::Name(_) | Subject::Address(_)) {
+            return Ok(self.inbound.iter().copied().map(Proof::Inbound).collect());
+        }
+
+        if provider.is_some() {
+            bail!(
+                "a wildcard requires DNS-01: add namespace {namespace} to its domain in acme-dns"
+            );
+        }
+        if self.dns.is_err() {
+            bail!("a wildcard requires DNS-01: correct the file acme-dns");
+        }
+        bail!("a wildcard requires DNS-01: add its domain to acme-dns")
     }
 
-    /// For an order that has ended, whichever process published its proof.
+    /// Deletes the TXT record of an order that has ended, whichever process published it.
     pub(super) async fn withdraw(
         &self,
         subject: &Subject,
@@ -141,7 +148,7 @@ impl Proof<'_> {
     }
 }
 
-/// Section 8.4.
+/// The value of the TXT record (RFC 8555, section 8.4).
 fn record_value(key_authorization: &str) -> String {
     BASE64URL_NOPAD.encode(digest(&SHA256, key_authorization.as_bytes()).as_ref())
 }

@@ -21,7 +21,7 @@ use portcullis_base::names::HostName;
 use portcullis_base::names::domains::is_within;
 use portcullis_base::text;
 use record::{Change, absolute, shown};
-use resolver::Resolver;
+use resolver::DnsResolver;
 use rfc2136::Rfc2136;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -33,9 +33,11 @@ const MAX_WAIT: u64 = 3600;
 /// Seconds between the attempts to delete a value.
 const WITHDRAWAL_DELAYS: [u64; 2] = [1, 3];
 
+/// The content of the file `acme-dns`.
 #[derive(Default)]
 pub struct DnsProviders(Vec<DnsProvider>);
 
+/// A way to change the TXT records of some domains, and the namespaces that may use it.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct DnsProvider {
@@ -43,7 +45,7 @@ pub struct DnsProvider {
     namespaces: Vec<String>,
     rfc2136: Option<Rfc2136>,
     hook: Option<Hook>,
-    /// Empty for those of the system.
+    /// The recursive resolvers. If there are none, the system's are used.
     #[serde(default)]
     resolvers: Vec<Server>,
     /// Replaces the NS records of the zone.
@@ -87,10 +89,12 @@ impl DnsProviders {
 
     /// The provider with the longest domain that contains `name`.
     pub fn of(&self, name: &HostName) -> Option<&DnsProvider> {
-        let domains = self
-            .0
-            .iter()
-            .flat_map(|provider| provider.domains.iter().map(move |it| (it, provider)));
+        let domains = self.0.iter().flat_map(|provider| {
+            provider
+                .domains
+                .iter()
+                .map(move |domain| (domain, provider))
+        });
         let matching = domains.filter(|(domain, _)| is_within(name.as_str(), domain));
         matching
             .max_by_key(|(domain, _)| domain.len())
@@ -115,6 +119,7 @@ impl DnsProvider {
         }
         self.domains = own.iter().cloned().collect();
         listed.extend(own);
+
         ensure!(
             !self.namespaces.is_empty(),
             "namespaces: list those that may use it, or \"{ALL_NAMESPACES}\""
@@ -138,8 +143,9 @@ impl DnsProvider {
 
     /// Adds `value` to the challenge record of `domain`, and returns when the CA can find it.
     pub async fn publish(&self, domain: &HostName, value: &str) -> anyhow::Result<()> {
-        let resolver = Resolver::new(&self.resolvers).await;
+        let resolver = DnsResolver::new(&self.resolvers).await;
         let name = self.change(&resolver, Change::Add, domain, value).await?;
+
         let servers = match &self.name_servers {
             Some(servers) => servers.clone(),
             None => resolver.authoritative(&resolver.zone(&name).await?).await?,
@@ -150,7 +156,7 @@ impl DnsProvider {
     }
 
     pub async fn withdraw(&self, domain: &HostName, value: &str) -> anyhow::Result<()> {
-        let resolver = Resolver::new(&self.resolvers).await;
+        let resolver = DnsResolver::new(&self.resolvers).await;
         let delete = async || {
             self.change(&resolver, Change::Delete, domain, value)
                 .await
@@ -165,10 +171,10 @@ impl DnsProvider {
         delete().await
     }
 
-    /// Returns the name of the record.
+    /// Adds or deletes `value`, and returns the name of its record, which a CNAME can delegate.
     async fn change(
         &self,
-        resolver: &Resolver,
+        resolver: &DnsResolver,
         change: Change,
         domain: &HostName,
         value: &str,
@@ -176,6 +182,7 @@ impl DnsProvider {
         let name = absolute(&format!("_acme-challenge.{domain}"))
             .context("the name is too long for DNS-01")?;
         let name = resolver.canonical(name).await?;
+
         let changed = match (&self.rfc2136, &self.hook) {
             (Some(server), _) => {
                 server

@@ -15,13 +15,14 @@ use serde::{Deserialize, Serialize};
 
 use super::certificate::Confidential;
 use super::record::{Delay, Record, WEEK};
-use super::setback::{Cause, Scope, Setback};
+use super::setback::{Cause, OrderFailure, Scope};
 use super::subject::{Subject, Wanted};
 
 /// Part of the stored format, and of the Role that names the Secrets.
 pub const SHARDS: u8 = 64;
 const MAX_PAUSES: usize = 16;
 
+/// Identifies one document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Place {
     Main,
@@ -33,14 +34,14 @@ impl Place {
         (0..SHARDS).map(Self::Shard)
     }
 
-    /// FNV-1a, folded.
+    /// Hashes the name with FNV-1a, and folds the hash into one byte.
     pub fn shard_of(subject: &Subject) -> Self {
-        let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-        let [a, b, c, d] = subject
-            .to_string()
-            .bytes()
-            .fold(0x811c_9dc5, step)
-            .to_be_bytes();
+        const OFFSET_BASIS: u32 = 0x811c_9dc5;
+        const PRIME: u32 = 0x0100_0193;
+
+        let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(PRIME);
+        let hash = subject.to_string().bytes().fold(OFFSET_BASIS, step);
+        let [a, b, c, d] = hash.to_be_bytes();
         Self::Shard((a ^ b ^ c ^ d) % SHARDS)
     }
 
@@ -72,23 +73,23 @@ pub struct Pause {
 }
 
 impl Pause {
-    pub fn of(account: String, setback: &Setback, now: i64) -> Option<Self> {
-        let domain = match &setback.cause {
+    pub fn of(account: String, failure: &OrderFailure, now: i64) -> Option<Self> {
+        let domain = match &failure.cause {
             Cause::Limit(Scope::Domain(domain)) => Some(domain.clone()),
-            _ if setback.concerns_all_names() => None,
+            _ if failure.concerns_all_names() => None,
             _ => return None,
         };
         let delay = Delay {
             from: now,
-            seconds: setback.retry_after?,
+            seconds: failure.retry_after?,
         };
-        let is_outage = setback.cause == Cause::Outage;
+        let is_outage = failure.cause == Cause::Outage;
         Some(Self {
             account,
             domain,
             is_outage,
             delay,
-            message: setback.message.clone(),
+            message: failure.message.clone(),
         })
     }
 }
@@ -118,8 +119,9 @@ pub struct Claim<'a> {
     pub wanted: &'a Wanted,
 }
 
+/// The answer to a [`Claim`].
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Claimed {
+pub enum ClaimOutcome {
     Granted,
     /// The record changed, or running orders need the remaining room.
     NotNow,
@@ -127,21 +129,20 @@ pub enum Claimed {
 }
 
 impl Document {
-    /// Like this one, without content.
+    /// Returns an empty document for the same place.
     pub fn blank(&self) -> Self {
         Self::new(self.place, self.is_bounded)
     }
 
     fn new(place: Place, is_bounded: bool) -> Self {
-        let (accounts, pauses, records, usage) = Default::default();
         Self {
             place,
             is_bounded,
-            accounts,
-            pauses,
+            accounts: BTreeMap::new(),
+            pauses: Vec::new(),
             is_sharded: false,
-            records,
-            usage,
+            records: BTreeMap::new(),
+            usage: Usage::default(),
         }
     }
 
@@ -153,7 +154,7 @@ impl Document {
         self.records.get(subject)
     }
 
-    /// An empty record is removed.
+    /// Stores a record, or removes it if it is empty.
     pub fn put(&mut self, subject: &Subject, record: Record) {
         let old = if record.is_empty() {
             self.records.remove(subject)
@@ -190,41 +191,52 @@ impl Document {
 
     /// Grants the lease if the certificate will fit, and this document still has the record `expected`. That differs
     /// from the record that the claimant saw if the name moves here from the main document.
-    pub fn claim(&mut self, claim: &Claim<'_>, expected: Option<&Rc<Record>>, now: i64) -> Claimed {
-        if self.get(claim.subject) != expected || (self.is_sharded && expected.is_none()) {
-            return Claimed::NotNow;
+    pub fn claim(
+        &mut self,
+        claim: &Claim<'_>,
+        expected: Option<&Rc<Record>>,
+        now: i64,
+    ) -> ClaimOutcome {
+        // Once there are shards, the main document takes no new names.
+        let belongs_in_shard = self.is_sharded && expected.is_none();
+        if self.get(claim.subject) != expected || belongs_in_shard {
+            return ClaimOutcome::NotNow;
         }
         if !self.make_room(claim, now) {
-            return Claimed::Full;
+            return ClaimOutcome::Full;
         }
         if self.is_crowded(claim.subject, now) {
-            return Claimed::NotNow;
+            return ClaimOutcome::NotNow;
         }
+
         let mut record = claim
             .seen
             .map(|record| Record::clone(record))
             .unwrap_or_default();
         record.acquire(claim.holder, claim.skew, now);
         self.put(claim.subject, record);
-        Claimed::Granted
+        ClaimOutcome::Granted
     }
 
     /// Returns `false` if a longer pause is stored already.
     pub fn pause(&mut self, pause: &Pause) -> bool {
         let now = pause.delay.from;
         let end = pause.delay.end();
-        let is_same = |it: &Pause| it.account == pause.account && it.domain == pause.domain;
-        if self
+        let is_same =
+            |known: &Pause| known.account == pause.account && known.domain == pause.domain;
+        let is_covered = self
             .pauses
             .iter()
-            .any(|it| is_same(it) && it.delay.from <= now && it.delay.end() >= end)
-        {
+            .any(|known| is_same(known) && known.delay.from <= now && known.delay.end() >= end);
+        if is_covered {
             return false;
         }
+
+        // At the limit, pauses of whole accounts are kept first, and then those that end last.
         self.pauses
-            .retain(|it| !is_same(it) && it.delay.end() > now - WEEK);
+            .retain(|known| !is_same(known) && known.delay.end() > now - WEEK);
         self.pauses
-            .sort_by_key(|it| (it.domain.is_some(), std::cmp::Reverse(it.delay.end())));
+            .sort_by_key(|known| (known.domain.is_some(), std::cmp::Reverse(known.delay.end())));
         self.pauses.truncate(MAX_PAUSES - 1);
         self.pauses.push(pause.clone());
         true
@@ -266,11 +278,12 @@ impl Stored {
         if !self.is_sharded() {
             return Place::Main;
         }
+
+        // The later certificate wins, and any record wins over none. A tie goes to the shard.
         let shard = Place::shard_of(subject);
         let issued = |place| {
-            self.at(place)
-                .get(subject)
-                .map(|it| it.newest().map(|it| it.not_before))
+            let record = self.at(place).get(subject)?;
+            Some(record.newest().map(|newest| newest.not_before))
         };
         if issued(Place::Main) > issued(shard) {
             Place::Main

@@ -13,6 +13,7 @@ use portcullis_base::text;
 use portcullis_certs::fetch::{Call, Deadline, Fetch};
 use portcullis_tls::client::{ClientTls, Roots};
 
+/// The URL of the service, with the roots and the timeout for its requests.
 pub struct Endpoint {
     pub url: HttpUrl,
     pub roots: Option<PathBuf>,
@@ -37,23 +38,27 @@ impl Endpoint {
         headers: HeaderMap,
         body: Bytes,
     ) -> anyhow::Result<StatusCode> {
-        let roots = &client_tls(self.roots.as_deref().filter(|_| self.url.https))?;
+        let roots_file = if self.url.https {
+            self.roots.as_deref()
+        } else {
+            None
+        };
+        let roots = &client_tls(roots_file)?;
         let fetch = Fetch {
             reach: Reach::OPERATOR,
             roots,
             deadline: Deadline::Total(self.timeout),
             max_body: 0,
         };
+
+        let url = HttpUrl {
+            path: path.into(),
+            ..self.url.clone()
+        };
         let call = Call {
             headers,
             body,
-            ..Call::new(
-                method,
-                HttpUrl {
-                    path: path.into(),
-                    ..self.url.clone()
-                },
-            )
+            ..Call::new(method, url)
         };
         fetch.status(call).await.with_context(|| self.url.origin())
     }

@@ -7,85 +7,106 @@ use portcullis_base::clock::now;
 use portcullis_certs::keys::KeyPair;
 use tokio::time::{Instant, sleep};
 
-use super::document::Place;
+use super::document::{Place, Stored};
 use super::record::{EARLY_PER_WEEK, Record};
 use super::storage::Storage;
 use super::subject::Subject;
 
 const POLL: Duration = Duration::from_millis(500);
 
-/// Returns the new certificate, or `None` if no order ended within `patience`. The request stays until one succeeds.
+/// Returns the new certificate, or `None` if no order ended within `timeout`. The request stays
+/// until one succeeds.
 pub async fn renew(
     storage: &Storage,
     subject: &Subject,
-    patience: Duration,
+    timeout: Duration,
 ) -> anyhow::Result<Option<KeyPair>> {
     let started = Instant::now();
     let read = async || {
         storage.refresh_record(subject).await?;
         anyhow::Ok(storage.stored().get(subject).cloned().unwrap_or_default())
     };
+
     let before = read().await?;
-    let brake = before
-        .certificates()
-        .next_back()
-        .and_then(|(entry, _)| entry.brake.as_ref()?.holds_until(now()));
-    if let Some(until) = brake {
-        bail!(
-            "it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that: try again in {} hours",
-            until.abs_diff(now()).div_ceil(3600)
-        );
-    }
+    check_brake(&before)?;
     ensure!(
         storage.request_renewal(subject).await?,
         "ACME has no certificate or order for it there: check the name, --state-dir and --acme-secret, and see \
          portcullis problems for a CA that does not accept its first order"
     );
-    let fingerprint = |record: &Record| record.newest().map(|certificate| certificate.fingerprint);
-    while started.elapsed() < patience {
+
+    let old_fingerprint = before.newest().map(|old| old.fingerprint);
+    while started.elapsed() < timeout {
         sleep(POLL).await;
         let record = read().await?;
-        if let Some(new) = record
-            .newest()
-            .filter(|new| Some(new.fingerprint) != fingerprint(&before))
+        if let Some(new) = record.newest()
+            && Some(new.fingerprint) != old_fingerprint
         {
-            return Ok(Some(
-                new.pem
-                    .parse()
-                    .map_err(|_| anyhow!("the stored certificate is damaged"))?,
-            ));
+            let pair = new
+                .pem
+                .parse()
+                .map_err(|_| anyhow!("the stored certificate is damaged"))?;
+            return Ok(Some(pair));
         }
-        // A running order may still succeed.
-        for entry in record.entries.iter().filter(|_| record.lease.is_none()) {
-            let known = before
-                .failure(&entry.directory)
-                .map_or(0, |failure| failure.count);
-            if let Some(failure) = entry
-                .failure
-                .as_ref()
-                .filter(|it| it.count > known && it.interruptions == 0)
-            {
-                bail!("{}; the gateway tries again", failure.message);
-            }
+        if let Some(reason) = new_failure(&before, &record) {
+            bail!("{reason}; the gateway tries again");
         }
     }
-    let stored = storage.stored();
-    let pauses = stored
-        .at(Place::Main)
-        .pauses
-        .iter()
-        .filter(|it| it.domain.is_none() && it.delay.end() > now());
-    let failures = stored
-        .get(subject)
-        .into_iter()
-        .flat_map(|record| &record.entries)
-        .filter_map(|it| it.failure.as_ref());
-    match failures
-        .map(|it| &it.message)
-        .chain(pauses.map(|it| &it.message))
-        .next()
-    {
-        Some(reason) if !patience.is_zero() => bail!("{reason}; the gateway tries again"),
+
+    match reason_for_delay(&storage.stored(), subject) {
+        Some(reason) if !timeout.is_zero() => bail!("{reason}; the gateway tries again"),
         _ => Ok(None),
     }
+}
+
+fn check_brake(record: &Record) -> anyhow::Result<()> {
+    if let Some((newest, _)) = record.certificates().next_back()
+        && let Some(brake) = &newest.brake
+        && let Some(until) = brake.holds_until(now())
+    {
+        bail!(
+            "it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that: try again in {} hours",
+            until.abs_diff(now()).div_ceil(3600)
+        );
+    }
+    Ok(())
+}
+
+/// Returns the message of an order that has failed since `before`, and is not resumed.
+fn new_failure<'a>(before: &Record, record: &'a Record) -> Option<&'a str> {
+    // A running order may still succeed.
+    if record.lease.is_some() {
+        return None;
+    }
+
+    for entry in &record.entries {
+        let known = before
+            .failure(&entry.directory)
+            .map_or(0, |failure| failure.count);
+        if let Some(failure) = &entry.failure
+            && failure.count > known
+            && failure.interruptions == 0
+        {
+            return Some(&failure.message);
+        }
+    }
+    None
+}
+
+/// Returns the message of any failure of the name, or else of a paused account.
+fn reason_for_delay<'a>(stored: &'a Stored, subject: &Subject) -> Option<&'a str> {
+    if let Some(record) = stored.get(subject)
+        && let Some(failure) = record
+            .entries
+            .iter()
+            .find_map(|entry| entry.failure.as_ref())
+    {
+        return Some(&failure.message);
+    }
+
+    let pauses = &stored.at(Place::Main).pauses;
+    let pause = pauses
+        .iter()
+        .find(|pause| pause.domain.is_none() && pause.delay.end() > now())?;
+    Some(&pause.message)
 }

@@ -14,15 +14,16 @@ use portcullis_base::text::SecretText;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::certificate::{Certificate, Confidential, Fingerprint, Pem};
+use super::certificate::{Confidential, Fingerprint, Pem, StoredCertificate};
 use super::document::{Document, Pause, Place};
-use super::record::{Delay, Entry, Failure, Lease, Record, is_default, retry_delay};
+use super::record::{Delay, Entry, Failure, Lease, Record, UNKNOWN_CA, is_default, retry_delay};
 use super::subject::Subject;
 
 const CONTENT_KEY: &str = "state-2";
-/// In seconds: the term of a lease in earlier releases.
+/// The term of a lease in earlier releases, in seconds.
 const ENVELOPE_LEASE: i64 = 300;
 
+/// The current format. PEM texts are apart from the records, so that each chain is stored once.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Content {
@@ -41,6 +42,7 @@ struct Pair {
     key: Confidential,
 }
 
+/// The format of earlier releases.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Envelope {
@@ -48,6 +50,7 @@ struct Envelope {
     hosts: BTreeMap<String, Host>,
 }
 
+/// A record in the format of earlier releases.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Host {
@@ -84,17 +87,16 @@ struct HostFailure {
 }
 
 pub fn encode(document: &Document) -> serde_json::Result<Zeroizing<Vec<u8>>> {
-    let is_sharded = document.is_sharded;
-    let pauses = document.pauses.clone();
     let mut content = Content {
-        is_sharded,
-        pauses,
+        is_sharded: document.is_sharded,
+        pauses: document.pauses.clone(),
         ..Content::default()
     };
     let mut envelope = Envelope {
         accounts: document.accounts.clone(),
         ..Envelope::default()
     };
+
     for (subject, record) in document.records() {
         let mut record = Record::clone(record);
         if document.place == Place::Main {
@@ -106,6 +108,7 @@ pub fn encode(document: &Document) -> serde_json::Result<Zeroizing<Vec<u8>>> {
             content.add(subject, record);
         }
     }
+
     if document.place != Place::Main {
         return Ok(serde_json::to_vec(&content)?.into());
     }
@@ -122,19 +125,23 @@ pub fn decode(json: &[u8], previous: &Document) -> Option<Document> {
     if json.is_empty() {
         return Some(document);
     }
+
     let (mut content, hosts): (Content, _) = if document.place == Place::Main {
         let Envelope {
             mut accounts,
             hosts,
         } = serde_json::from_slice(json).ok()?;
-        let content = accounts
-            .remove(CONTENT_KEY)
-            .map(|text| serde_json::from_str(&text));
+        let content = match accounts.remove(CONTENT_KEY) {
+            Some(text) => serde_json::from_str(&text).ok()?,
+            // Only earlier releases have written the document.
+            None => Content::default(),
+        };
         document.accounts = accounts;
-        (content.transpose().ok()?.unwrap_or_default(), hosts)
+        (content, hosts)
     } else {
         (serde_json::from_slice(json).ok()?, BTreeMap::new())
     };
+
     content.attach_pairs();
     for (name, host) in hosts {
         let Some(subject) = Subject::parse(&name) else {
@@ -143,11 +150,12 @@ pub fn decode(json: &[u8], previous: &Document) -> Option<Document> {
         let known = previous.get(&subject).and_then(|record| record.newest());
         merge(content.records.entry(subject).or_default(), host, known);
     }
-    (document.is_sharded, document.pauses) = (content.is_sharded, content.pauses);
-    content
-        .records
-        .into_iter()
-        .for_each(|(subject, record)| document.put(&subject, record));
+
+    document.is_sharded = content.is_sharded;
+    document.pauses = content.pauses;
+    for (subject, record) in content.records {
+        document.put(&subject, record);
+    }
     Some(document)
 }
 
@@ -159,20 +167,22 @@ impl Content {
                 intermediates,
                 key,
             } = certificate.pem.clone();
-            let chain = self
-                .intermediates
-                .iter()
-                .position(|known| *known == intermediates);
-            let chain = chain.unwrap_or_else(|| {
-                self.intermediates.push(intermediates);
-                self.intermediates.len() - 1
-            });
+            let chain = self.intern_chain(intermediates);
             self.pairs
                 .insert(certificate.fingerprint, Pair { leaf, chain, key });
         }
         self.records.insert(subject.clone(), record);
     }
 
+    fn intern_chain(&mut self, chain: Rc<str>) -> usize {
+        if let Some(position) = self.intermediates.iter().position(|known| *known == chain) {
+            return position;
+        }
+        self.intermediates.push(chain);
+        self.intermediates.len() - 1
+    }
+
+    /// Gives each certificate its PEM text, and drops those whose text is missing.
     fn attach_pairs(&mut self) {
         for entry in self
             .records
@@ -182,7 +192,7 @@ impl Content {
             entry.certificate = entry.certificate.take().and_then(|certificate| {
                 let Pair { leaf, chain, key } = self.pairs.get(&certificate.fingerprint)?;
                 let intermediates = self.intermediates.get(*chain)?.clone();
-                Some(Certificate {
+                Some(StoredCertificate {
                     pem: Pem {
                         leaf: leaf.clone(),
                         intermediates,
@@ -207,13 +217,15 @@ fn mirror(record: &mut Record) -> Host {
             not_after: certificate.not_after,
         });
     if record.certificates().count() == 1 {
-        record
-            .entries
-            .iter_mut()
-            .for_each(|entry| entry.certificate = None);
+        for entry in &mut record.entries {
+            entry.certificate = None;
+        }
     }
-    let failure = record.take("").1.failure;
+
+    // Only a failure that an earlier release has written goes back into its form.
+    let (_, Entry { failure, .. }) = record.take_entry(UNKNOWN_CA);
     record.entries.retain(|entry| !entry.is_empty());
+
     Host {
         revision: record.revision,
         certificate,
@@ -222,66 +234,85 @@ fn mirror(record: &mut Record) -> Host {
             until: lease.term.from.saturating_add(ENVELOPE_LEASE),
             key_authorization: record.key_authorization.clone(),
         }),
-        failure: failure.map(|it| HostFailure {
-            count: it.count,
-            at: it.retry.from,
-            message: it.message,
+        failure: failure.map(|failure| HostFailure {
+            count: failure.count,
+            at: failure.retry.from,
+            message: failure.message,
         }),
         challenge_turn: record.challenge_turn,
     }
 }
 
 /// Adds what [`mirror`] removed, and what an earlier release has changed since.
-fn merge(record: &mut Record, host: Host, known: Option<&Certificate>) {
-    (record.revision, record.challenge_turn) = (host.revision, host.challenge_turn);
+fn merge(record: &mut Record, host: Host, known: Option<&StoredCertificate>) {
+    record.revision = host.revision;
+    record.challenge_turn = host.challenge_turn;
+
     match host.lease {
         None => record.lease = None,
+        // This only mirrors the lease of the record, which has the exact term.
         Some(lease) if record.is_held_by(&lease.holder) => {}
-        Some(HostLease {
-            holder,
-            until,
-            key_authorization,
-        }) => {
-            let term = Delay {
-                from: until.saturating_sub(ENVELOPE_LEASE),
-                seconds: ENVELOPE_LEASE,
-            };
-            record.written = record.written.max(term.from);
-            (record.lease, record.key_authorization) =
-                (Some(Lease { holder, term }), key_authorization);
-        }
+        Some(lease) => merge_lease(record, lease),
     }
-    if let Some(HostFailure { count, at, message }) = host.failure {
-        let retry = Delay {
-            from: at,
-            seconds: retry_delay(count),
-        };
-        let failure = Failure {
-            count,
-            interruptions: 0,
-            retry,
-            is_retry_after: false,
-            message,
-        };
-        record.written = record.written.max(at);
-        record.entries.insert(
-            0,
-            Entry {
-                failure: Some(failure),
-                ..Entry::default()
-            },
-        );
+    if let Some(failure) = host.failure {
+        merge_failure(record, failure);
     }
-    let Some(HostCertificate { pem, directory, .. }) = host.certificate else {
-        return;
+    if let Some(certificate) = host.certificate {
+        merge_certificate(record, &certificate, known);
+    }
+}
+
+fn merge_lease(record: &mut Record, lease: HostLease) {
+    let term = Delay {
+        from: lease.until.saturating_sub(ENVELOPE_LEASE),
+        seconds: ENVELOPE_LEASE,
     };
-    let pem = Pem::split(&pem);
-    let known = known.filter(|known| known.pem == pem).cloned();
-    if let Some(certificate) = known.or_else(|| Some(Certificate::of(&pem.parse().ok()?, pem))) {
-        let (_, entry) = record.take(&directory);
-        record.entries.push(Entry {
-            certificate: Some(certificate),
-            ..entry
-        });
-    }
+    record.written = record.written.max(term.from);
+    record.lease = Some(Lease {
+        holder: lease.holder,
+        term,
+    });
+    record.key_authorization = lease.key_authorization;
+}
+
+fn merge_failure(record: &mut Record, HostFailure { count, at, message }: HostFailure) {
+    let retry = Delay {
+        from: at,
+        seconds: retry_delay(count),
+    };
+    let failure = Failure {
+        count,
+        interruptions: 0,
+        retry,
+        is_retry_after: false,
+        message,
+    };
+    let entry = Entry {
+        directory: UNKNOWN_CA.into(),
+        failure: Some(failure),
+        ..Entry::default()
+    };
+
+    record.written = record.written.max(at);
+    record.entries.insert(0, entry);
+}
+
+/// Makes `mirrored` the newest certificate, unless it is damaged.
+fn merge_certificate(
+    record: &mut Record,
+    mirrored: &HostCertificate,
+    known: Option<&StoredCertificate>,
+) {
+    let pem = Pem::split(&mirrored.pem);
+    let certificate = match known {
+        Some(known) if known.pem == pem => known.clone(),
+        _ => {
+            let Ok(pair) = pem.parse() else { return };
+            StoredCertificate::of(&pair, pem)
+        }
+    };
+
+    let (_, mut entry) = record.take_entry(&mirrored.directory);
+    entry.certificate = Some(certificate);
+    record.entries.push(entry);
 }

@@ -25,36 +25,38 @@ use super::lenient;
 /// In bytes. The largest responses are certificate chains.
 const MAX_BODY: usize = 256 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// In seconds: the longest window of a known rate limit.
+/// The longest window of a known rate limit, in seconds.
 const MAX_RETRY_AFTER: u64 = 7 * 24 * 3600;
 
-/// Stops all requests to a CA while it is closed.
+/// Stops all requests to a CA while it is paused.
 #[derive(Default)]
-pub struct Gate(Arc<AtomicBool>);
+pub struct CircuitBreaker(Arc<AtomicBool>);
 
-impl Gate {
-    pub fn set_closed(&self, is_closed: bool) {
-        self.0.store(is_closed, Ordering::Relaxed);
+impl CircuitBreaker {
+    pub fn set_paused(&self, is_paused: bool) {
+        self.0.store(is_paused, Ordering::Relaxed);
     }
 
-    pub fn line(&self) -> Line {
-        Line {
-            is_closed: self.0.clone(),
+    pub fn new_recorder(&self) -> Recorder {
+        Recorder {
+            is_paused: self.0.clone(),
             last: Arc::default(),
             origin: Arc::default(),
         }
     }
 }
 
-/// Carries what the library drops from the transport to the session that uses it.
+/// Connects a transport with its session. The library drops the status and the headers of a
+/// response, so the transport records them here.
 #[derive(Clone)]
-pub struct Line {
-    is_closed: Arc<AtomicBool>,
+pub struct Recorder {
+    is_paused: Arc<AtomicBool>,
     last: Arc<Mutex<Exchange>>,
-    /// Of the server that issued the first nonce.
+    /// The origin of the server that issued the first nonce.
     origin: Arc<OnceLock<String>>,
 }
 
+/// The result of one HTTP request to a CA.
 #[derive(Clone, Default)]
 pub struct Exchange {
     /// `None` without a response.
@@ -71,7 +73,7 @@ pub struct Exchange {
     pub body: Bytes,
 }
 
-impl Line {
+impl Recorder {
     pub fn last(&self) -> Exchange {
         self.last
             .lock()
@@ -89,11 +91,85 @@ impl Line {
     }
 }
 
-pub struct Transport(ClientTls, Line);
+/// The HTTP client of one session.
+#[derive(Clone)]
+pub struct Transport {
+    tls: ClientTls,
+    recorder: Recorder,
+}
 
 impl Transport {
-    pub fn new(roots: Option<&Path>, line: Line) -> anyhow::Result<Self> {
-        Ok(Self(client_tls(roots)?, line))
+    pub fn new(roots: Option<&Path>, recorder: Recorder) -> anyhow::Result<Self> {
+        Ok(Self {
+            tls: client_tls(roots)?,
+            recorder,
+        })
+    }
+
+    async fn exchange(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, Error> {
+        let url = request.uri().to_string();
+        let failed = |error| Error::Other(format!("{url}: {error}").into());
+        let mut response = self.send_and_record(&url, request).await.map_err(failed)?;
+
+        // The library requires the field for renewal information, and panics on large values.
+        response
+            .headers_mut()
+            .insert(RETRY_AFTER, HeaderValue::from(0));
+
+        // The library would report the error page of a proxy, or an error of the directory, as
+        // invalid JSON. It only gets `badNonce`, after which it repeats the request.
+        let status = response.status();
+        if !status.is_success() {
+            let problem = read_problem(response.body())
+                .ok_or_else(|| failed(anyhow!("HTTP status {status}")))?;
+            if problem.r#type.as_deref() != Some("urn:ietf:params:acme:error:badNonce") {
+                return Err(problem.into());
+            }
+        }
+        Ok(response.map(Full::new).into())
+    }
+
+    async fn send_and_record(
+        &self,
+        url: &str,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> anyhow::Result<Response<Bytes>> {
+        let Self { tls, recorder } = self;
+        recorder.record(Exchange::default());
+        ensure!(
+            !recorder.is_paused.load(Ordering::Relaxed),
+            "the CA is unavailable"
+        );
+
+        let is_for_nonce = request.method() == Method::HEAD;
+        let mut response = match send(tls, request).await {
+            Ok(response) => response,
+            Err(error) => {
+                recorder.record(Exchange {
+                    is_bad_url: is_too_large(&error) || recorder.is_elsewhere(url),
+                    ..Exchange::default()
+                });
+                return Err(error);
+            }
+        };
+
+        if is_for_nonce {
+            recorder.origin.get_or_init(|| origin(url));
+        }
+        if let Some(json) = lenient::normalize(response.body()) {
+            *response.body_mut() = json.into();
+        }
+
+        recorder.record(Exchange {
+            status: Some(response.status()),
+            retry_after: retry_after(response.headers()),
+            is_bad_url: false,
+            is_for_nonce,
+            date: date(response.headers()),
+            alternates: alternates(response.headers()),
+            body: response.body().clone(),
+        });
+        Ok(response)
     }
 }
 
@@ -102,66 +178,30 @@ impl HttpClient for Transport {
         &self,
         request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
-        let tls = self.0.clone();
-        let line = self.1.clone();
-        Box::pin(async move {
-            let url = request.uri().to_string();
-            let is_for_nonce = request.method() == Method::HEAD;
-            let failed = |error| Error::Other(format!("{url}: {error}").into());
-            line.record(Exchange::default());
-            if line.is_closed.load(Ordering::Relaxed) {
-                return Err(failed(anyhow!("the CA is unavailable")));
-            }
-            let mut response = send(&tls, request).await.map_err(|error| {
-                let is_too_large = matches!(
-                    error.downcast_ref(),
-                    Some(FetchError::Exchange(ExchangeError::TooLarge(_)))
-                );
-                let is_bad_url = is_too_large || line.is_elsewhere(&url);
-                line.record(Exchange {
-                    is_bad_url,
-                    ..Exchange::default()
-                });
-                failed(error)
-            })?;
-            if is_for_nonce {
-                line.origin.get_or_init(|| origin(&url));
-            }
-            if let Some(json) = lenient::normalize(response.body()) {
-                *response.body_mut() = json.into();
-            }
-            let status = response.status();
-            line.record(Exchange {
-                status: Some(status),
-                retry_after: retry_after(response.headers()),
-                is_bad_url: false,
-                is_for_nonce,
-                date: date(response.headers()),
-                alternates: alternates(response.headers()),
-                body: response.body().clone(),
-            });
-            // The library requires the field for renewal information, and panics on large values.
-            response
-                .headers_mut()
-                .insert(RETRY_AFTER, HeaderValue::from(0));
-            if !status.is_success() {
-                // The library would report the error page of a proxy, or an error of the directory, as invalid JSON.
-                let problem = serde_json::from_slice::<Problem>(response.body()).ok();
-                let problem = problem.filter(|it| it.r#type.is_some() || it.detail.is_some());
-                let mut problem = problem.ok_or_else(|| failed(anyhow!("HTTP status {status}")))?;
-                // The page for `userActionRequired` (RFC 8555, section 7.3.3).
-                let json = serde_json::from_slice::<Value>(response.body()).unwrap_or_default();
-                if let (Some(detail), Some(url)) = (&mut problem.detail, json["instance"].as_str())
-                {
-                    *detail = format!("{detail} (see {url})");
-                }
-                if problem.r#type.as_deref() != Some("urn:ietf:params:acme:error:badNonce") {
-                    return Err(problem.into());
-                }
-            }
-            Ok(response.map(Full::new).into())
-        })
+        Box::pin(self.clone().exchange(request))
     }
+}
+
+fn is_too_large(error: &anyhow::Error) -> bool {
+    matches!(
+        error.downcast_ref(),
+        Some(FetchError::Exchange(ExchangeError::TooLarge(_)))
+    )
+}
+
+/// Parses a problem document (RFC 8555, section 6.7).
+fn read_problem(body: &[u8]) -> Option<Problem> {
+    let mut problem: Problem = serde_json::from_slice(body).ok()?;
+    if problem.r#type.is_none() && problem.detail.is_none() {
+        return None;
+    }
+
+    // `instance` is the page that the user must visit after `userActionRequired` (section 7.3.3).
+    let json = serde_json::from_slice::<Value>(body).unwrap_or_default();
+    if let (Some(detail), Some(url)) = (&mut problem.detail, json["instance"].as_str()) {
+        *detail = format!("{detail} (see {url})");
+    }
+    Some(problem)
 }
 
 /// Empty for an invalid URL.
@@ -178,9 +218,10 @@ fn alternates(headers: &HeaderMap) -> Vec<String> {
             name.trim().eq_ignore_ascii_case("rel")
                 && relations
                     .split(['"', ' ', ','])
-                    .any(|it| it.eq_ignore_ascii_case("alternate"))
+                    .any(|relation| relation.eq_ignore_ascii_case("alternate"))
         })
     };
+
     let fields = headers
         .get_all(LINK)
         .iter()
@@ -203,7 +244,8 @@ fn date(headers: &HeaderMap) -> Option<i64> {
         .ok()
 }
 
-/// In seconds, plus one, because times are rounded down. A date counts from that of the response, not from our clock.
+/// Reads `Retry-After` as seconds, plus one, because times are rounded down. A date counts from the
+/// `Date` of the response, not from our clock.
 fn retry_after(headers: &HeaderMap) -> Option<i64> {
     let text = |name| headers.get(name)?.to_str().ok();
     let date = |name| httpdate::parse_http_date(text(name)?).ok();
@@ -227,15 +269,15 @@ async fn send(
     let (head, body) = request.into_parts();
     let call = Call::try_from(Request::from_parts(head, body.collect().await?.to_bytes()))?;
     ensure!(call.url.https, "ACME requires HTTPS");
+
     let deadline = Deadline::Total(TIMEOUT);
-    Ok(Fetch {
+    let fetch = Fetch {
         reach: Reach::OPERATOR,
         roots: tls,
         deadline,
         max_body: MAX_BODY,
-    }
-    .send(call)
-    .await?)
+    };
+    Ok(fetch.send(call).await?)
 }
 
 #[cfg(test)]

@@ -21,10 +21,14 @@ pub fn normalize(body: &[u8]) -> Option<Vec<u8>> {
     serde_json::to_vec(&json).ok()
 }
 
-/// The parser limits the depth.
+/// The recursion is bounded, because the JSON parser limits the depth.
 fn remove_empty_fields(json: &mut Value) {
     match json {
-        Value::Array(items) => items.iter_mut().for_each(remove_empty_fields),
+        Value::Array(items) => {
+            for item in items {
+                remove_empty_fields(item);
+            }
+        }
         Value::Object(fields) => fields.retain(|_, value| {
             remove_empty_fields(value);
             !value.is_null() && value.as_object().is_none_or(|fields| !fields.is_empty())

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use instant_acme::{AuthorizationStatus, ChallengeStatus, OrderStatus};
+use instant_acme::{AuthorizationStatus, Challenge, ChallengeStatus, OrderStatus};
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
 use portcullis_certs::keys::{KeyPair, KeyPairError};
@@ -13,17 +13,17 @@ use zeroize::Zeroizing;
 
 use super::accounts::AccountConfig;
 use super::ask::Ask;
-use super::certificate::{Certificate, Confidential, Pem};
+use super::certificate::{Confidential, Pem, StoredCertificate};
 use super::chain;
-use super::challenge::Solver;
+use super::challenge::{Proof, Solver};
 use super::document::{Claim, Document, Pause, Place};
-use super::http::Gate;
+use super::http::CircuitBreaker;
 use super::key::{Generator, signing_request};
-use super::planner::{Check, Job, Order, Ordered, Report};
-use super::record::{LEASE, PendingOrder, Record};
+use super::planner::{Check, Job, Order, OrderOutcome, Report};
+use super::record::{Failure, LEASE, PendingOrder, Record};
 use super::renewal::Suggestion;
-use super::session::{Refusal, Session, register};
-use super::setback::{Cause, Setback};
+use super::session::{RequestError, Session, register};
+use super::setback::{Cause, OrderFailure};
 use super::storage::Storage;
 use super::subject::{Subject, Wanted};
 
@@ -36,26 +36,28 @@ const MAX_ATTEMPTS_WITH_REPLACES: usize = 4;
 const MAX_REFUSALS: usize = 6;
 /// Tolerance for `notBefore`, in seconds.
 const CLOCK_SKEW: i64 = 300;
-/// In bytes: URLs and tokens of the CA that are stored.
+/// Maximum size of the URLs and tokens of a CA that are stored, in bytes.
 const MAX_STORED_TEXT: usize = 512;
 const BAD_KEY: &str = "the CA refused the CSR (if it requires another key, set acme-key-type, or key-type in acme-accounts)";
 
+/// The state that all jobs of this process share.
 pub struct Client {
     pub storage: Rc<Storage>,
     /// Name of this process in leases.
     pub holder: String,
     pub solver: Rc<Solver>,
     pub ask: Option<Ask>,
-    /// By issuer.
-    pub contacts: Vec<Contact>,
+    /// One for each account, in their order.
+    pub account_states: Vec<AccountState>,
 }
 
+/// The state that the jobs of one account share.
 #[derive(Default)]
-pub struct Contact {
-    pub gate: Gate,
+pub struct AccountState {
+    pub breaker: CircuitBreaker,
     keys: Generator,
     /// Concurrent orders wait for one registration, and share its failure.
-    registration: Mutex<Option<(Instant, Setback)>>,
+    registration: Mutex<Option<(Instant, OrderFailure)>>,
 }
 
 /// An order whose lease this process has.
@@ -74,7 +76,7 @@ impl Client {
             }
             Job::Check(check) => {
                 let outcome = self.check(&check).await;
-                if let Err(Setback { message, .. }) = &outcome {
+                if let Err(OrderFailure { message, .. }) = &outcome {
                     tracing::debug!(host = %check.subject, error = message, "no renewal information");
                 }
                 Report::Check(check, outcome)
@@ -84,17 +86,19 @@ impl Client {
                 // The storage reports its errors, and the planner tries again.
                 _ = self
                     .storage
-                    .update(place, |it| it.evict(&eviction.subject, &eviction.seen))
+                    .update(place, |document| {
+                        document.evict(&eviction.subject, &eviction.seen)
+                    })
                     .await;
                 Report::Evict(eviction)
             }
         }
     }
 
-    async fn order(&self, job: &Order, wanted: &Wanted) -> Ordered {
+    /// Takes the lease of a name, runs its order, and stores the result.
+    async fn order(&self, job: &Order, wanted: &Wanted) -> OrderOutcome {
         let subject = &job.subject;
         let holder = &*self.holder;
-        let directory = &*job.account.directory;
         let claim = Claim {
             subject,
             holder,
@@ -108,75 +112,70 @@ impl Client {
                 job,
                 place,
             },
-            Ok(None) => return Ordered::NotNow,
-            Err(error) => return Ordered::NotStorable(with_causes(&error)),
+            Ok(None) => return OrderOutcome::NotNow,
+            Err(error) => return OrderOutcome::NotStorable(with_causes(&error)),
         };
+
         let outcome = tokio::select! {
             outcome = attempt.obtain() => outcome,
             never = attempt.keep_lease() => match never {},
         };
-        if let Err(setback) = &outcome {
-            self.share_pause(&job.account, setback).await;
+        if let Err(failure) = &outcome {
+            self.share_pause(&job.account, failure).await;
         }
-        let proof = || {
-            self.storage
-                .stored()
-                .get(subject)
-                .and_then(|record| record.key_authorization.clone())
-        };
-        let published = proof();
-        let finish = |record: &mut Record| match &outcome {
-            Ok(pair) => {
-                let pem = Pem::split(&Zeroizing::new(pair.to_pem()));
-                record.succeed(holder, directory, Certificate::of(pair, pem), now());
-                true
-            }
-            Err(setback) => record.fail(holder, directory, setback, now()),
-        };
-        // CAs limit repeated orders, so the result is kept until it can be stored.
-        while let Err(error) = self
-            .storage
-            .update(attempt.place, |it| it.change(subject, finish))
-            .await
+
+        // The result clears the challenge if it ends the order. One that is resumed still needs it.
+        let published = self.key_authorization(subject);
+        attempt.store_result(&outcome).await;
+        if let Some(published) = published
+            && self.key_authorization(subject).is_none()
         {
-            let error = with_causes(&error);
-            tracing::warn!(host = %subject, error, "cannot store the result of an ACME order");
-            sleep(SAVE_RETRY).await;
-        }
-        if let (Some(published), None) = (published, proof()) {
             self.solver
                 .withdraw(subject, &job.request, &published)
                 .await;
         }
-        outcome.map_or_else(Ordered::Failed, |pair| {
-            tracing::info!(host = %subject, serial = &*pair.serial, "certificate issued");
-            Ordered::Issued
-        })
+
+        match outcome {
+            Ok(pair) => {
+                tracing::info!(host = %subject, serial = &*pair.serial, "certificate issued");
+                OrderOutcome::Issued
+            }
+            Err(failure) => OrderOutcome::Failed(failure),
+        }
     }
 
-    async fn check(&self, job: &Check) -> Result<Suggestion, Setback> {
+    fn key_authorization(&self, subject: &Subject) -> Option<String> {
+        self.storage
+            .stored()
+            .get(subject)?
+            .key_authorization
+            .clone()
+    }
+
+    /// Requests the renewal information of a certificate.
+    async fn check(&self, job: &Check) -> Result<Suggestion, OrderFailure> {
         let session = async {
             let credentials = self.credentials(job.issuer, &job.account).await?;
             Session::open(
                 &job.account,
                 &credentials,
-                self.contacts[job.issuer].gate.line(),
+                self.account_states[job.issuer].breaker.new_recorder(),
                 &job.subject,
             )
             .await
         };
         match session.await {
             Ok(session) => session.suggestion(&job.certificate).await,
-            Err(setback) => {
-                self.share_pause(&job.account, &setback).await;
-                Err(setback)
+            Err(failure) => {
+                self.share_pause(&job.account, &failure).await;
+                Err(failure)
             }
         }
     }
 
-    /// If that fails, each replica learns of the pause from the CA.
-    async fn share_pause(&self, account: &AccountConfig, setback: &Setback) {
-        if let Some(pause) = Pause::of(account.id(), setback, now()) {
+    /// Stores a `Retry-After` for the other replicas. If that fails, each learns of it from the CA.
+    async fn share_pause(&self, account: &AccountConfig, failure: &OrderFailure) {
+        if let Some(pause) = Pause::of(account.id(), failure, now()) {
             _ = self
                 .storage
                 .update(Place::Main, |main| main.pause(&pause))
@@ -193,35 +192,66 @@ impl Client {
             .cloned()
     }
 
+    /// Returns the stored account, or registers one.
+    ///
     /// If several replicas register at once, all use the account that is stored first.
     async fn credentials(
         &self,
         issuer: usize,
         config: &AccountConfig,
-    ) -> Result<Confidential, Setback> {
+    ) -> Result<Confidential, OrderFailure> {
         let id = config.id();
-        let contact = &self.contacts[issuer];
+        let state = &self.account_states[issuer];
         let started = Instant::now();
         if let Some(credentials) = self.stored_account(&id) {
             return Ok(credentials);
         }
-        let mut failed = contact.registration.lock().await;
-        if let Some((_, setback)) = failed.as_ref().filter(|(at, _)| *at > started) {
-            return Err(setback.clone());
+
+        let mut failed = state.registration.lock().await;
+        if let Some((failed_at, failure)) = &*failed
+            && *failed_at > started
+        {
+            return Err(failure.clone());
         }
-        self.storage.refresh(Place::Main).await.map_err(unstored)?;
+
+        // Another job or replica may have registered while this one waited.
+        self.storage
+            .refresh(Place::Main)
+            .await
+            .map_err(storage_failure)?;
         if let Some(credentials) = self.stored_account(&id) {
             return Ok(credentials);
         }
-        let registered = register(config, contact.gate.line()).await;
-        let new =
-            registered.inspect_err(|setback| *failed = Some((Instant::now(), setback.clone())))?;
+
+        let new = match register(config, state.breaker.new_recorder()).await {
+            Ok(new) => new,
+            Err(failure) => {
+                *failed = Some((Instant::now(), failure.clone()));
+                return Err(failure);
+            }
+        };
+
+        // If an account is there already, `add` returns false and nothing is written.
         let add = |main: &mut Document| main.accounts.insert(id.clone(), new.clone()).is_none();
         self.storage
             .update(Place::Main, add)
             .await
-            .map_err(unstored)?;
+            .map_err(storage_failure)?;
         Ok(self.stored_account(&id).unwrap_or(new))
+    }
+
+    /// Removes an account that the CA no longer accepts, unless another replica has replaced it.
+    async fn forget_account(
+        &self,
+        id: &str,
+        credentials: &Confidential,
+    ) -> Result<(), OrderFailure> {
+        let forget = |main: &mut Document| main.accounts.remove(id).as_ref() == Some(credentials);
+        self.storage
+            .update(Place::Main, forget)
+            .await
+            .map_err(storage_failure)?;
+        Ok(())
     }
 }
 
@@ -234,48 +264,65 @@ impl Attempt<'_> {
         }
     }
 
-    async fn advance(&self, change: impl Fn(&mut Record)) -> Result<(), Setback> {
+    /// Stores a step of the order, which also extends the lease.
+    async fn advance(&self, change: impl Fn(&mut Record)) -> Result<(), OrderFailure> {
         let Client {
             storage, holder, ..
         } = self.client;
         let advance = |record: &mut Record| record.advance(holder, now(), &change);
-        match storage
-            .update(self.place, |document| {
-                document.change(&self.job.subject, advance)
-            })
-            .await
-        {
+        let change = |document: &mut Document| document.change(&self.job.subject, advance);
+        match storage.update(self.place, change).await {
             Ok(true) => Ok(()),
-            Ok(false) => Err(Setback::new(
+            Ok(false) => Err(OrderFailure::new(
                 Cause::Interrupted,
                 "another replica took over the order",
             )),
-            Err(error) => Err(unstored(error)),
+            Err(error) => Err(storage_failure(error)),
         }
     }
 
-    async fn obtain(&self) -> Result<KeyPair, Setback> {
+    async fn store_result(&self, outcome: &Result<KeyPair, OrderFailure>) {
+        let Client {
+            storage, holder, ..
+        } = self.client;
+        let subject = &self.job.subject;
+        let directory = &self.job.account.directory;
+        let finish = |record: &mut Record| match outcome {
+            Ok(pair) => {
+                let pem = Pem::split(&Zeroizing::new(pair.to_pem()));
+                record.succeed(holder, directory, StoredCertificate::of(pair, pem), now());
+                true
+            }
+            Err(failure) => record.fail(holder, directory, failure, now()),
+        };
+
+        // CAs limit repeated orders, so the result is kept until it can be stored.
+        let change = |document: &mut Document| document.change(subject, finish);
+        while let Err(error) = storage.update(self.place, change).await {
+            let error = with_causes(&error);
+            tracing::warn!(host = %subject, error, "cannot store the result of an ACME order");
+            sleep(SAVE_RETRY).await;
+        }
+    }
+
+    /// Gets a certificate from the CA, with the stored order or a new one.
+    async fn obtain(&self) -> Result<KeyPair, OrderFailure> {
         let Self { client, job, .. } = *self;
         let pending = job.entry().and_then(|entry| entry.order.as_ref());
         if pending.is_none() {
-            // The CA may still have a valid authorization, and would then request no proof.
+            // Whether the namespace may prove the name is checked before the order: the CA may
+            // still have a valid authorization, and would then request no proof.
             client
                 .solver
                 .proofs(&job.subject, &job.request)
                 .map_err(refused)?;
             self.confirm_customer().await?;
         }
-        let owner =
-            pending.and_then(|it| Some((it.account.clone(), client.stored_account(&it.account)?)));
-        let (id, credentials) = match owner {
-            Some(owner) => owner,
-            None => (
-                job.account.id(),
-                client.credentials(job.issuer, &job.account).await?,
-            ),
-        };
-        let line = client.contacts[job.issuer].gate.line();
-        let session = Session::open(&job.account, &credentials, line, &job.subject).await?;
+
+        let (id, credentials) = self.account(pending).await?;
+        let recorder = client.account_states[job.issuer].breaker.new_recorder();
+        let session = Session::open(&job.account, &credentials, recorder, &job.subject).await?;
+
         let host = job.subject.to_string();
         let directory = &job.account.directory;
         let outcome = if let Some(pending) = pending {
@@ -285,74 +332,95 @@ impl Attempt<'_> {
             tracing::info!(host, directory, "ordering a certificate");
             self.begin(&session, &id).await
         };
+
         match outcome {
-            Err(refusal) if refusal.ends_account() => {
-                let forget = |main: &mut Document| {
-                    main.accounts
-                        .remove(&id)
-                        .is_some_and(|it| it == credentials)
-                };
-                client
-                    .storage
-                    .update(Place::Main, forget)
-                    .await
-                    .map_err(unstored)?;
-                Err(refusal.because(Cause::Refused).setback)
+            Err(error) if error.ends_account() => {
+                client.forget_account(&id, &credentials).await?;
+                Err(error.because(Cause::Refused).failure)
             }
-            Err(refusal) if matches!(&*refusal.kind, "badCSR" | "badPublicKey") => {
-                Err(refusal.within(BAD_KEY).setback)
+            Err(error) if matches!(&*error.kind, "badCSR" | "badPublicKey") => {
+                Err(error.within(BAD_KEY).failure)
             }
-            outcome => outcome.map_err(|refusal| refusal.setback),
+            outcome => outcome.map_err(|error| error.failure),
         }
     }
 
-    /// The first certificate follows an approval anyway.
-    async fn confirm_customer(&self) -> Result<(), Setback> {
+    /// Returns the ID and the credentials to use. A stored order stays with the account that owns
+    /// it.
+    async fn account(
+        &self,
+        pending: Option<&PendingOrder>,
+    ) -> Result<(String, Confidential), OrderFailure> {
         let Self { client, job, .. } = *self;
-        let is_renewal =
-            job.request.is_customer() && job.seen.as_ref().is_some_and(|it| it.newest().is_some());
-        let (Some(ask), Subject::Name(name), true) = (&client.ask, &job.subject, is_renewal) else {
-            return Ok(());
-        };
-        if ask
-            .approves(name)
-            .await
-            .map_err(|error| refused(error.context("acme-ask-url")))?
+        if let Some(order) = pending
+            && let Some(credentials) = client.stored_account(&order.account)
         {
+            return Ok((order.account.clone(), credentials));
+        }
+
+        let credentials = client.credentials(job.issuer, &job.account).await?;
+        Ok((job.account.id(), credentials))
+    }
+
+    /// Has a customer domain approved again before a renewal. Its first certificate follows an
+    /// approval anyway.
+    async fn confirm_customer(&self) -> Result<(), OrderFailure> {
+        let Self { client, job, .. } = *self;
+        let is_renewal = job.request.is_customer()
+            && job
+                .seen
+                .as_ref()
+                .is_some_and(|record| record.newest().is_some());
+        if !is_renewal {
             return Ok(());
         }
-        if job
-            .entry()
-            .and_then(|entry| entry.failure.as_ref())
-            .map_or(0, |it| it.count)
-            < MAX_REFUSALS
-        {
-            return Err(Setback::new(
+        let (Some(ask), Subject::Name(name)) = (&client.ask, &job.subject) else {
+            return Ok(());
+        };
+
+        let is_approved = ask
+            .approves(name)
+            .await
+            .map_err(|error| refused(error.context("acme-ask-url")))?;
+        if is_approved {
+            return Ok(());
+        }
+
+        let failures = self.last_failure().map_or(0, |failure| failure.count);
+        if failures < MAX_REFUSALS {
+            return Err(OrderFailure::new(
                 Cause::Refused,
                 "acme-ask-url does not approve it",
             ));
         }
         self.advance(|record| record.approved = None).await?;
-        Err(Setback::new(
+        Err(OrderFailure::new(
             Cause::Refused,
             "acme-ask-url does not approve it: it is no longer a customer domain",
         ))
     }
 
-    async fn begin(&self, session: &Session<'_>, account: &str) -> Result<KeyPair, Refusal> {
+    async fn begin(&self, session: &Session<'_>, account: &str) -> Result<KeyPair, RequestError> {
         let job = self.job;
-        let key = self.client.contacts[job.issuer]
+        let key = self.client.account_states[job.issuer]
             .keys
             .generate(job.account.key_type)
             .await
             .map_err(refused)?;
-        let replaces = job
-            .replaces
-            .as_ref()
-            .filter(|_| self.interruptions() < MAX_ATTEMPTS_WITH_REPLACES);
+
+        let interruptions = self
+            .last_failure()
+            .map_or(0, |failure| failure.interruptions);
+        let replaces = if interruptions < MAX_ATTEMPTS_WITH_REPLACES {
+            job.replaces.as_ref()
+        } else {
+            None
+        };
         let order = session
             .new_order(job.account.profile.as_deref(), replaces)
             .await?;
+
+        // With the URL and the key, any process can complete the order.
         let pending = PendingOrder {
             url: storable(order.url())?,
             account: account.to_owned(),
@@ -367,8 +435,8 @@ impl Attempt<'_> {
         &self,
         session: &Session<'_>,
         pending: &PendingOrder,
-    ) -> Result<KeyPair, Refusal> {
-        let order = session.order(&pending.url).await.map_err(doubt)?;
+    ) -> Result<KeyPair, RequestError> {
+        let order = session.order(&pending.url).await.map_err(retry_once)?;
         self.complete(session, order, &pending.key).await
     }
 
@@ -378,25 +446,29 @@ impl Attempt<'_> {
         session: &Session<'_>,
         mut order: instant_acme::Order,
         key: &str,
-    ) -> Result<KeyPair, Refusal> {
+    ) -> Result<KeyPair, RequestError> {
         // Vault removes the authorizations from an invalid order.
         let authorization = order
             .state()
             .authorizations
             .first()
-            .map(|it| it.url.clone());
+            .map(|authorization| authorization.url.clone());
+
         if order.state().status == OrderStatus::Pending {
-            self.validate(session, &mut order).await.map_err(doubt)?;
+            self.validate(session, &mut order)
+                .await
+                .map_err(retry_once)?;
         }
         let is_validated = order.state().status != OrderStatus::Invalid;
         if order.state().status == OrderStatus::Ready {
             let request = signing_request(&self.job.subject, key).map_err(refused)?;
             session.call(order.finalize_csr(&request)).await?;
         }
+
         session
             .wait_while(&mut order, OrderStatus::Processing)
             .await
-            .map_err(doubt)?;
+            .map_err(retry_once)?;
         if order.state().status == OrderStatus::Invalid {
             let (cause, authorization) = if is_validated {
                 (Cause::Refused, None)
@@ -407,17 +479,21 @@ impl Attempt<'_> {
                 .reason(&mut order, authorization.as_deref(), cause)
                 .await);
         }
-        // The certificate exists, so its download is worth more attempts.
-        let insist = |refusal: Refusal| match refusal.setback.cause {
-            Cause::Refused | Cause::Validation | Cause::Unreadable => {
-                refusal.because(Cause::Interrupted)
-            }
-            _ => refusal,
-        };
+
+        self.download(session, &mut order, key).await
+    }
+
+    /// Downloads the certificate of a valid order, with the preferred chain.
+    async fn download(
+        &self,
+        session: &Session<'_>,
+        order: &mut instant_acme::Order,
+        key: &str,
+    ) -> Result<KeyPair, RequestError> {
         let chain = session
             .call(order.certificate())
             .await
-            .map_err(insist)?
+            .map_err(retry_download)?
             .unwrap_or_default();
         let pair = self.accept(&chain, key, session.date())?;
         Ok(match &self.job.account.preferred_chain {
@@ -426,18 +502,23 @@ impl Attempt<'_> {
         })
     }
 
+    /// Checks that the issued certificate can be served.
+    ///
     /// `date` is the time at the CA. Our own clock may be wrong, so it decides only if that keeps a valid certificate.
-    fn accept(&self, chain: &str, key: &str, date: Option<i64>) -> Result<KeyPair, Setback> {
+    fn accept(&self, chain: &str, key: &str, date: Option<i64>) -> Result<KeyPair, OrderFailure> {
         let pair = KeyPair::parse(chain.as_bytes(), key.as_bytes()).map_err(|error| {
-            // Otherwise the download may be cut off, or be the page of a proxy.
-            let cause = if matches!(error, KeyPairError::KeyMismatch) {
-                Cause::Unusable
-            } else {
-                Cause::Interrupted
+            let cause = match error {
+                KeyPairError::KeyMismatch => Cause::Unusable,
+                // The download may be cut off, or be the page of a proxy.
+                _ => Cause::Interrupted,
             };
-            Setback::new(cause, &format!("invalid certificate: {error}"))
+            OrderFailure::new(cause, &format!("invalid certificate: {error}"))
         })?;
-        let time = date.or(self.job.replaces.as_ref().map(|_| now()));
+
+        let time = match date {
+            None if self.job.replaces.is_some() => Some(now()),
+            date => date,
+        };
         let fault = if !self.job.subject.is_covered_by(&pair) {
             "is for other names"
         } else if time.is_some_and(|time| pair.not_after <= time) {
@@ -447,29 +528,29 @@ impl Attempt<'_> {
         } else {
             return Ok(pair);
         };
-        Err(Setback::new(
+        Err(OrderFailure::new(
             Cause::Unusable,
             &format!("the CA issued a certificate that {fault}"),
         ))
     }
 
-    /// Returns when the order is no longer pending.
+    /// Answers a challenge, and returns when the order is no longer pending.
     async fn validate(
         &self,
         session: &Session<'_>,
         order: &mut instant_acme::Order,
-    ) -> Result<(), Refusal> {
-        let Self { client, job, .. } = *self;
+    ) -> Result<(), RequestError> {
         let mut authorizations = order.authorizations();
         let authorization = session
             .call(async { authorizations.next().await.transpose() })
             .await?;
         let mut authorization = authorization.ok_or_else(|| {
-            Setback::new(
+            OrderFailure::new(
                 Cause::Unreadable,
                 "the CA sent a pending order without an authorization",
             )
         })?;
+
         let url = authorization.url().to_owned();
         match authorization.status {
             AuthorizationStatus::Pending => {}
@@ -479,41 +560,32 @@ impl Attempt<'_> {
             // It cannot become valid, even if the order stays pending.
             _ => return Err(session.reason(order, Some(&url), Cause::Validation).await),
         }
-        let mut proofs = client
-            .solver
-            .proofs(&job.subject, &job.request)
-            .map_err(unsolvable)?;
-        proofs.retain(|proof| {
-            authorization
-                .challenges
-                .iter()
-                .any(|it| it.r#type == proof.challenge_type())
-        });
-        let turn = job.seen.as_ref().map_or(0, |record| record.challenge_turn);
-        let proof = turn
-            .checked_rem(proofs.len())
-            .and_then(|turn| proofs.get(turn).copied());
+
+        let proof = self.select_proof(&authorization.challenges)?;
         let offered =
             proof.and_then(|proof| Some((proof, authorization.challenge(proof.challenge_type())?)));
         let (proof, mut challenge) = offered.ok_or_else(|| {
-            unsolvable(anyhow::anyhow!(
+            validation_failure(anyhow::anyhow!(
                 "the CA offers none of the challenges that acme-challenges or acme-dns select"
             ))
         })?;
 
+        // The response reaches all replicas through the storage, before the CA is told to validate.
         let response = storable(challenge.key_authorization().as_str())?;
         self.advance(|record| record.key_authorization = Some(response.clone()))
             .await?;
-        let failed = |refusal: Refusal| refusal.within(&proof.failure(&job.subject));
-        proof.publish(&response).await.map_err(unsolvable)?;
+        proof.publish(&response).await.map_err(validation_failure)?;
+
+        let failed = |error: RequestError| error.within(&proof.failure(&self.job.subject));
         if challenge.status == ChallengeStatus::Pending {
             match session.call(challenge.set_ready()).await {
-                Err(refusal) if refusal.setback.cause == Cause::Validation => {
-                    return Err(failed(refusal));
+                Err(error) if error.failure.cause == Cause::Validation => {
+                    return Err(failed(error));
                 }
                 outcome => outcome?,
             }
         }
+
         session.wait_while(order, OrderStatus::Pending).await?;
         match order.state().status {
             OrderStatus::Invalid => Err(failed(
@@ -523,39 +595,69 @@ impl Attempt<'_> {
         }
     }
 
-    fn interruptions(&self) -> usize {
-        self.job
-            .entry()
-            .and_then(|entry| entry.failure.as_ref())
-            .map_or(0, |failure| failure.interruptions)
+    /// Selects one of the challenge types that both sides support. Each failed validation moves on
+    /// to the next.
+    fn select_proof(&self, offered: &[Challenge]) -> Result<Option<Proof<'_>>, OrderFailure> {
+        let Self { client, job, .. } = *self;
+        let mut proofs = client
+            .solver
+            .proofs(&job.subject, &job.request)
+            .map_err(validation_failure)?;
+        proofs.retain(|proof| {
+            offered
+                .iter()
+                .any(|challenge| challenge.r#type == proof.challenge_type())
+        });
+        if proofs.is_empty() {
+            return Ok(None);
+        }
+
+        let turn = job.seen.as_ref().map_or(0, |record| record.challenge_turn);
+        Ok(Some(proofs[turn % proofs.len()]))
+    }
+
+    fn last_failure(&self) -> Option<&Failure> {
+        self.job.entry()?.failure.as_ref()
     }
 }
 
 /// A CA with lagging database replicas denies an order that it has just created, so a refusal must be repeated.
-fn doubt(refusal: Refusal) -> Refusal {
-    if refusal.setback.cause == Cause::Refused {
-        refusal.because(Cause::Unreadable)
+fn retry_once(error: RequestError) -> RequestError {
+    if error.failure.cause == Cause::Refused {
+        error.because(Cause::Unreadable)
     } else {
-        refusal
+        error
     }
 }
 
-fn storable(text: &str) -> Result<String, Setback> {
+/// The certificate exists, so its download is worth more attempts.
+fn retry_download(error: RequestError) -> RequestError {
+    match error.failure.cause {
+        Cause::Refused | Cause::Validation | Cause::Unreadable => error.because(Cause::Interrupted),
+        _ => error,
+    }
+}
+
+fn storable(text: &str) -> Result<String, OrderFailure> {
     let is_plain =
         text.len() <= MAX_STORED_TEXT && text.bytes().all(|byte| byte.is_ascii_graphic());
-    is_plain
-        .then(|| text.to_owned())
-        .ok_or_else(|| Setback::new(Cause::Refused, "the CA sent a malformed response"))
+    if !is_plain {
+        return Err(OrderFailure::new(
+            Cause::Refused,
+            "the CA sent a malformed response",
+        ));
+    }
+    Ok(text.to_owned())
 }
 
-fn refused(error: anyhow::Error) -> Setback {
-    Setback::new(Cause::Refused, &with_causes(&error))
+fn refused(error: anyhow::Error) -> OrderFailure {
+    OrderFailure::new(Cause::Refused, &with_causes(&error))
 }
 
-fn unsolvable(error: anyhow::Error) -> Setback {
-    Setback::new(Cause::Validation, &with_causes(&error))
+fn validation_failure(error: anyhow::Error) -> OrderFailure {
+    OrderFailure::new(Cause::Validation, &with_causes(&error))
 }
 
-fn unstored(error: anyhow::Error) -> Setback {
-    Setback::new(Cause::Interrupted, &with_causes(&error))
+fn storage_failure(error: anyhow::Error) -> OrderFailure {
+    OrderFailure::new(Cause::Interrupted, &with_causes(&error))
 }

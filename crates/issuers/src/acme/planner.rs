@@ -12,25 +12,28 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use ahash::AHashMap;
-use issuer::{Issuer, Work};
-use name::{Name, Step};
+use issuer::{Issuer, Ticket, Work};
+use name::{Deferral, Name, Step};
 
 use super::accounts::{AccountConfig, Accounts};
-use super::certificate::{Certificate, Fingerprint};
+use super::certificate::{Fingerprint, StoredCertificate};
 use super::document::Pause;
 use super::record::{Entry, Record};
 use super::renewal::Suggestion;
-use super::setback::Setback;
+use super::setback::OrderFailure;
 use super::subject::{Request, Subject, Wanted};
 
 /// Seconds until a name for which the storage has no room is tried again.
 const STORAGE_RETRY: i64 = 60;
 /// Seconds until a refused claim is repeated, if the record does not change.
 const CLAIM_RETRY: i64 = 3;
+/// Running checks are not counted by namespace, so all have this one.
+const CHECKS_NAMESPACE: &str = "";
 
+/// Turns the wanted names, the stored records and the results of jobs into the next jobs.
 pub struct Planner {
     accounts: Accounts,
-    /// In the order of `accounts`.
+    /// One for each of `accounts`, in their order.
     issuers: Vec<Issuer>,
     names: AHashMap<Subject, Name>,
     /// When names must be considered again.
@@ -52,6 +55,7 @@ pub enum Arrival {
     Live,
 }
 
+/// The jobs to start now, and the time of the next plan.
 pub struct Plan {
     pub jobs: Vec<Job>,
     pub wake_at: Option<i64>,
@@ -59,6 +63,7 @@ pub struct Plan {
     pub is_changed: bool,
 }
 
+/// Work with I/O. The caller runs it, and returns a [`Report`].
 pub enum Job {
     Order(Order),
     Check(Check),
@@ -71,10 +76,11 @@ pub struct Order {
     pub request: Request,
     pub issuer: usize,
     pub account: Rc<AccountConfig>,
+    /// The record on which the decision was based. The order only starts if it is unchanged.
     pub seen: Option<Rc<Record>>,
     /// See [`Record::acquire`].
     pub skew: i64,
-    pub replaces: Option<Certificate>,
+    pub replaces: Option<StoredCertificate>,
     /// The number of outages of the issuer at the start.
     outages: usize,
 }
@@ -90,7 +96,7 @@ pub struct Check {
     pub subject: Subject,
     pub issuer: usize,
     pub account: Rc<AccountConfig>,
-    pub certificate: Certificate,
+    pub certificate: StoredCertificate,
 }
 
 /// Removes a record that is of no further use.
@@ -99,49 +105,48 @@ pub struct Eviction {
     pub seen: Rc<Record>,
 }
 
-pub enum Ordered {
+/// The result of an [`Order`].
+pub enum OrderOutcome {
     /// The lease was not granted.
     NotNow,
     /// The storage is full or unavailable, for this reason.
     NotStorable(String),
     Issued,
-    Failed(Setback),
+    Failed(OrderFailure),
 }
 
 /// A job with its result.
 pub enum Report {
-    Order(Order, Ordered),
-    Check(Check, Result<Suggestion, Setback>),
+    Order(Order, OrderOutcome),
+    Check(Check, Result<Suggestion, OrderFailure>),
     Evict(Eviction),
 }
 
 impl Planner {
     pub fn new(accounts: Accounts) -> Self {
         let issuers = accounts.all().iter().cloned().map(Issuer::new).collect();
-        let (names, agenda, pending, evictions, pauses) = Default::default();
         Self {
             accounts,
             issuers,
-            names,
-            agenda,
-            pending,
-            evictions,
+            names: AHashMap::new(),
+            agenda: BTreeSet::new(),
+            pending: Vec::new(),
+            evictions: BTreeSet::new(),
             is_evicting: false,
-            pauses,
+            pauses: Vec::new(),
             is_changed: true,
         }
     }
 
+    /// Replaces the set of names that need a certificate.
     pub fn want(&mut self, wanted: &Wanted) {
         for (subject, name) in &mut self.names {
-            if name
-                .request
-                .take_if(|_| !wanted.contains_key(subject))
-                .is_some()
-            {
+            if name.request.is_some() && !wanted.contains_key(subject) {
+                name.request = None;
                 self.pending.push(subject.clone());
             }
         }
+
         for (subject, request) in wanted {
             let name = self.name(subject);
             if name.request.as_ref() != Some(request) {
@@ -152,6 +157,7 @@ impl Planner {
         self.retry_unstorable();
     }
 
+    /// Takes note of a record that has changed in the storage.
     pub fn observe(
         &mut self,
         subject: &Subject,
@@ -172,11 +178,11 @@ impl Planner {
         if pauses == self.pauses {
             return;
         }
+
         for pause in pauses.iter().filter(|pause| !self.pauses.contains(pause)) {
-            let from = if arrival == Arrival::Live {
-                now
-            } else {
-                pause.delay.from.min(now)
+            let from = match arrival {
+                Arrival::Live => now,
+                Arrival::Restored => pause.delay.from.min(now),
             };
             for issuer in self
                 .issuers
@@ -184,10 +190,12 @@ impl Planner {
                 .filter(|issuer| issuer.account.id() == pause.account)
             {
                 issuer.pause(pause, from, now);
-                self.pending.extend(std::mem::take(&mut issuer.impatient));
+                self.pending.extend(std::mem::take(&mut issuer.dependents));
             }
         }
-        (self.pauses, self.is_changed) = (pauses.to_vec(), true);
+
+        self.pauses = pauses.to_vec();
+        self.is_changed = true;
     }
 
     /// Has certificates replaced at once.
@@ -203,8 +211,10 @@ impl Planner {
     /// The storage may have room again.
     pub fn retry_unstorable(&mut self) {
         for (subject, name) in &mut self.names {
-            if let Some((until, Some(_))) = &mut name.deferred {
-                *until = i64::MIN;
+            if let Some(deferral) = &mut name.deferred
+                && deferral.storage_error.is_some()
+            {
+                deferral.until = i64::MIN;
                 self.pending.push(subject.clone());
             }
         }
@@ -212,16 +222,18 @@ impl Planner {
     }
 
     /// The clock was set forward by `seconds`, or back. Delays keep their remaining time.
-    pub fn shift(&mut self, seconds: i64) {
-        self.issuers
-            .iter_mut()
-            .for_each(|issuer| issuer.shift(seconds));
-        self.names.values_mut().for_each(|name| name.shift(seconds));
+    pub fn shift_clock(&mut self, seconds: i64) {
+        for issuer in &mut self.issuers {
+            issuer.shift_clock(seconds);
+        }
+        for name in self.names.values_mut() {
+            name.shift_clock(seconds);
+        }
         self.pending.extend(self.names.keys().cloned());
         self.is_changed = true;
     }
 
-    /// The changes that the job has stored must be observed first.
+    /// Records the result of a job. The changes that the job has stored must be observed first.
     pub fn report(&mut self, report: Report, now: i64) {
         let (Report::Order(Order { subject, .. }, _)
         | Report::Check(Check { subject, .. }, _)
@@ -231,76 +243,57 @@ impl Planner {
         };
         name.is_busy = false;
         self.pending.push(subject.clone());
+
         match report {
             Report::Order(order, outcome) => {
                 let issuer = &mut self.issuers[order.issuer];
-                issuer.orders.finish(&order.request.namespace);
-                name.deferred = None;
-                match outcome {
-                    Ordered::NotNow if name.record != order.seen => {}
-                    Ordered::NotNow => name.deferred = Some((now + CLAIM_RETRY, None)),
-                    Ordered::NotStorable(reason) => {
-                        name.deferred = Some((now + STORAGE_RETRY, Some(reason)))
-                    }
-                    Ordered::Issued => issuer.recover(),
-                    Ordered::Failed(setback) => {
-                        let longest = name
-                            .record
-                            .as_ref()
-                            .map_or(i64::MAX, |it| it.longest_delay(now));
-                        issuer.order_failed(&setback, order.outages, longest, now);
-                    }
-                }
-                self.pending.extend(std::mem::take(&mut issuer.impatient));
+                finish_order(name, issuer, &order, outcome, now);
+                self.pending.extend(std::mem::take(&mut issuer.dependents));
                 self.is_changed = true;
             }
             Report::Check(check, outcome) => {
                 let issuer = &mut self.issuers[check.issuer];
-                issuer.checks.finish("");
-                if let Err(setback) = &outcome {
-                    issuer.check_failed(setback, now);
-                    self.pending.extend(std::mem::take(&mut issuer.impatient));
+                issuer.checks.finish(CHECKS_NAMESPACE);
+                if let Err(failure) = &outcome {
+                    issuer.check_failed(failure, now);
+                    self.pending.extend(std::mem::take(&mut issuer.dependents));
                 }
-                name.checked(&check.certificate, outcome, now);
+                name.record_check(&check.certificate, outcome, now);
             }
             Report::Evict(eviction) => {
                 self.is_evicting = false;
+                // If the record is still there, the storage has failed.
                 if name.record == Some(eviction.seen) {
-                    name.deferred = Some((now + STORAGE_RETRY, None));
+                    name.deferred = Some(Deferral::until(now + STORAGE_RETRY));
                 }
             }
         }
     }
 
+    /// Decides on the names that have changed or are due, and starts as many jobs as the limits
+    /// allow.
     pub fn plan(&mut self, now: i64) -> Plan {
         while self.agenda.first().is_some_and(|(at, _)| *at <= now) {
             self.pending
                 .extend(self.agenda.pop_first().map(|(_, subject)| subject));
         }
+
+        // Starting a job can make names pending again.
         let mut jobs = Vec::new();
         loop {
-            let mut pending = std::mem::take(&mut self.pending);
-            pending.sort_unstable();
-            pending.dedup();
-            pending
-                .iter()
-                .for_each(|subject| self.schedule(subject, now));
-            for issuer in 0..self.issuers.len() {
-                for work in [Work::Order, Work::Check] {
-                    while let Some(subject) = self.issuers[issuer].next(work, now) {
-                        jobs.extend(self.start(subject, issuer, work, now));
-                    }
-                }
-            }
+            self.schedule_pending(now);
+            self.start_queued(&mut jobs, now);
             if self.pending.is_empty() {
                 break;
             }
         }
+
         while !self.is_evicting
             && let Some(subject) = self.evictions.pop_first()
         {
             jobs.extend(self.evict(subject, now));
         }
+
         let queues = self.issuers.iter().filter_map(|issuer| issuer.wake_at(now));
         let wake_at = queues.chain(self.agenda.first().map(|(at, _)| *at)).min();
         Plan {
@@ -311,7 +304,7 @@ impl Planner {
     }
 
     /// The certificate to serve for each name that has one, also if it is not wanted.
-    pub fn served(&self, now: i64) -> impl Iterator<Item = (&Subject, &Certificate)> {
+    pub fn served(&self, now: i64) -> impl Iterator<Item = (&Subject, &StoredCertificate)> {
         self.names
             .iter()
             .filter_map(move |(subject, name)| Some((subject, name.served(&self.issuers, now)?)))
@@ -335,14 +328,33 @@ impl Planner {
     }
 
     /// Whether the CA has reported an outage with `Retry-After`, which also stops running orders.
-    pub fn is_closed(&self, issuer: usize, now: i64) -> bool {
-        self.issuers[issuer].is_closed(now)
+    pub fn is_paused(&self, issuer: usize, now: i64) -> bool {
+        self.issuers[issuer].is_paused(now)
     }
 
     fn name(&mut self, subject: &Subject) -> &mut Name {
         self.names
             .entry(subject.clone())
             .or_insert_with(|| Name::new(self.accounts.of(subject)))
+    }
+
+    fn schedule_pending(&mut self, now: i64) {
+        let mut pending = std::mem::take(&mut self.pending);
+        pending.sort_unstable();
+        pending.dedup();
+        for subject in &pending {
+            self.schedule(subject, now);
+        }
+    }
+
+    fn start_queued(&mut self, jobs: &mut Vec<Job>, now: i64) {
+        for issuer in 0..self.issuers.len() {
+            for work in [Work::Order, Work::Check] {
+                while let Some(subject) = self.issuers[issuer].next(work, now) {
+                    jobs.extend(self.start(subject, issuer, work, now));
+                }
+            }
+        }
     }
 
     /// Puts a name on the agenda, and into the queue of its next step.
@@ -353,6 +365,8 @@ impl Planner {
         if let Some(at) = name.wake_at.take() {
             self.agenda.remove(&(at, subject.clone()));
         }
+
+        // The report of its running job makes the name pending again.
         if name.is_busy {
             return;
         }
@@ -360,35 +374,44 @@ impl Planner {
             self.names.remove(subject);
             return;
         }
+
         let decision = name.decide(subject, &self.issuers, now);
         self.is_changed |= decision.is_due;
         name.wake_at = decision.wake_at;
-        self.agenda
-            .extend(decision.wake_at.map(|at| (at, subject.clone())));
-        if let Some(issuer) = decision.depends_on {
-            self.issuers[issuer].impatient.insert(subject.clone());
+        if let Some(at) = decision.wake_at {
+            self.agenda.insert((at, subject.clone()));
         }
+        if let Some(issuer) = decision.depends_on {
+            self.issuers[issuer].dependents.insert(subject.clone());
+        }
+
         match (decision.step, &name.request) {
-            (Some(Step::Contact(ticket)), Some(request)) if name.ticket != Some(ticket) => {
+            (Some(Step::Enqueue(ticket)), Some(request)) if name.ticket != Some(ticket) => {
                 self.issuers[ticket.issuer].enqueue(ticket, &request.namespace, subject.clone());
                 name.ticket = Some(ticket);
             }
-            (Some(Step::Contact(_)), _) => {}
-            (Some(Step::Evict), _) => _ = self.evictions.insert(subject.clone()),
+            // The name is in that queue already.
+            (Some(Step::Enqueue(_)), _) => {}
+            (Some(Step::Evict), _) => {
+                self.evictions.insert(subject.clone());
+            }
             (None, _) => name.ticket = None,
         }
     }
 
-    /// Queues keep names that no longer need their turn, so the decision is made again.
+    /// Creates the job of a name whose turn has come.
     fn start(&mut self, subject: Subject, issuer: usize, work: Work, now: i64) -> Option<Job> {
         let name = self.names.get_mut(&subject).filter(|name| !name.is_busy)?;
-        name.ticket
-            .take_if(|ticket| (ticket.issuer, ticket.work) == (issuer, work))?;
+
+        // Queues keep names that no longer need their turn, so the decision is made again.
+        let is_for_this_queue = |ticket: Ticket| ticket.issuer == issuer && ticket.work == work;
+        name.ticket.take_if(|ticket| is_for_this_queue(*ticket))?;
         let step = name.decide(&subject, &self.issuers, now).step;
-        if !matches!(step, Some(Step::Contact(it)) if (it.issuer, it.work) == (issuer, work)) {
+        if !matches!(step, Some(Step::Enqueue(ticket)) if is_for_this_queue(ticket)) {
             self.pending.push(subject);
             return None;
         }
+
         let state = &mut self.issuers[issuer];
         let account = state.account.clone();
         let request = name.request.clone()?;
@@ -401,24 +424,23 @@ impl Planner {
                     account,
                     certificate: certificate?,
                 };
-                state.checks.start(&"".into());
+                state.checks.start(&CHECKS_NAMESPACE.into());
                 Job::Check(check)
             }
             Work::Order => {
                 state.orders.start(&request.namespace);
-                let seen = name.record.clone();
-                let skew = name.skew;
                 let outages = state.outages();
                 if outages > 0 {
-                    self.pending.extend(std::mem::take(&mut state.impatient));
+                    // This order probes the CA and holds up the others, which may now fall back.
+                    self.pending.extend(std::mem::take(&mut state.dependents));
                 }
                 Job::Order(Order {
                     subject,
                     request,
                     issuer,
                     account,
-                    seen,
-                    skew,
+                    seen: name.record.clone(),
+                    skew: name.skew,
                     replaces: certificate,
                     outages,
                 })
@@ -430,9 +452,44 @@ impl Planner {
 
     fn evict(&mut self, subject: Subject, now: i64) -> Option<Job> {
         let name = self.names.get_mut(&subject).filter(|name| !name.is_busy)?;
-        let is_useless = name.decide(&subject, &self.issuers, now).step == Some(Step::Evict);
-        let seen = name.record.clone().filter(|_| is_useless)?;
-        (name.is_busy, self.is_evicting) = (true, true);
+        if name.decide(&subject, &self.issuers, now).step != Some(Step::Evict) {
+            return None;
+        }
+
+        let seen = name.record.clone()?;
+        name.is_busy = true;
+        self.is_evicting = true;
         Some(Job::Evict(Eviction { subject, seen }))
+    }
+}
+
+fn finish_order(
+    name: &mut Name,
+    issuer: &mut Issuer,
+    order: &Order,
+    outcome: OrderOutcome,
+    now: i64,
+) {
+    issuer.orders.finish(&order.request.namespace);
+    name.deferred = None;
+
+    match outcome {
+        // The record has changed, so the next decision needs no delay.
+        OrderOutcome::NotNow if name.record != order.seen => {}
+        OrderOutcome::NotNow => name.deferred = Some(Deferral::until(now + CLAIM_RETRY)),
+        OrderOutcome::NotStorable(reason) => {
+            name.deferred = Some(Deferral {
+                until: now + STORAGE_RETRY,
+                storage_error: Some(reason),
+            });
+        }
+        OrderOutcome::Issued => issuer.recover(),
+        OrderOutcome::Failed(failure) => {
+            let longest_delay = name
+                .record
+                .as_ref()
+                .map_or(i64::MAX, |record| record.longest_delay(now));
+            issuer.order_failed(&failure, order.outages, longest_delay, now);
+        }
     }
 }

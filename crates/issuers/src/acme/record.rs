@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 
-use super::certificate::{Certificate, Confidential};
-use super::setback::{Cause, Setback};
+use super::certificate::{Confidential, StoredCertificate};
+use super::setback::{Cause, OrderFailure};
 
 pub const HOUR: i64 = 3600;
 pub const DAY: i64 = 24 * HOUR;
@@ -17,7 +17,10 @@ pub const LEASE: i64 = 30;
 const RETRY_DELAYS: [i64; 7] = [5, 60, 600, 1800, HOUR, 3 * HOUR, 6 * HOUR];
 /// Let's Encrypt issues five certificates per name and week. One is the regular one, and one stays in reserve.
 pub const EARLY_PER_WEEK: usize = 3;
+/// The directory of a failure from an earlier release, which did not record the CA.
+pub const UNKNOWN_CA: &str = "";
 
+/// The state of one name that all replicas share.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Record {
@@ -38,17 +41,18 @@ pub struct Record {
     /// When `acme-ask-url` first approved the name as a customer domain.
     #[serde(skip_serializing_if = "is_default")]
     pub approved: Option<i64>,
-    /// One for each CA. That of the newest certificate comes last.
+    /// One entry for each CA. The entry with the newest certificate comes last.
     pub entries: Vec<Entry>,
 }
 
+/// The state of a name at one CA.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Entry {
-    /// Empty for the failure of an earlier release, which did not record the CA.
+    /// The URL of the CA's directory, or [`UNKNOWN_CA`].
     pub directory: Rc<str>,
     #[serde(skip_serializing_if = "is_default")]
-    pub certificate: Option<Certificate>,
+    pub certificate: Option<StoredCertificate>,
     #[serde(skip_serializing_if = "is_default")]
     pub order: Option<PendingOrder>,
     #[serde(skip_serializing_if = "is_default")]
@@ -91,6 +95,7 @@ pub struct PendingOrder {
     pub key: Confidential,
 }
 
+/// The consecutive failures of a name at one CA, with the message of the last.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Failure {
     pub count: usize,
@@ -119,23 +124,33 @@ pub struct Brake {
 impl Brake {
     /// The time until which another certificate is early, if that is after `now`.
     pub fn early_until(&self, now: i64) -> Option<i64> {
-        Some(self.last.saturating_add(self.gap)).filter(|end| (self.last..*end).contains(&now))
+        let end = self.last.saturating_add(self.gap);
+        (self.last..end).contains(&now).then_some(end)
     }
 
     /// The time until which no order may start, if that is after `now`.
     pub fn holds_until(&self, now: i64) -> Option<i64> {
         let oldest = self.early.iter().rev().nth(EARLY_PER_WEEK - 1)?;
-        Some(self.early_until(now)?.min(oldest.saturating_add(WEEK))).filter(|end| *end > now)
+        let end = self.early_until(now)?.min(oldest.saturating_add(WEEK));
+        (end > now).then_some(end)
     }
 
+    /// Counts a certificate that was issued at `now`.
     fn count(&mut self, lifetime: i64, now: i64) {
         self.early.retain(|at| *at >= now - WEEK);
-        self.early.iter_mut().for_each(|at| *at = now.min(*at));
-        self.early
-            .extend((now < self.last.saturating_add(self.gap)).then_some(now));
-        self.early
-            .drain(..self.early.len().saturating_sub(EARLY_PER_WEEK));
-        (self.last, self.gap) = (now, lifetime / 3);
+        for at in &mut self.early {
+            *at = now.min(*at);
+        }
+
+        let is_early = now < self.last.saturating_add(self.gap);
+        if is_early {
+            self.early.push(now);
+        }
+        let excess = self.early.len().saturating_sub(EARLY_PER_WEEK);
+        self.early.drain(..excess);
+
+        self.last = now;
+        self.gap = lifetime / 3;
     }
 }
 
@@ -153,17 +168,17 @@ impl Record {
 
     pub fn failure(&self, directory: &str) -> Option<&Failure> {
         let of = |directory| self.entry(directory)?.failure.as_ref();
-        of(directory).or_else(|| of(""))
+        of(directory).or_else(|| of(UNKNOWN_CA))
     }
 
     /// The newest comes last.
-    pub fn certificates(&self) -> impl DoubleEndedIterator<Item = (&Entry, &Certificate)> {
+    pub fn certificates(&self) -> impl DoubleEndedIterator<Item = (&Entry, &StoredCertificate)> {
         self.entries
             .iter()
             .filter_map(|entry| Some((entry, entry.certificate.as_ref()?)))
     }
 
-    pub fn newest(&self) -> Option<&Certificate> {
+    pub fn newest(&self) -> Option<&StoredCertificate> {
         self.certificates()
             .next_back()
             .map(|(_, certificate)| certificate)
@@ -175,7 +190,7 @@ impl Record {
             .certificates()
             .filter(|(_, certificate)| certificate.not_after > now);
         valid
-            .map(|(_, it)| (it.lifetime() / 40).max(RETRY_DELAYS[0]))
+            .map(|(_, certificate)| (certificate.lifetime() / 40).max(RETRY_DELAYS[0]))
             .min()
             .unwrap_or(i64::MAX)
     }
@@ -198,8 +213,9 @@ impl Record {
 
     /// Takes the lease. `skew` is the lead of this clock over that of the last writer.
     pub fn acquire(&mut self, holder: &str, skew: i64, now: i64) {
-        self.failures()
-            .for_each(|failure| failure.retry.from = failure.retry.from.saturating_add(skew));
+        for failure in self.failures() {
+            failure.retry.from = failure.retry.from.saturating_add(skew);
+        }
         self.lease = Some(Lease {
             holder: holder.to_owned(),
             term: Delay {
@@ -220,15 +236,14 @@ impl Record {
         is_held
     }
 
+    /// Stores an order that the CA has just created.
     pub fn begin(&mut self, directory: &str, order: PendingOrder) {
-        let mut entry = self.take(directory);
-        entry.1.order = Some(order);
-        entry
-            .1
-            .failure
-            .iter_mut()
-            .for_each(|failure| failure.interruptions = 0);
-        self.restore(entry);
+        let (position, mut entry) = self.take_entry(directory);
+        entry.order = Some(order);
+        if let Some(failure) = &mut entry.failure {
+            failure.interruptions = 0;
+        }
+        self.entries.insert(position, entry);
     }
 
     /// Returns whether `holder` had the lease.
@@ -241,26 +256,27 @@ impl Record {
     }
 
     /// Stores a certificate even without the lease: it cannot be ordered again for free.
-    pub fn succeed(&mut self, holder: &str, directory: &str, certificate: Certificate, now: i64) {
-        let (_, mut entry) = self.take(directory);
-        if entry
+    pub fn succeed(
+        &mut self,
+        holder: &str,
+        directory: &str,
+        certificate: StoredCertificate,
+        now: i64,
+    ) {
+        let (_, mut entry) = self.take_entry(directory);
+        let is_new = entry
             .certificate
             .as_ref()
-            .is_none_or(|known| known.fingerprint != certificate.fingerprint)
-        {
+            .is_none_or(|known| known.fingerprint != certificate.fingerprint);
+        if is_new {
             entry
                 .brake
                 .get_or_insert_default()
                 .count(certificate.lifetime(), now);
         }
+
         for other in &mut self.entries {
-            other
-                .certificate
-                .take_if(|certificate| certificate.not_after <= now);
-            other
-                .failure
-                .take_if(|failure| !failure.is_retry_after || failure.retry.end() <= now);
-            other.brake.take_if(|brake| brake.last < now - WEEK);
+            other.drop_obsolete(now);
         }
         self.entries.retain(|other| !other.is_empty());
         self.entries.push(Entry {
@@ -269,71 +285,84 @@ impl Record {
             failure: None,
             ..entry
         });
-        (self.key_authorization, self.is_renewal_requested) = (None, false);
+
+        self.key_authorization = None;
+        self.is_renewal_requested = false;
         self.lease.take_if(|lease| lease.holder == holder);
         self.touch(now);
     }
 
-    /// Returns `false` if another process has taken over.
-    pub fn fail(&mut self, holder: &str, directory: &str, setback: &Setback, now: i64) -> bool {
+    /// Records a failed attempt, and whether its order is resumed or replaced. Returns `false` if
+    /// another process has taken over.
+    pub fn fail(
+        &mut self,
+        holder: &str,
+        directory: &str,
+        failure: &OrderFailure,
+        now: i64,
+    ) -> bool {
         if !self.release(holder, now) {
             return false;
         }
-        if setback.concerns_all_names() {
+        // An outage does not count against the name. The planner delays the whole account.
+        if failure.concerns_all_names() {
             return true;
         }
-        let (count, interruptions) = self
-            .failure(directory)
-            .map_or((0, 0), |it| (it.count, it.interruptions));
-        let longest = self.longest_delay(now);
-        let lifetime = self.newest().map_or(90 * DAY, Certificate::lifetime);
-        self.take("");
-        let (position, mut entry) = self.take(directory);
 
-        let resumptions = setback.cause.resumptions();
+        let previous = self.failure(directory);
+        let mut count = previous.map_or(0, |failure| failure.count);
+        let mut interruptions = previous.map_or(0, |failure| failure.interruptions);
+        let longest = self.longest_delay(now);
+        let lifetime = self.newest().map_or(90 * DAY, StoredCertificate::lifetime);
+        self.take_entry(UNKNOWN_CA);
+        let (position, mut entry) = self.take_entry(directory);
+
+        // An order is stuck if it was resumed too often. A new order takes over its attempt at
+        // once, so the host keeps its schedule.
+        let resumptions = failure.cause.resumptions();
         let is_stuck =
             entry.order.is_some() && resumptions.is_some_and(|limit| interruptions >= limit);
-        // A new order takes over the attempt of a stuck one, so the host keeps its schedule.
-        let count = count.saturating_add((!is_stuck).into());
-        let backoff = if is_stuck {
-            0
-        } else {
-            retry_delay(count).min(longest)
-        };
-        let mut interruptions = interruptions.saturating_add(resumptions.is_some().into());
-        if is_stuck
-            || matches!(
-                setback.cause,
-                Cause::Refused | Cause::Validation | Cause::Unusable
-            )
-        {
-            (entry.order, self.key_authorization, interruptions) = (None, None, 0);
+        let mut backoff = 0;
+        if !is_stuck {
+            count = count.saturating_add(1);
+            backoff = retry_delay(count).min(longest);
         }
-        if is_stuck || setback.cause == Cause::Validation {
+
+        if is_stuck || failure.cause.ends_order() {
+            entry.order = None;
+            self.key_authorization = None;
+            interruptions = 0;
+        } else if resumptions.is_some() {
+            interruptions = interruptions.saturating_add(1);
+        }
+
+        if is_stuck || failure.cause == Cause::Validation {
             self.challenge_turn = self.challenge_turn.wrapping_add(1);
         }
-        if setback.cause == Cause::Unusable {
+        // The CA's limits also count a certificate that cannot be served.
+        if failure.cause == Cause::Unusable {
             entry.brake.get_or_insert_default().count(lifetime, now);
         }
+
         entry.failure = Some(Failure {
             count,
             interruptions,
             retry: Delay {
                 from: now,
-                seconds: backoff.max(setback.retry_after.unwrap_or(0)),
+                seconds: backoff.max(failure.retry_after.unwrap_or(0)),
             },
-            is_retry_after: setback.retry_after.is_some(),
-            message: setback.message.clone(),
+            is_retry_after: failure.retry_after.is_some(),
+            message: failure.message.clone(),
         });
-        self.restore((position, entry));
+        self.entries.insert(position, entry);
         true
     }
 
     pub fn request_renewal(&mut self, now: i64) {
         self.is_renewal_requested = true;
-        self.failures()
-            .filter(|failure| !failure.is_retry_after)
-            .for_each(|it| it.retry.seconds = 0);
+        for failure in self.failures().filter(|failure| !failure.is_retry_after) {
+            failure.retry.seconds = 0;
+        }
         self.touch(now);
     }
 
@@ -344,39 +373,44 @@ impl Record {
     }
 
     /// Removes the entry of `directory`, or creates one. Also returns its position.
-    pub fn take(&mut self, directory: &str) -> (usize, Entry) {
-        match self
+    pub fn take_entry(&mut self, directory: &str) -> (usize, Entry) {
+        let position = self
             .entries
             .iter()
-            .position(|entry| &*entry.directory == directory)
-        {
-            Some(position) => (position, self.entries.remove(position)),
-            None => (
-                0,
-                Entry {
-                    directory: directory.into(),
-                    ..Entry::default()
-                },
-            ),
+            .position(|entry| &*entry.directory == directory);
+        if let Some(position) = position {
+            return (position, self.entries.remove(position));
         }
-    }
 
-    fn restore(&mut self, (position, entry): (usize, Entry)) {
-        self.entries.insert(position, entry);
+        let entry = Entry {
+            directory: directory.into(),
+            ..Entry::default()
+        };
+        (0, entry)
     }
 
     /// No delay starts after `written`, so none lasts longer than its duration for any reader.
     fn touch(&mut self, now: i64) {
-        (self.revision, self.written) = (self.revision.wrapping_add(1), now);
-        self.failures()
-            .for_each(|failure| failure.retry.from = failure.retry.from.min(now));
-        self.lease
-            .iter_mut()
-            .for_each(|lease| lease.term.from = lease.term.from.min(now));
+        self.revision = self.revision.wrapping_add(1);
+        self.written = now;
+        for failure in self.failures() {
+            failure.retry.from = failure.retry.from.min(now);
+        }
+        if let Some(lease) = &mut self.lease {
+            lease.term.from = lease.term.from.min(now);
+        }
     }
 }
 
 impl Entry {
+    /// Removes what no longer matters once another CA has issued a certificate.
+    fn drop_obsolete(&mut self, now: i64) {
+        self.certificate
+            .take_if(|certificate| certificate.not_after <= now);
+        self.failure
+            .take_if(|failure| !failure.is_retry_after || failure.retry.end() <= now);
+        self.brake.take_if(|brake| brake.last < now - WEEK);
+    }
     pub fn is_empty(&self) -> bool {
         self.certificate.is_none()
             && self.order.is_none()
@@ -393,7 +427,7 @@ mod tests {
 
     fn fail(record: &mut Record, cause: Cause, now: i64) -> i64 {
         record.acquire("a", 0, now);
-        assert!(record.fail("a", CA, &Setback::new(cause, ""), now));
+        assert!(record.fail("a", CA, &OrderFailure::new(cause, ""), now));
         record
             .failure(CA)
             .map_or(now, |failure| failure.retry.end())
@@ -473,7 +507,7 @@ mod tests {
         record.acquire("b", 0, 0);
         assert!(!record.advance("a", 0, |record| record.begin(CA, order())));
         assert!(
-            !record.fail("a", CA, &Setback::new(Cause::Refused, ""), 0)
+            !record.fail("a", CA, &OrderFailure::new(Cause::Refused, ""), 0)
                 && record.entries.is_empty()
         );
         record.succeed("a", CA, certificate(0, DAY), 0);

@@ -2,11 +2,11 @@
 
 use portcullis_certs::keys::KeyPair;
 
-use super::certificate::{Certificate, Fingerprint};
+use super::certificate::{Fingerprint, StoredCertificate};
 use super::record::{Brake, DAY, HOUR};
 use crate::revocation::RenewalInfo;
 
-/// After two thirds of the lifetime.
+/// The time of a renewal without ARI: after two thirds of the lifetime.
 pub fn default_renewal(pair: &KeyPair) -> i64 {
     pair.not_after - (pair.not_after - pair.not_before) / 3
 }
@@ -33,17 +33,17 @@ pub struct Renewal {
 }
 
 impl Renewal {
-    pub fn of_restored(certificate: &Certificate, now: i64) -> Self {
+    pub fn of_restored(certificate: &StoredCertificate, now: i64) -> Self {
         Self {
             of: certificate.fingerprint,
-            at: certificate.last(3),
+            at: certificate.start_of_last(3),
             earliest: i64::MIN,
             check_at: now,
         }
     }
 
     /// An early renewal is delayed, so that a window that is always in the past does not use up the brake at once.
-    pub fn of_new(certificate: &Certificate, now: i64) -> Self {
+    pub fn of_new(certificate: &StoredCertificate, now: i64) -> Self {
         Self {
             earliest: now + interval(certificate).min(HOUR),
             ..Self::of_restored(certificate, now)
@@ -52,24 +52,27 @@ impl Renewal {
 
     /// When the renewal is due. To a clock that is ahead every certificate looks old, so a regular renewal also waits
     /// for the time that has passed since the last one.
-    pub fn due(&self, certificate: &Certificate, brake: Option<&Brake>, now: i64) -> i64 {
-        let is_regular = self.at
-            >= certificate
-                .not_before
-                .saturating_add(certificate.lifetime() / 3);
-        let hold = brake.filter(|_| is_regular).and_then(|brake| {
-            let end = brake.early_until(now)?;
-            let latest = certificate.last(10);
-            Some(if brake.last < latest {
-                end.min(latest)
-            } else {
-                end
-            })
-        });
-        hold.map_or(self.at, |end| end.max(self.at))
+    pub fn due(&self, certificate: &StoredCertificate, brake: Option<&Brake>, now: i64) -> i64 {
+        let regular_from = certificate
+            .not_before
+            .saturating_add(certificate.lifetime() / 3);
+        if self.at >= regular_from
+            && let Some(brake) = brake
+            && let Some(mut held_until) = brake.early_until(now)
+        {
+            // The wait ends with the last tenth of the lifetime, unless the certificate looked that
+            // old when it was issued.
+            let latest = certificate.start_of_last(10);
+            if brake.last < latest {
+                held_until = held_until.min(latest);
+            }
+            return held_until.max(self.at);
+        }
+        self.at
     }
 
-    pub fn follow(&mut self, certificate: &Certificate, suggestion: Suggestion, now: i64) {
+    /// Moves the renewal into the window that the CA suggests.
+    pub fn follow(&mut self, certificate: &StoredCertificate, suggestion: Suggestion, now: i64) {
         match suggestion {
             Suggestion::Unsupported => self.check_at = i64::MAX,
             Suggestion::Window { info, retry_after } => {
@@ -77,25 +80,32 @@ impl Renewal {
                 let Some(RenewalInfo { window, .. }) = info else {
                     return;
                 };
-                // Uniform over certificates, but equal on all replicas and in each check.
+
+                // The offset is uniform over certificates, but equal on all replicas and in each
+                // check.
                 let [a, b, c, d, ..] = certificate.fingerprint.0;
                 let offset =
                     i64::from(u32::from_be_bytes([a, b, c, d])) % (window.end - window.start);
                 self.at = (window.start + offset)
                     .max(self.earliest)
-                    .min(certificate.last(10));
+                    .min(certificate.start_of_last(10));
             }
         }
     }
 
     /// Sets the next check, within the limits that section 4.3.2 requires.
-    pub fn postpone(&mut self, certificate: &Certificate, retry_after: Option<i64>, now: i64) {
-        self.check_at =
-            now + retry_after.map_or_else(|| interval(certificate), |it| it.clamp(60, DAY));
+    pub fn postpone(
+        &mut self,
+        certificate: &StoredCertificate,
+        retry_after: Option<i64>,
+        now: i64,
+    ) {
+        self.check_at = now
+            + retry_after.map_or_else(|| interval(certificate), |seconds| seconds.clamp(60, DAY));
     }
 }
 
-fn interval(certificate: &Certificate) -> i64 {
+fn interval(certificate: &StoredCertificate) -> i64 {
     (certificate.lifetime() / 24).clamp(60, 6 * HOUR)
 }
 

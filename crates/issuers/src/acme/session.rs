@@ -13,10 +13,10 @@ use portcullis_base::causes::with_causes;
 use tokio::time::{Instant, sleep};
 
 use super::accounts::AccountConfig;
-use super::certificate::{Certificate, Confidential};
-use super::http::{Exchange, Line, Transport};
+use super::certificate::{Confidential, StoredCertificate};
+use super::http::{Exchange, Recorder, Transport};
 use super::renewal::Suggestion;
-use super::setback::{Cause, Scope, Setback};
+use super::setback::{Cause, OrderFailure, Scope};
 use super::subject::Subject;
 use crate::revocation::RenewalInfo;
 
@@ -27,66 +27,70 @@ const ADDRESS_PROFILE: &str = "shortlived";
 const FIRST_POLL: Duration = Duration::from_millis(250);
 const LONGEST_POLL: Duration = Duration::from_secs(5);
 
+/// The requests of one job: one account, and one name.
 pub struct Session<'a> {
     account: Account,
-    line: Line,
+    recorder: Recorder,
     subject: &'a Subject,
 }
 
 /// A failed request.
-pub struct Refusal {
-    pub setback: Setback,
+pub struct RequestError {
+    pub failure: OrderFailure,
     /// The error type without `urn:ietf:params:acme:error:`, or empty.
     pub kind: String,
 }
 
-impl From<Setback> for Refusal {
-    fn from(setback: Setback) -> Self {
+impl From<OrderFailure> for RequestError {
+    fn from(failure: OrderFailure) -> Self {
         Self {
-            setback,
+            failure,
             kind: String::new(),
         }
     }
 }
 
-impl Refusal {
+impl RequestError {
     /// A deactivation is final (RFC 8555, section 7.3.6), and has no error type of its own.
     pub fn ends_account(&self) -> bool {
         // The error of a validation can quote any text that the host has served.
-        if self.setback.cause == Cause::Validation {
+        if self.failure.cause == Cause::Validation {
             return false;
         }
-        let message = self.setback.message.to_lowercase();
-        self.kind == "accountDoesNotExist"
-            || self.kind == "unauthorized"
-                && message.contains("account")
-                && message.contains("deactivated")
+        let message = self.failure.message.to_lowercase();
+        let is_deactivated = self.kind == "unauthorized"
+            && message.contains("account")
+            && message.contains("deactivated");
+        self.kind == "accountDoesNotExist" || is_deactivated
     }
 
     pub fn because(mut self, cause: Cause) -> Self {
-        self.setback.cause = cause;
+        self.failure.cause = cause;
         self
     }
 
     /// Puts `context` before the message, whose end may be cut off.
     pub fn within(mut self, context: &str) -> Self {
-        let Setback {
+        let OrderFailure {
             cause,
             message,
             retry_after,
-        } = self.setback;
-        self.setback = Setback {
+        } = self.failure;
+        self.failure = OrderFailure {
             retry_after,
-            ..Setback::new(cause, &format!("{context}: {message}"))
+            ..OrderFailure::new(cause, &format!("{context}: {message}"))
         };
         self
     }
 }
 
 /// Returns the serialized credentials of a new account.
-pub async fn register(config: &AccountConfig, line: Line) -> Result<Confidential, Setback> {
+pub async fn register(
+    config: &AccountConfig,
+    recorder: Recorder,
+) -> Result<Confidential, OrderFailure> {
     let created = async {
-        let transport = Transport::new(config.roots.as_deref(), line.clone())?;
+        let transport = Transport::new(config.roots.as_deref(), recorder.clone())?;
         let contact = format!("mailto:{}", config.email);
         let new = NewAccount {
             contact: &[&contact],
@@ -99,9 +103,10 @@ pub async fn register(config: &AccountConfig, line: Line) -> Result<Confidential
             .await?;
         Ok(serde_json::to_string(&credentials)?.into())
     };
-    contained(created)
+
+    catch_panic(created)
         .await
-        .map_err(|error| outage(&error.context("cannot register an account"), &line))
+        .map_err(|error| outage(&error.context("cannot register an account"), &recorder))
 }
 
 impl<'a> Session<'a> {
@@ -109,11 +114,11 @@ impl<'a> Session<'a> {
     pub async fn open(
         config: &AccountConfig,
         credentials: &str,
-        line: Line,
+        recorder: Recorder,
         subject: &'a Subject,
-    ) -> Result<Self, Setback> {
+    ) -> Result<Self, OrderFailure> {
         let opened = async {
-            let transport = Transport::new(config.roots.as_deref(), line.clone())?;
+            let transport = Transport::new(config.roots.as_deref(), recorder.clone())?;
             let credentials = serde_json::from_str(credentials);
             let credentials =
                 credentials.map_err(|_| anyhow::anyhow!("the stored account is damaged"))?;
@@ -121,43 +126,46 @@ impl<'a> Session<'a> {
                 .from_credentials(credentials)
                 .await?)
         };
-        let account = contained(opened)
+
+        let account = catch_panic(opened)
             .await
-            .map_err(|error| outage(&error, &line))?;
+            .map_err(|error| outage(&error, &recorder))?;
         Ok(Self {
             account,
-            line,
+            recorder,
             subject,
         })
     }
 
     /// The time of the last response, on the clock of the CA.
     pub fn date(&self) -> Option<i64> {
-        self.line.last().date
+        self.recorder.last().date
     }
 
     /// The URLs of the other chains, if the last response was a certificate.
     pub fn alternates(&self) -> Vec<String> {
-        self.line.last().alternates
+        self.recorder.last().alternates
     }
 
     /// Runs requests of `instant_acme` and classifies their error.
     pub async fn call<T>(
         &self,
         request: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Refusal> {
-        contained(async { Ok(request.await?) })
+    ) -> Result<T, RequestError> {
+        catch_panic(async { Ok(request.await?) })
             .await
             .map_err(|error| self.classify(&error))
     }
 
-    fn classify(&self, error: &anyhow::Error) -> Refusal {
+    /// Derives the cause of an error from its problem document and the last HTTP exchange.
+    fn classify(&self, error: &anyhow::Error) -> RequestError {
         let problem = match error.downcast_ref() {
             Some(Error::Api(problem)) => Some(problem),
             _ => None,
         };
         let kind = problem.and_then(kind_of);
-        let last = self.line.last();
+        let last = self.recorder.last();
+
         let cause = match last.status {
             // The library cannot form a request from a URL of the CA.
             _ if matches!(error.downcast_ref(), Some(Error::Http(_))) => Cause::Unreadable,
@@ -170,6 +178,7 @@ impl<'a> Session<'a> {
                 let detail = problem.and_then(|problem| problem.detail.as_deref());
                 Cause::Limit(Scope::of(detail.unwrap_or_default(), self.subject))
             }
+            // No request for any name is possible without a nonce.
             Some(_) if last.is_for_nonce => Cause::Outage,
             Some(status) if status.is_server_error() => Cause::Interrupted,
             Some(_) if problem.is_none() => Cause::Unreadable,
@@ -178,12 +187,13 @@ impl<'a> Session<'a> {
             Some(status) if status.is_success() => Cause::Validation,
             Some(_) => Cause::Refused,
         };
-        let setback = Setback {
+
+        let failure = OrderFailure {
             retry_after: last.retry_after,
-            ..Setback::new(cause, &with_causes(error))
+            ..OrderFailure::new(cause, &with_causes(error))
         };
-        Refusal {
-            setback,
+        RequestError {
+            failure,
             kind: kind.unwrap_or_default().to_owned(),
         }
     }
@@ -192,35 +202,45 @@ impl<'a> Session<'a> {
     pub async fn new_order(
         &self,
         profile: Option<&str>,
-        replaces: Option<&Certificate>,
-    ) -> Result<Order, Refusal> {
+        replaces: Option<&StoredCertificate>,
+    ) -> Result<Order, RequestError> {
         let identifiers = [match self.subject {
             Subject::Address(address) => Identifier::Ip(*address),
             name => Identifier::Dns(name.to_string()),
         }];
         let mut order = NewOrder::new(&identifiers);
         let mut renewal = NewOrder::new(&identifiers);
-        let is_address = matches!(self.subject, Subject::Address(_));
-        let is_short = is_address && self.account.profiles().any(|it| it.name == ADDRESS_PROFILE);
-        if let Some(profile) = is_short.then_some(ADDRESS_PROFILE).or(profile) {
+        if let Some(profile) = self.required_profile().or(profile) {
             self.check_profile(profile)?;
-            (order, renewal) = (order.profile(profile), renewal.profile(profile));
+            order = order.profile(profile);
+            renewal = renewal.profile(profile);
         }
+
         if let Some(old) = replaces.and_then(identifier) {
             let renewal = renewal.replaces(old);
             match self.call(self.account.new_order(&renewal)).await {
-                Err(refusal) if self.refuses_replaces(&refusal) => {}
+                Err(error) if self.refuses_replaces(&error) => {}
                 outcome => return outcome,
             }
         }
         self.call(self.account.new_order(&order)).await
     }
 
-    fn check_profile(&self, profile: &str) -> Result<(), Setback> {
-        let mut offered: Vec<_> = self.account.profiles().map(|it| it.name).collect();
+    fn required_profile(&self) -> Option<&'static str> {
+        let is_address = matches!(self.subject, Subject::Address(_));
+        let is_offered = self
+            .account
+            .profiles()
+            .any(|profile| profile.name == ADDRESS_PROFILE);
+        (is_address && is_offered).then_some(ADDRESS_PROFILE)
+    }
+
+    fn check_profile(&self, profile: &str) -> Result<(), OrderFailure> {
+        let mut offered: Vec<_> = self.account.profiles().map(|known| known.name).collect();
         if offered.contains(&profile) {
             return Ok(());
         }
+
         offered.sort_unstable();
         let offered = if offered.is_empty() {
             "none".to_owned()
@@ -230,37 +250,42 @@ impl<'a> Session<'a> {
         let message = format!(
             "the CA has no profile {profile}: set acme-profile, or profile in acme-accounts, to one of its own ({offered})"
         );
-        Err(Setback::new(Cause::Refused, &message))
+        Err(OrderFailure::new(Cause::Refused, &message))
     }
 
     /// The CA has no ARI or ignores the field, or another account ordered or replaced the certificate.
-    fn refuses_replaces(&self, Refusal { setback, kind }: &Refusal) -> bool {
+    fn refuses_replaces(&self, RequestError { failure, kind }: &RequestError) -> bool {
         let mentions_it = ["replace", "given certificate"]
             .iter()
-            .any(|word| setback.message.contains(word));
-        match setback.cause {
+            .any(|word| failure.message.contains(word));
+        match failure.cause {
             Cause::Refused => {
                 mentions_it
                     || ["alreadyReplaced", "conflict", "malformed", "unauthorized"]
                         .contains(&&**kind)
             }
             Cause::Interrupted | Cause::Unreadable => {
-                mentions_it || self.line.last().status.is_some_and(|it| it.is_success())
+                mentions_it
+                    || self
+                        .recorder
+                        .last()
+                        .status
+                        .is_some_and(|status| status.is_success())
             }
             _ => false,
         }
     }
 
-    pub async fn order(&self, url: &str) -> Result<Order, Refusal> {
+    pub async fn order(&self, url: &str) -> Result<Order, RequestError> {
         self.call(self.account.order(url.to_owned())).await
     }
 
     /// POST-as-GET (RFC 8555, section 6.3). The library has that only for orders, so its failure to parse one is
     /// expected.
-    pub async fn fetch(&self, url: &str) -> Result<Exchange, Refusal> {
+    pub async fn fetch(&self, url: &str) -> Result<Exchange, RequestError> {
         let request = async {
             match self.account.order(url.to_owned()).await {
-                Ok(_) | Err(Error::Json(_)) => Ok(self.line.last()),
+                Ok(_) | Err(Error::Json(_)) => Ok(self.recorder.last()),
                 Err(error) => Err(error),
             }
         };
@@ -268,11 +293,15 @@ impl<'a> Session<'a> {
     }
 
     /// Polls for as long as the order has `status`, and not before a `Retry-After`.
-    pub async fn wait_while(&self, order: &mut Order, status: OrderStatus) -> Result<(), Refusal> {
+    pub async fn wait_while(
+        &self,
+        order: &mut Order,
+        status: OrderStatus,
+    ) -> Result<(), RequestError> {
         let deadline = Instant::now() + POLLING;
         let mut backoff = FIRST_POLL;
         while order.state().status == status {
-            let retry_after = self.line.last().retry_after;
+            let retry_after = self.recorder.last().retry_after;
             let delay = backoff.max(Duration::from_secs(retry_after.unwrap_or(0).unsigned_abs()));
             if Instant::now() + delay > deadline {
                 let message = "the CA is still working on the order";
@@ -281,12 +310,11 @@ impl<'a> Session<'a> {
                 } else {
                     Cause::Interrupted
                 };
-                return Err(Setback {
-                    retry_after,
-                    ..Setback::new(cause, message)
-                }
-                .into());
+                let mut failure = OrderFailure::new(cause, message);
+                failure.retry_after = retry_after;
+                return Err(failure.into());
             }
+
             sleep(delay).await;
             backoff = backoff.mul_f32(1.5).min(LONGEST_POLL);
             self.call(order.refresh()).await?;
@@ -300,13 +328,17 @@ impl<'a> Session<'a> {
         order: &mut Order,
         authorization: Option<&str>,
         cause: Cause,
-    ) -> Refusal {
+    ) -> RequestError {
         let of_challenge = async {
             let body = self.fetch(authorization?).await.ok()?.body;
             let state: AuthorizationState = serde_json::from_slice(&body).ok()?;
-            state.challenges.into_iter().find_map(|it| it.error)
+            state
+                .challenges
+                .into_iter()
+                .find_map(|challenge| challenge.error)
         };
         let problem = of_challenge.await.or_else(|| order.state().error.clone());
+
         let message = problem
             .as_ref()
             .map_or_else(|| "the order is invalid".to_owned(), Problem::to_string);
@@ -315,13 +347,17 @@ impl<'a> Session<'a> {
             .and_then(kind_of)
             .unwrap_or_default()
             .to_owned();
-        Refusal {
-            setback: Setback::new(cause, &message),
+        RequestError {
+            failure: OrderFailure::new(cause, &message),
             kind,
         }
     }
 
-    pub async fn suggestion(&self, certificate: &Certificate) -> Result<Suggestion, Setback> {
+    /// Requests the renewal information of `certificate` (RFC 9773).
+    pub async fn suggestion(
+        &self,
+        certificate: &StoredCertificate,
+    ) -> Result<Suggestion, OrderFailure> {
         let Some(id) = identifier(certificate) else {
             return Ok(Suggestion::Unsupported);
         };
@@ -331,19 +367,16 @@ impl<'a> Session<'a> {
                 outcome => outcome.map(|(info, _)| Some(info)),
             }
         };
-        Ok(self.call(response).await.map_err(|it| it.setback)?.map_or(
-            Suggestion::Unsupported,
-            |it| {
-                let info = RenewalInfo::new(
-                    it.suggested_window.start..it.suggested_window.end,
-                    it.explanation_url,
-                );
-                Suggestion::Window {
-                    info,
-                    retry_after: self.line.last().retry_after,
-                }
-            },
-        ))
+        let response = self.call(response).await.map_err(|error| error.failure)?;
+        let Some(info) = response else {
+            return Ok(Suggestion::Unsupported);
+        };
+
+        let window = info.suggested_window.start..info.suggested_window.end;
+        Ok(Suggestion::Window {
+            info: RenewalInfo::new(window, info.explanation_url),
+            retry_after: self.recorder.last().retry_after,
+        })
     }
 }
 
@@ -355,20 +388,20 @@ fn kind_of(problem: &Problem) -> Option<&str> {
 }
 
 /// Without directory or account no name can be ordered, whatever the reason.
-fn outage(error: &anyhow::Error, line: &Line) -> Setback {
-    Setback {
-        retry_after: line.last().retry_after,
-        ..Setback::new(Cause::Outage, &with_causes(error))
+fn outage(error: &anyhow::Error, recorder: &Recorder) -> OrderFailure {
+    OrderFailure {
+        retry_after: recorder.last().retry_after,
+        ..OrderFailure::new(Cause::Outage, &with_causes(error))
     }
 }
 
 /// `instant_acme` panics on some malformed responses, which must count as failures too.
-async fn contained<T>(exchange: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+async fn catch_panic<T>(exchange: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let outcome = AssertUnwindSafe(exchange).catch_unwind().await;
     outcome.map_err(|_| anyhow::anyhow!("the CA sent a malformed response"))?
 }
 
-fn identifier(certificate: &Certificate) -> Option<CertificateIdentifier<'static>> {
+fn identifier(certificate: &StoredCertificate) -> Option<CertificateIdentifier<'static>> {
     let chain = portcullis_base::pem::certificates(certificate.pem.leaf.as_bytes()).ok()?;
     CertificateIdentifier::try_from(chain.first()?).ok()
 }

@@ -8,14 +8,16 @@ use super::subject::Subject;
 /// In bytes. Messages contain text of the CA.
 const MAX_MESSAGE: usize = 600;
 
+/// A failed order, or a failed request for renewal information.
 #[derive(Clone, Debug)]
-pub struct Setback {
+pub struct OrderFailure {
     pub cause: Cause,
     pub message: String,
     /// In seconds.
     pub retry_after: Option<i64>,
 }
 
+/// The kind of a failure, which decides what happens to the order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Cause {
     /// The CA serves no name. The order stays as it is.
@@ -37,6 +39,7 @@ pub enum Cause {
     Unusable,
 }
 
+/// The orders that a rate limit holds back.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Scope {
     Account,
@@ -45,7 +48,7 @@ pub enum Scope {
     Name,
 }
 
-impl Setback {
+impl OrderFailure {
     pub fn new(cause: Cause, message: &str) -> Self {
         let mut message = message.replace(portcullis_base::text::is_unprintable, " ");
         shorten(&mut message, MAX_MESSAGE);
@@ -62,6 +65,11 @@ impl Setback {
 }
 
 impl Cause {
+    /// Whether the next attempt needs a new order.
+    pub fn ends_order(&self) -> bool {
+        matches!(self, Self::Refused | Self::Validation | Self::Unusable)
+    }
+
     /// For an interruption: how often an order is resumed before a new one replaces it. The order may have a
     /// certificate already, and CAs limit those.
     pub fn resumptions(&self) -> Option<usize> {
@@ -89,17 +97,15 @@ impl Scope {
         let name = subject.domain().map_or("", HostName::as_str);
         let mentions = |words: &[&str]| words.iter().any(|word| detail.contains(word));
         let mut quoted = detail.split('"').skip(1).step_by(2);
+
         if mentions(&["exact set", "authorization", "validation"]) {
             Self::Name
-        } else if let Some(domain) = quoted.find(|it| it.contains('.') && is_within(name, it)) {
+        } else if let Some(domain) = quoted.find(|text| text.contains('.') && is_within(name, text))
+        {
             Self::Domain(domain.to_owned())
         } else if mentions(&["registered domain"]) && !name.is_empty() {
-            Self::Domain(
-                parent_of(name)
-                    .filter(|parent| parent.contains('.'))
-                    .unwrap_or(name)
-                    .to_owned(),
-            )
+            let parent = parent_of(name).filter(|parent| parent.contains('.'));
+            Self::Domain(parent.unwrap_or(name).to_owned())
         } else if mentions(&["identifier", "domain", "certificates", &subject.to_string()]) {
             Self::Name
         } else {
@@ -154,7 +160,7 @@ mod tests {
     #[test]
     fn messages_are_single_short_lines() {
         let message =
-            Setback::new(Cause::Refused, &format!("\u{202e}\nb{}", "ü".repeat(999))).message;
+            OrderFailure::new(Cause::Refused, &format!("\u{202e}\nb{}", "ü".repeat(999))).message;
         assert!(message.starts_with("  bü") && message.len() == MAX_MESSAGE - 1);
     }
 }

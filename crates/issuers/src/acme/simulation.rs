@@ -12,7 +12,7 @@ use fastrand::Rng;
 use replica::{Process, Step};
 
 use super::accounts::Accounts;
-use super::certificate::{Certificate, Fingerprint};
+use super::certificate::{Fingerprint, StoredCertificate};
 use super::document::{Place, Stored};
 use super::record::{DAY, HOUR};
 use super::subject::{Subject, Wanted};
@@ -67,10 +67,10 @@ struct World {
     processes: [Option<Process>; REPLICAS],
     is_reconfigured: [bool; REPLICAS],
     /// The stored certificate of each name that expires last.
-    longest: BTreeMap<Subject, Certificate>,
+    longest: BTreeMap<Subject, StoredCertificate>,
     /// When each certificate was stored, and when its successor was.
     history: BTreeMap<Fingerprint, (i64, Option<i64>)>,
-    revoked: Vec<(i64, Certificate)>,
+    revoked: Vec<(i64, StoredCertificate)>,
     /// Rare situations that have occurred.
     seen: BTreeSet<&'static str>,
 }
@@ -151,7 +151,7 @@ impl World {
         for _ in 0..30 {
             let (first, second) = (self.some_time(), self.some_time());
             self.at(first, Event::Revoke);
-            // An impatient operator.
+            // An dependents operator.
             (0..6).for_each(|repeat| self.at(second + repeat * 60, Event::RequestRenewal));
         }
     }
@@ -230,7 +230,7 @@ impl World {
     }
 
     /// Called before a certificate is stored.
-    fn receive(&mut self, name: &Subject, new: &Certificate) {
+    fn receive(&mut self, name: &Subject, new: &StoredCertificate) {
         self.assert_valid(name);
         if self
             .longest
@@ -263,7 +263,7 @@ impl World {
         for issuer in accounts.of(name) {
             let ca = &self.cas[self.ca_of(&accounts.all()[issuer].directory)];
             assert!(
-                ca.was_down(expired.last(10)..expired.not_after),
+                ca.was_down(expired.start_of_last(10)..expired.not_after),
                 "{name} expired at {}",
                 expired.not_after
             );

@@ -21,7 +21,7 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-use super::document::{Claim, Claimed, Document, Place, SHARDS, Stored};
+use super::document::{Claim, ClaimOutcome, Document, Place, SHARDS, Stored};
 use super::format;
 use super::planner::Arrival;
 use super::subject::Subject;
@@ -31,10 +31,12 @@ const RETRY: Duration = Duration::from_secs(5);
 /// How often the permission for shards is tested while the main document is full.
 const SHARDING_RETRY: Duration = Duration::from_secs(30);
 
+/// The ACME state that all replicas share.
 pub struct Storage {
     location: Location,
     stored: RefCell<Stored>,
-    /// By place. Its lock orders the reads and writes of this process.
+    /// The version of each document, by place. Its lock orders the reads and writes of this
+    /// process.
     versions: Vec<Mutex<Version>>,
     faults: RefCell<BTreeMap<Place, Fault>>,
     changes: RefCell<Changes>,
@@ -74,13 +76,19 @@ type Json = Zeroizing<Vec<u8>>;
 #[error("{0} is damaged: restore or delete it")]
 struct Damaged(String);
 
+/// The last error of a document that is not available.
 struct Fault {
     message: String,
-    /// Ends only with a successful write, because a storage can be read-only.
-    is_of_write: bool,
+    access: Access,
 }
 
-/// Since the last [`Storage::take_changes`].
+#[derive(Clone, Copy, PartialEq)]
+enum Access {
+    Read,
+    Write,
+}
+
+/// What has changed since the last [`Storage::take_changes`].
 #[derive(Default)]
 pub(super) struct Changes {
     pub records: BTreeMap<Subject, Arrival>,
@@ -106,6 +114,7 @@ impl Storage {
                 Location::Files(Files { folder })
             }
         };
+
         Ok(Self {
             stored: RefCell::new(Stored::new(matches!(location, Location::Secrets(_)))),
             location,
@@ -158,6 +167,7 @@ impl Storage {
         if is_lost || self.stored().is_sharded() {
             join_all(Place::shards().map(|place| self.refresh(place))).await;
         }
+
         // The shards outlive the main document that refers to them.
         if Place::shards().any(|place| !self.stored().at(place).records().is_empty()) {
             self.stored.borrow_mut().at_mut(Place::Main).is_sharded = true;
@@ -197,14 +207,14 @@ impl Storage {
                 .faults
                 .borrow()
                 .iter()
-                .map(|(at, it)| (*at, it.is_of_write))
+                .map(|(place, fault)| (*place, fault.access))
                 .collect();
-            join_all(
-                faults
-                    .into_iter()
-                    .map(|(place, write)| self.update(place, move |_| write)),
-            )
-            .await;
+
+            // Only a write shows that writing works again, so the document is written unchanged.
+            let retries = faults
+                .into_iter()
+                .map(|(place, access)| self.update(place, move |_| access == Access::Write));
+            join_all(retries).await;
         }
     }
 
@@ -214,40 +224,41 @@ impl Storage {
     /// The certificate could not be stored.
     pub(super) async fn claim(&self, claim: &Claim<'_>) -> anyhow::Result<Option<Place>> {
         let subject = claim.subject;
+        // Without shards, evictions from the main document may still make room.
         let needs_shards = self.stored().needs_shards(subject);
-        let no_shards = if needs_shards {
+        let sharding_error = if needs_shards {
             self.enable_shards(subject).await.err()
         } else {
             None
         };
+
         let place = self.stored().place_of_order(subject);
-        if let Some(fault) = [Place::Main, place]
-            .iter()
-            .find_map(|it| self.fault_at(*it))
-        {
+        if let Some(fault) = self.fault_at(Place::Main).or_else(|| self.fault_at(place)) {
             bail!(fault);
         }
         if self.stored().get(subject) != claim.seen {
             return Ok(None);
         }
+
         // The copy in memory answers most refusals without a request.
         let mut copy = self.stored().at(place).clone();
         let expected = copy.get(subject).cloned();
         let mut claimed = copy.claim(claim, expected.as_ref(), now());
-        if claimed == Claimed::Granted {
+        if claimed == ClaimOutcome::Granted {
             self.update(place, |document| {
                 claimed = document.claim(claim, expected.as_ref(), now());
-                claimed == Claimed::Granted
+                claimed == ClaimOutcome::Granted
             })
             .await?;
         }
-        match (claimed, no_shards) {
-            (Claimed::Granted, _) => Ok(Some(place)),
-            (Claimed::Full, Some(reason)) => bail!(
+
+        match (claimed, sharding_error) {
+            (ClaimOutcome::Granted, _) => Ok(Some(place)),
+            (ClaimOutcome::Full, Some(reason)) => bail!(
                 "{} is full: allow the gateway to use its shards (docs/acme.md#replicas): {reason}",
                 self.name(place)
             ),
-            (Claimed::Full, None) if place != Place::Main => {
+            (ClaimOutcome::Full, None) if place != Place::Main => {
                 bail!(
                     "{} is full: use cert-manager for further hosts",
                     self.name(place)
@@ -263,14 +274,15 @@ impl Storage {
         if self.stored().is_sharded() {
             return Ok(());
         }
-        if let Some((_, reason)) = failed
-            .as_ref()
-            .filter(|(at, _)| at.elapsed() < SHARDING_RETRY)
+        if let Some((failed_at, reason)) = &*failed
+            && failed_at.elapsed() < SHARDING_RETRY
         {
             return Err(reason.clone());
         }
+
         let shard = Place::shard_of(subject);
         let enabled = async {
+            // The first write creates the shard, and the second changes it.
             self.update(shard, |_| true).await?;
             self.update(shard, |_| true).await?;
             self.update(Place::Main, |main| {
@@ -281,10 +293,9 @@ impl Storage {
         let Err(error) = enabled.await else {
             return Ok(());
         };
-        Err(failed
-            .insert((Instant::now(), with_causes(&error)))
-            .1
-            .clone())
+        let reason = with_causes(&error);
+        *failed = Some((Instant::now(), reason.clone()));
+        Err(reason)
     }
 
     pub(super) async fn refresh_record(&self, subject: &Subject) -> anyhow::Result<()> {
@@ -307,12 +318,16 @@ impl Storage {
     ) -> anyhow::Result<bool> {
         let mut version = self.versions[place.index()].lock().await;
         for _ in 0..MAX_CONFLICTS {
-            self.note(place, false, self.read(place, &mut version).await)?;
+            let read = self.read(place, &mut version).await;
+            self.track_fault(place, Access::Read, read)?;
+
             let mut document = self.stored().at(place).clone();
             if !change(&mut document) {
                 return Ok(false);
             }
-            if self.note(place, true, self.write(document, &mut version).await)? {
+
+            let written = self.write(document, &mut version).await;
+            if self.track_fault(place, Access::Write, written)? {
                 return Ok(true);
             }
             sleep(Duration::from_millis(fastrand::u64(..100))).await;
@@ -333,6 +348,7 @@ impl Storage {
         if latest == *version {
             return Ok(());
         }
+
         let document = format::decode(&json, self.stored().at(place));
         let document = document.ok_or_else(|| Damaged(self.name(place)))?;
         self.install(document, version, latest);
@@ -343,9 +359,11 @@ impl Storage {
     async fn write(&self, document: Document, version: &mut Version) -> anyhow::Result<bool> {
         let place = document.place;
         let json = format::encode(&document)?;
-        // Exactly what other readers will see, because claims compare records.
+        // The copy in memory must be exactly what other readers will see, because claims compare
+        // records.
         let document =
             format::decode(&json, &document).context("cannot serialize the ACME state")?;
+
         let written = match &self.location {
             Location::Files(files) => files.write(place, json, version.stored()).await,
             Location::Secrets(secrets) => secrets.write(place, json, version.stored()).await,
@@ -358,6 +376,7 @@ impl Storage {
         Ok(true)
     }
 
+    /// Replaces the copy of a document in memory, and notes the differences for the planner.
     fn install(&self, mut new: Document, version: &mut Version, latest: Version) {
         let is_first = std::mem::replace(version, latest) == Version::Unread;
         let arrival = if is_first {
@@ -365,21 +384,19 @@ impl Storage {
         } else {
             Arrival::Live
         };
+
         let mut stored = self.stored.borrow_mut();
         let mut changes = self.changes.borrow_mut();
         let old = stored.at_mut(new.place);
         let differs = |subject: &&Subject| old.get(subject) != new.get(subject);
-        for subject in old
-            .records()
-            .keys()
-            .chain(new.records().keys())
-            .filter(differs)
-        {
+        let subjects = old.records().keys().chain(new.records().keys());
+        for subject in subjects.filter(differs) {
             changes.records.entry(subject.clone()).or_insert(arrival);
         }
         if old.pauses != new.pauses {
             changes.pauses.get_or_insert(arrival);
         }
+
         // The shards outlive a main document that is deleted.
         new.is_sharded |= old.is_sharded;
         if new.is_sharded && !old.is_sharded {
@@ -391,36 +408,30 @@ impl Storage {
     }
 
     /// Records the start or end of a fault.
-    fn note<T>(
+    fn track_fault<T>(
         &self,
         place: Place,
-        is_of_write: bool,
+        access: Access,
         outcome: anyhow::Result<T>,
     ) -> anyhow::Result<T> {
         let mut faults = self.faults.borrow_mut();
         let is_used = place == Place::Main || self.stored().is_sharded();
-        let is_news = match &outcome {
-            Err(error) if is_used => {
+        let is_changed = match (&outcome, faults.get(&place)) {
+            (Err(error), known) if is_used => {
                 let message = with_causes(error);
-                let old = faults.insert(
-                    place,
-                    Fault {
-                        message: message.clone(),
-                        is_of_write,
-                    },
-                );
-                old.is_none_or(|old| old.message != message)
+                let is_new = known.is_none_or(|known| known.message != message);
+                faults.insert(place, Fault { message, access });
+                is_new
             }
-            Ok(_)
-                if faults
-                    .get(&place)
-                    .is_some_and(|it| is_of_write || !it.is_of_write) =>
-            {
-                faults.remove(&place).is_some()
+            // A successful read does not end the fault of a write: a storage can be read-only.
+            (Ok(_), Some(fault)) if access == Access::Write || fault.access == Access::Read => {
+                faults.remove(&place);
+                true
             }
             _ => false,
         };
-        if is_news {
+
+        if is_changed {
             self.changes.borrow_mut().availability = true;
             self.changed.notify_one();
         }
@@ -447,7 +458,7 @@ mod tests {
     use portcullis_certs::testing::certificates::Authority;
 
     use super::*;
-    use crate::acme::certificate::{Certificate, Pem};
+    use crate::acme::certificate::{Pem, StoredCertificate};
     use crate::acme::record::Record;
     use crate::acme::subject::Wanted;
     use crate::acme::testing::{CA, subject};
@@ -490,7 +501,7 @@ mod tests {
             record.succeed(
                 "a",
                 CA,
-                Certificate::of(&pair, Pem::split(&pair.to_pem())),
+                StoredCertificate::of(&pair, Pem::split(&pair.to_pem())),
                 1,
             );
             true

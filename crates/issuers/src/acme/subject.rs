@@ -13,6 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// Everything that is ordered and renewed. Other stored certificates may be evicted.
 pub type Wanted = BTreeMap<Subject, Request>;
 
+/// Who wants a certificate. The namespace decides its turn, and whether it may use DNS-01.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     pub namespace: Arc<str>,

@@ -20,7 +20,7 @@ use super::ask::Ask;
 use super::certificate::Fingerprint;
 use super::challenge::Solver;
 use super::document::{Document, Place};
-use super::order::{Client, Contact};
+use super::order::{AccountState, Client};
 use super::planner::{Planner, Report};
 use super::renewal::Suggestion;
 use super::storage::Storage;
@@ -29,6 +29,8 @@ use crate::revocation::Update;
 
 /// The longest sleep: a change of the clock and the first handshake for a host send no event.
 const TICK: Duration = Duration::from_secs(1);
+/// A difference between the two clocks of this many seconds means that the system time was set.
+const MIN_CLOCK_JUMP: f64 = 2.0;
 
 /// The link to the checks of all served certificates.
 pub struct Revocations {
@@ -38,6 +40,7 @@ pub struct Revocations {
     pub checks: mpsc::UnboundedSender<Update>,
 }
 
+/// The results that the task publishes to the control loop.
 #[derive(Default)]
 pub struct Issued {
     /// All stored certificates, also of names that are not wanted.
@@ -49,6 +52,7 @@ pub struct Issued {
     pub problem: Option<String>,
 }
 
+/// The ACME client of a gateway. It must run on a local runtime.
 pub struct AcmeTask {
     client: Rc<Client>,
     planner: Planner,
@@ -82,14 +86,19 @@ impl AcmeTask {
             Err(error) => (Accounts::default(), Some(with_causes(&error))),
         };
         storage.load().await;
-        let contacts = accounts.all().iter().map(|_| Contact::default()).collect();
+
+        let account_states = accounts
+            .all()
+            .iter()
+            .map(|_| AccountState::default())
+            .collect();
         let mut task = Self {
             client: Rc::new(Client {
                 storage: storage.into(),
                 holder,
                 solver: Solver::new(settings).into(),
                 ask: Ask::new(settings),
-                contacts,
+                account_states,
             }),
             planner: Planner::new(accounts),
             invalid_accounts,
@@ -104,6 +113,7 @@ impl AcmeTask {
             challenges: Arc::default(),
             issued: watch::Sender::default(),
         };
+
         task.observe();
         task.publish();
         task
@@ -144,6 +154,7 @@ impl AcmeTask {
             () = approve => {}
             () = self.reconcile() => {}
         }
+
         if self.jobs.is_empty() {
             return;
         }
@@ -156,6 +167,7 @@ impl AcmeTask {
         }
     }
 
+    /// The main loop: starts jobs, waits for an event, and passes it to the planner.
     async fn reconcile(&mut self) {
         self.follow_requests();
         loop {
@@ -175,20 +187,11 @@ impl AcmeTask {
                 () = self.client.storage.changed.notified() => {}
                 () = tokio::time::sleep(sleep) => {}
             }
+
+            // The planner must see what a job has stored before it gets the report.
             self.observe();
-            if let Some(Report::Check(
-                check,
-                Ok(Suggestion::Window {
-                    info: Some(info), ..
-                }),
-            )) = &report
-            {
-                _ = self.revocations.checks.send(Update::RenewalInfo(
-                    check.certificate.fingerprint.0,
-                    info.clone(),
-                ));
-            }
             if let Some(report) = report {
+                self.share_renewal_info(&report);
                 self.planner.report(report, now());
             }
             if self.waiting.iter().any(|host| !self.waits_for_client(host)) {
@@ -197,10 +200,22 @@ impl AcmeTask {
         }
     }
 
+    /// Passes renewal information on to the revocation checks, which do not request it themselves.
+    fn share_renewal_info(&self, report: &Report) {
+        if let Report::Check(check, Ok(Suggestion::Window { info, .. })) = report
+            && let Some(info) = info
+        {
+            let update = Update::RenewalInfo(check.certificate.fingerprint.0, info.clone());
+            _ = self.revocations.checks.send(update);
+        }
+    }
+
+    /// Passes changes of the clock and of the storage to the planner.
     fn observe(&mut self) {
         if let Some(seconds) = self.clock.jump() {
-            self.planner.shift(seconds);
+            self.planner.shift_clock(seconds);
         }
+
         let storage = &self.client.storage;
         let now = now();
         let changes = storage.take_changes();
@@ -214,6 +229,7 @@ impl AcmeTask {
             self.planner
                 .observe(&subject, stored.get(&subject).cloned(), arrival, now);
         }
+
         if let Some(arrival) = changes.pauses {
             self.planner
                 .observe_pauses(&stored.at(Place::Main).pauses, arrival, now);
@@ -223,6 +239,7 @@ impl AcmeTask {
         }
     }
 
+    /// Passes the requested names to the planner, except those that wait for their first handshake.
     fn follow_requests(&mut self) {
         let mut wanted = self.requested.borrow_and_update().clone();
         let hosts = wanted.keys().filter_map(|subject| match subject {
@@ -256,8 +273,11 @@ impl AcmeTask {
     fn start_jobs(&mut self) -> Duration {
         let now = now();
         let plan = self.planner.plan(now);
-        for (issuer, contact) in self.client.contacts.iter().enumerate() {
-            contact.gate.set_closed(self.planner.is_closed(issuer, now));
+
+        for (issuer, state) in self.client.account_states.iter().enumerate() {
+            state
+                .breaker
+                .set_paused(self.planner.is_paused(issuer, now));
         }
         for job in plan.jobs {
             let client = self.client.clone();
@@ -265,48 +285,32 @@ impl AcmeTask {
             self.jobs
                 .spawn_local(async move { client.run(job, &wanted).await });
         }
-        let has_news = self
-            .client
-            .ask
-            .as_ref()
-            .is_some_and(|ask| ask.approvals.borrow_mut().advance(now));
-        if plan.is_changed || has_news {
+
+        let approvals_changed = match &self.client.ask {
+            Some(ask) => ask.approvals.borrow_mut().advance(now),
+            None => false,
+        };
+        if plan.is_changed || approvals_changed {
             self.publish();
         }
+
         let wake_at = plan
             .wake_at
             .map(|at| Duration::from_secs(at.unsigned_abs()));
         wake_at.map_or(TICK, |at| at.saturating_sub(since_epoch()).min(TICK))
     }
 
+    /// Publishes the pending challenges to the workers, and the certificates to the control loop.
     fn publish(&mut self) {
         let pending = self.planner.key_authorizations();
         let pending = pending.filter_map(|(subject, text)| Some((subject.host()?, text)));
         self.challenges.set(pending, self.waiting.iter());
 
         let now = now();
-        let mut damaged = BTreeSet::new();
-        let mut new = Issued::default();
-        for (subject, certificate) in self.planner.served(now) {
-            let known = self.issued.borrow().pairs.get(subject).cloned();
-            let known = known.filter(|pair| pair.fingerprint == certificate.fingerprint.0);
-            let is_damaged = self.damaged.contains(&certificate.fingerprint);
-            match known.or_else(|| {
-                if is_damaged {
-                    None
-                } else {
-                    certificate.pair_for(subject).map(Arc::new)
-                }
-            }) {
-                Some(pair) => _ = new.pairs.insert(subject.clone(), pair),
-                None => _ = damaged.insert(certificate.fingerprint),
-            }
-        }
-        if !damaged.is_empty() {
-            self.planner
-                .reject(|fingerprint| damaged.contains(fingerprint));
-        }
-        self.damaged = damaged;
+        let mut new = Issued {
+            pairs: self.served_pairs(now),
+            ..Issued::default()
+        };
         if self.invalid_accounts.is_none() {
             new.failures = self
                 .planner
@@ -314,21 +318,53 @@ impl AcmeTask {
                 .map(|(subject, text)| (subject.clone(), text))
                 .collect();
         }
+
         new.problem = self
             .invalid_accounts
             .clone()
-            .or_else(|| self.storage_error());
-        new.problem = new.problem.or_else(|| self.client.solver.problem());
-        if let Some(approvals) = self.client.ask.as_ref().map(|ask| ask.approvals.borrow()) {
-            (new.customers, new.problem) = (
-                approvals.domains(),
-                new.problem.or_else(|| approvals.problem()),
-            );
+            .or_else(|| self.storage_error())
+            .or_else(|| self.client.solver.problem());
+        if let Some(ask) = &self.client.ask {
+            let approvals = ask.approvals.borrow();
+            new.customers = approvals.domains();
+            new.problem = new.problem.or_else(|| approvals.problem());
         }
-        self.issued
-            .send_if_modified(|old| !std::mem::replace(old, new).equals(old));
+
+        self.issued.send_if_modified(|published| {
+            let is_modified = !published.equals(&new);
+            *published = new;
+            is_modified
+        });
     }
 
+    /// Parses the certificates to serve, each only once. The planner replaces those that are
+    /// damaged.
+    fn served_pairs(&mut self, now: i64) -> BTreeMap<Subject, Arc<KeyPair>> {
+        let mut pairs = BTreeMap::new();
+        let mut damaged = BTreeSet::new();
+        for (subject, certificate) in self.planner.served(now) {
+            let published = self.issued.borrow().pairs.get(subject).cloned();
+            let pair = match published {
+                Some(pair) if pair.fingerprint == certificate.fingerprint.0 => Some(pair),
+                _ if self.damaged.contains(&certificate.fingerprint) => None,
+                _ => certificate.pair_for(subject).map(Arc::new),
+            };
+            if let Some(pair) = pair {
+                pairs.insert(subject.clone(), pair);
+            } else {
+                damaged.insert(certificate.fingerprint);
+            }
+        }
+
+        if !damaged.is_empty() {
+            self.planner
+                .reject(|fingerprint| damaged.contains(fingerprint));
+        }
+        self.damaged = damaged;
+        pairs
+    }
+
+    /// Lets other processes resume the interrupted orders without waiting for their leases.
     async fn release_leases(&self) -> anyhow::Result<()> {
         let Client {
             storage, holder, ..
@@ -342,11 +378,12 @@ impl AcmeTask {
         };
         let release = |document: &mut Document| {
             let subjects = held(document);
-            subjects
-                .iter()
-                .for_each(|it| _ = document.change(it, |record| record.release(holder, now())));
+            for subject in &subjects {
+                document.change(subject, |record| record.release(holder, now()));
+            }
             !subjects.is_empty()
         };
+
         for place in [Place::Main].into_iter().chain(Place::shards()) {
             if !held(storage.stored().at(place)).is_empty() {
                 storage.update(place, release).await?;
@@ -359,33 +396,33 @@ impl AcmeTask {
 impl Issued {
     fn equals(&self, other: &Self) -> bool {
         let mut pairs = self.pairs.iter().zip(&other.pairs);
-        (
-            self.pairs.len(),
-            &self.failures,
-            &self.customers,
-            &self.problem,
-        ) == (
-            other.pairs.len(),
-            &other.failures,
-            &other.customers,
-            &other.problem,
-        ) && pairs.all(|((a, own), (b, other))| a == b && Arc::ptr_eq(own, other))
+        self.failures == other.failures
+            && self.customers == other.customers
+            && self.problem == other.problem
+            && self.pairs.len() == other.pairs.len()
+            && pairs.all(|((a, own), (b, other))| a == b && Arc::ptr_eq(own, other))
     }
 }
 
 /// The system time and the monotonic time of one moment.
-struct Clock(Duration, Instant);
+struct Clock {
+    system: Duration,
+    monotonic: Instant,
+}
 
 impl Clock {
     fn read() -> Self {
-        Self(since_epoch(), Instant::now())
+        Self {
+            system: since_epoch(),
+            monotonic: Instant::now(),
+        }
     }
 
     /// The seconds by which the system time was set forward since the last call, or back.
     fn jump(&mut self) -> Option<i64> {
         let before = std::mem::replace(self, Self::read());
-        let jump =
-            self.0.as_secs_f64() - before.0.as_secs_f64() - (self.1 - before.1).as_secs_f64();
-        (jump.abs() >= 2.0).then(|| jump.round() as i64)
+        let elapsed = self.monotonic - before.monotonic;
+        let jump = self.system.as_secs_f64() - before.system.as_secs_f64() - elapsed.as_secs_f64();
+        (jump.abs() >= MIN_CLOCK_JUMP).then(|| jump.round() as i64)
     }
 }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use portcullis_base::pem::encode;
 
-use super::certificate::{Certificate, Fingerprint, Pem};
+use super::certificate::{Fingerprint, Pem, StoredCertificate};
 use super::record::PendingOrder;
 use super::subject::{Request, Subject, Wanted};
 
@@ -21,7 +21,7 @@ thread_local! {
     static SERIAL: Cell<u64> = const { Cell::new(0) };
 }
 
-pub fn certificate(not_before: i64, not_after: i64) -> Certificate {
+pub fn certificate(not_before: i64, not_after: i64) -> StoredCertificate {
     SERIAL.set(SERIAL.get() + 1);
     let mut fingerprint = [0; 32];
     fingerprint[..8].copy_from_slice(
@@ -30,7 +30,7 @@ pub fn certificate(not_before: i64, not_after: i64) -> Certificate {
             .wrapping_mul(0x9e37_79b9_7f4a_7c15)
             .to_be_bytes(),
     );
-    Certificate {
+    StoredCertificate {
         fingerprint: Fingerprint(fingerprint),
         not_before,
         not_after,

@@ -7,23 +7,27 @@ use portcullis_base::names::HostName;
 use crate::acme::record::{HOUR, Record};
 
 /// Seconds for which an approved name is ordered, and a problem is reported. After that it takes another handshake.
-const PATIENCE: i64 = 600;
+const APPROVAL_TERM: i64 = 600;
 /// Seconds without another request for a name that was not admitted.
-const REFUSAL: i64 = 10;
+const REFUSAL_TERM: i64 = 10;
 
+/// The approved and the refused names, and the limits `acme-ask-limit` and `acme-ask-rate`.
 #[derive(Default)]
 pub struct Approvals {
     limit: usize,
     per_hour: usize,
     /// The marked records of all replicas.
     stored: BTreeMap<HostName, Marked>,
-    /// By the time of the answer, as are the next two.
+    /// The names that this process has admitted, with the time of the answer.
     recent: BTreeMap<HostName, i64>,
+    /// The names that it has not admitted, with the time of the answer.
     refused: BTreeMap<HostName, i64>,
+    /// The last error or exceeded limit, and its time.
     problem: Option<(String, i64)>,
     is_changed: bool,
 }
 
+/// The approval in a stored record.
 #[derive(Clone, Copy, PartialEq)]
 struct Marked {
     approved: i64,
@@ -72,7 +76,7 @@ impl Approvals {
         let marked = record.and_then(|record| {
             let not_after = record
                 .certificates()
-                .map(|(_, it)| it.not_after)
+                .map(|(_, certificate)| certificate.not_after)
                 .max()
                 .filter(|end| *end > now);
             Some(Marked {
@@ -80,10 +84,12 @@ impl Approvals {
                 not_after,
             })
         });
+
         let before = match marked {
             Some(marked) => self.stored.insert(name.clone(), marked),
             None => self.stored.remove(name),
         };
+        // The approval was removed from the record, so that of this process ends too.
         if before.is_some() && marked.is_none() {
             self.recent.remove(name);
         }
@@ -92,36 +98,41 @@ impl Approvals {
 
     /// `answer` is whether the service approves the name.
     pub fn decide(&mut self, name: HostName, answer: Result<bool, String>, now: i64) {
-        let is_admitted = match answer.map_err(|error| format!("acme-ask-url: {error}")) {
-            Ok(true) => self.check_room(&name, now).map(|()| true),
-            other => other,
+        let admission = match answer {
+            Ok(true) => self.check_room(&name, now),
+            Ok(false) => {
+                // Refusals are ordinary, so they must not end the report of a limit.
+                self.refused.insert(name, now);
+                return;
+            }
+            Err(error) => Err(format!("acme-ask-url: {error}")),
         };
-        // Refusals are ordinary, so they must not end the report of a limit.
-        match &is_admitted {
-            Ok(false) => {}
-            outcome => {
-                let problem = outcome.clone().err();
-                self.is_changed |=
-                    problem.is_none() || problem.as_ref() != self.problem.as_ref().map(|it| &it.0);
-                self.problem = problem.map(|problem| (problem, now));
+
+        match admission {
+            Ok(()) => {
+                self.is_changed = true;
+                self.problem = None;
+                self.recent.insert(name, now);
+            }
+            Err(problem) => {
+                self.is_changed |= self
+                    .problem
+                    .as_ref()
+                    .is_none_or(|(known, _)| *known != problem);
+                self.problem = Some((problem, now));
+                self.refused.insert(name, now);
             }
         }
-        if is_admitted == Ok(true) {
-            &mut self.recent
-        } else {
-            &mut self.refused
-        }
-        .insert(name, now);
     }
 
-    /// A name that was approved before does not count for the rate: its failures delay its own orders.
+    /// Checks the limits on the number of customer domains and on new ones per hour.
     fn check_room(&self, name: &HostName, now: i64) -> Result<(), String> {
         let Self {
             limit, per_hour, ..
         } = *self;
-        // Another replica may still be ordering it.
+        // A name without a certificate counts while another replica may still be ordering it.
         let counts = |marked: &Marked| {
-            marked.not_after.is_some() || now.saturating_sub(marked.approved) < PATIENCE
+            marked.not_after.is_some() || now.saturating_sub(marked.approved) < APPROVAL_TERM
         };
         let is_counted = |name: &HostName| self.stored.get(name).is_some_and(counts);
         let all = self.stored.values().filter(|marked| counts(marked)).count()
@@ -129,6 +140,9 @@ impl Approvals {
         if all >= limit && !is_counted(name) {
             return Err(format!("acme-ask-limit ({limit}) is reached: raise it"));
         }
+
+        // A name that was approved before is exempt from the rate: its failures delay its own
+        // orders.
         let new = self
             .stored
             .values()
@@ -143,21 +157,27 @@ impl Approvals {
 
     /// Returns whether the domains or the problem may have changed since the last call.
     pub fn advance(&mut self, now: i64) -> bool {
-        let (recent, lasts) = (self.recent.len(), |since: i64, seconds| {
-            now.abs_diff(since) < i64::unsigned_abs(seconds)
-        });
-        self.refused.retain(|_, since| lasts(*since, REFUSAL));
-        self.recent.retain(|_, since| lasts(*since, PATIENCE));
-        let expired = self
-            .stored
-            .values_mut()
-            .filter_map(|it| it.not_after.take_if(|end| *end <= now))
-            .count();
-        let is_over = self
-            .problem
-            .take_if(|(_, since)| !lasts(*since, PATIENCE))
-            .is_some();
-        std::mem::take(&mut self.is_changed) || self.recent.len() < recent || expired > 0 || is_over
+        let lasts = |since: i64, seconds: i64| now.abs_diff(since) < seconds.unsigned_abs();
+        self.refused.retain(|_, since| lasts(*since, REFUSAL_TERM));
+
+        let admitted = self.recent.len();
+        self.recent.retain(|_, since| lasts(*since, APPROVAL_TERM));
+        self.is_changed |= self.recent.len() < admitted;
+
+        for marked in self.stored.values_mut() {
+            if marked.not_after.is_some_and(|end| end <= now) {
+                marked.not_after = None;
+                self.is_changed = true;
+            }
+        }
+
+        if let Some((_, since)) = self.problem
+            && !lasts(since, APPROVAL_TERM)
+        {
+            self.problem = None;
+            self.is_changed = true;
+        }
+        std::mem::take(&mut self.is_changed)
     }
 }
 
@@ -200,7 +220,7 @@ mod tests {
             0,
         );
         assert_eq!(approvals.domains(), [name(1), name(2)].into());
-        assert!(approvals.advance(PATIENCE) && !approvals.advance(PATIENCE));
+        assert!(approvals.advance(APPROVAL_TERM) && !approvals.advance(APPROVAL_TERM));
         assert_eq!(approvals.domains(), [name(1)].into());
         assert!(approvals.advance(90 * DAY) && approvals.domains().is_empty());
     }
@@ -233,7 +253,7 @@ mod tests {
             }),
             0,
         );
-        assert!(!admits(&mut approvals, 2, 1) && admits(&mut approvals, 2, PATIENCE));
+        assert!(!admits(&mut approvals, 2, 1) && admits(&mut approvals, 2, APPROVAL_TERM));
     }
 
     #[test]
@@ -250,14 +270,14 @@ mod tests {
     fn refusals_and_errors_are_forgotten() {
         let mut approvals = Approvals::new(1, 1);
         approvals.decide(name(1), Ok(false), 0);
-        assert!(!approvals.advance(REFUSAL - 1) && approvals.is_decided(&name(1)));
-        approvals.decide(name(2), Err("HTTP status 503".into()), REFUSAL);
+        assert!(!approvals.advance(REFUSAL_TERM - 1) && approvals.is_decided(&name(1)));
+        approvals.decide(name(2), Err("HTTP status 503".into()), REFUSAL_TERM);
         assert!(
-            approvals.advance(REFUSAL)
+            approvals.advance(REFUSAL_TERM)
                 && approvals.problem().is_some()
                 && !approvals.is_decided(&name(1))
         );
-        approvals.advance(REFUSAL + PATIENCE);
+        approvals.advance(REFUSAL_TERM + APPROVAL_TERM);
         assert!(
             approvals.problem().is_none()
                 && approvals.refused.is_empty()

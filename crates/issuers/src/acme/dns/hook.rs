@@ -18,6 +18,7 @@ use crate::acme::endpoint::Endpoint;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The section `hook` of a DNS provider.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Hook {
@@ -29,13 +30,13 @@ pub struct Hook {
 impl Hook {
     pub async fn change(&self, change: Change, name: &Name, value: &str) -> anyhow::Result<()> {
         let (endpoint, headers) = self.client()?;
-        let action = if change == Change::Add {
-            "present"
-        } else {
-            "cleanup"
+        let action = match change {
+            Change::Add => "present",
+            Change::Delete => "cleanup",
         };
         let path = format!("{}/{action}", endpoint.url.path.trim_end_matches('/'));
         let body = json!({ "fqdn": name.to_ascii(), "value": value }).to_string();
+
         let status = endpoint
             .status(Method::POST, &path, headers, body.into())
             .await?;
@@ -54,10 +55,11 @@ impl Hook {
             !url.path.contains('?'),
             "url: must not have a query: use authorization-file for a token"
         );
+
         let mut headers =
             HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         if let Some(file) = &self.authorization_file {
-            // Without the path, which may be the token itself.
+            // The error omits the path, because the token itself may have been pasted there.
             let text = text::read_to_string(file).context("cannot read authorization-file")?;
             let value = HeaderValue::from_str(Zeroizing::new(text).trim()).map_err(|_| {
                 anyhow!(
@@ -67,13 +69,12 @@ impl Hook {
             })?;
             headers.insert(AUTHORIZATION, value);
         }
-        Ok((
-            Endpoint {
-                url,
-                roots: self.roots.clone(),
-                timeout: TIMEOUT,
-            },
-            headers,
-        ))
+
+        let endpoint = Endpoint {
+            url,
+            roots: self.roots.clone(),
+            timeout: TIMEOUT,
+        };
+        Ok((endpoint, headers))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{anyhow, ensure};
+use anyhow::{anyhow, bail, ensure};
 use futures_util::future::join_all;
 use hickory_proto::rr::{Name, RData, RecordType};
 use tokio::time::{Instant, sleep};
@@ -18,9 +18,9 @@ pub async fn wait(
     servers: &[Server],
     name: &Name,
     value: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> anyhow::Result<()> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     // A server that once answered without the value counts until it has it, even if it fails meanwhile.
     let mut known: Vec<anyhow::Result<bool>> =
         servers.iter().map(|_| Err(anyhow!("no answer"))).collect();
@@ -36,30 +36,41 @@ pub async fn wait(
             }
         }))
         .await;
-        let lagging = servers
-            .iter()
-            .zip(&known)
-            .find(|(_, known)| matches!(known, Ok(false)));
-        let name = shown(name);
-        let problem = match (
-            lagging,
-            known.iter().find(|known| known.is_ok()).or(known.first()),
-        ) {
-            (Some((server, _)), _) => anyhow!(
-                "DNS server {server} does not have the TXT record of {name} after {} s: check the zone transfer, or \
-                 raise timeout",
-                patience.as_secs()
-            ),
-            (None, Some(Err(error))) => {
-                anyhow!("no name server of {name} answers: check name-servers: {error:#}")
-            }
-            (None, _) => return Ok(()),
-        };
-        if Instant::now() >= deadline {
-            return Err(problem);
+
+        let outcome = check_answers(servers, &known, name, timeout);
+        if outcome.is_ok() || Instant::now() >= deadline {
+            return outcome;
         }
         sleep(INTERVAL).await;
     }
+}
+
+/// `answers` says for each server whether it has the value. The error is worded for the timeout.
+fn check_answers(
+    servers: &[Server],
+    answers: &[anyhow::Result<bool>],
+    name: &Name,
+    timeout: Duration,
+) -> anyhow::Result<()> {
+    let name = shown(name);
+    let lagging = servers
+        .iter()
+        .zip(answers)
+        .find(|(_, answer)| matches!(answer, Ok(false)));
+    if let Some((server, _)) = lagging {
+        bail!(
+            "DNS server {server} does not have the TXT record of {name} after {} s: check the zone \
+             transfer, or raise timeout",
+            timeout.as_secs()
+        );
+    }
+
+    if answers.iter().all(Result::is_err)
+        && let Some(Err(error)) = answers.first()
+    {
+        bail!("no name server of {name} answers: check name-servers: {error:#}");
+    }
+    Ok(())
 }
 
 async fn has_value(server: &Server, name: &Name, value: &str) -> anyhow::Result<bool> {

@@ -3,6 +3,7 @@
 use hickory_proto::op::Message;
 use hickory_proto::rr::{Name, RData};
 
+/// What happens to one value of a TXT record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     Add,
@@ -16,7 +17,7 @@ pub fn absolute(text: &str) -> Option<Name> {
     Some(name)
 }
 
-/// For messages: without the final dot.
+/// Formats a name for messages, without the final dot.
 pub fn shown(name: &Name) -> String {
     name.to_ascii().trim_end_matches('.').to_owned()
 }

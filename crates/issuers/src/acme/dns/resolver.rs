@@ -12,13 +12,13 @@ use super::server::Server;
 
 const SYSTEM_CONFIGURATION: &str = "/etc/resolv.conf";
 const MAX_ALIASES: usize = 8;
-/// Of the names of a zone's servers, and of the addresses of each in one family.
+/// Maximum number of name servers of a zone, and of the addresses of each in one family.
 const MAX_SERVERS: usize = 13;
 
 /// Recursive servers, which are tried in order.
-pub struct Resolver(Vec<Server>);
+pub struct DnsResolver(Vec<Server>);
 
-impl Resolver {
+impl DnsResolver {
     /// Without `servers`, those of the system are used.
     pub async fn new(servers: &[Server]) -> Self {
         if !servers.is_empty() {
@@ -52,7 +52,8 @@ impl Resolver {
         let Ok(sibling) = sibling else {
             return Ok(Some(target));
         };
-        Ok((self.alias(&sibling).await?.as_ref() != Some(&target)).then_some(target))
+        let is_from_wildcard = self.alias(&sibling).await?.as_ref() == Some(&target);
+        Ok(if is_from_wildcard { None } else { Some(target) })
     }
 
     async fn alias(&self, name: &Name) -> anyhow::Result<Option<Name>> {
@@ -69,17 +70,19 @@ impl Resolver {
 
     /// The zone that contains `name`.
     pub async fn zone(&self, name: &Name) -> anyhow::Result<Name> {
-        for name in successors(Some(name.clone()), |name| {
-            Some(name.base_name()).filter(|it| !it.is_root())
-        }) {
+        let parent_of = |name: &Name| Some(name.base_name()).filter(|parent| !parent.is_root());
+        for name in successors(Some(name.clone()), parent_of) {
             // The SOA record of an alias is that of its target.
             if self.alias(&name).await?.is_some() {
                 continue;
             }
+
             let response = self.query(&name, RecordType::SOA).await?;
             let mut records = response.answers.into_iter().chain(response.authorities);
-            let zone = records.find(|it| {
-                it.record_type() == RecordType::SOA && !it.name.is_root() && it.name.zone_of(&name)
+            let zone = records.find(|record| {
+                record.record_type() == RecordType::SOA
+                    && !record.name.is_root()
+                    && record.name.zone_of(&name)
             });
             if let Some(zone) = zone {
                 return Ok(zone.name.to_lowercase());
@@ -95,17 +98,17 @@ impl Resolver {
             let RData::NS(server) = data else { continue };
             for kind in [RecordType::A, RecordType::AAAA] {
                 // Like the CA, this tolerates a server whose name does not resolve.
-                let answers = self
-                    .query(server, kind)
-                    .await
-                    .map(|response| response.answers);
-                let addresses = answers
-                    .unwrap_or_default()
+                let Ok(response) = self.query(server, kind).await else {
+                    continue;
+                };
+                let addresses = response
+                    .answers
                     .into_iter()
                     .filter_map(|record| record.data.ip_addr());
                 servers.extend(addresses.take(MAX_SERVERS).map(Server::from));
             }
         }
+
         ensure!(
             !servers.is_empty(),
             "no name server of zone {} has an address: set name-servers",

@@ -17,7 +17,10 @@ use super::tsig::{self, Algorithm, SignatureError};
 
 /// In seconds. Resolvers of the CA may keep the values of an earlier order this long.
 const TTL: u32 = 10;
+/// A TXT record consists of strings of at most this many bytes.
+const MAX_STRING: usize = 255;
 
+/// The section `rfc2136` of a DNS provider.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Rfc2136 {
@@ -44,33 +47,34 @@ impl Rfc2136 {
             .signature
             .as_ref()
             .map_or(&[][..], |signature| &signature.data.mac);
+
         let (response, received) = server.exchange(&request).await?;
-        match (
-            tsig::verify(&key, &response, &received, mac),
-            response.response_code,
-        ) {
-            (Ok(()) | Err(SignatureError::Unsigned), code) if code != ResponseCode::NoError => {
-                bail!(
-                    "DNS server {server} rejected the update ({}): allow key {} to change TXT records in zone {}",
-                    code_of(&response),
-                    self.key_name,
-                    shown(zone)
-                )
-            }
-            (verified, _) => verified.with_context(|| format!("DNS server {server}")),
+        let verified = tsig::verify(&key, &response, &received, mac);
+
+        // A rejection needs no signature. An error about the key says more than the response code.
+        let is_rejected = response.response_code != ResponseCode::NoError;
+        if is_rejected && matches!(verified, Ok(()) | Err(SignatureError::Unsigned)) {
+            bail!(
+                "DNS server {server} rejected the update ({}): allow key {} to change TXT records in zone {}",
+                code_of(&response),
+                self.key_name,
+                shown(zone)
+            );
         }
+        verified.with_context(|| format!("DNS server {server}"))
     }
 
     /// Read for each update, so that it can be rotated without a restart.
     fn key(&self) -> anyhow::Result<TSigner> {
         let name = absolute(&self.key_name).context("key-name: expected a DNS name")?;
         let file = self.key_file.display();
-        // Without the path, which may be the secret itself.
+
+        // The error omits the path, because the secret itself may have been pasted there.
         let text = text::read_to_string(&self.key_file).context("cannot read key-file")?;
         let secret = BASE64
             .decode(Zeroizing::new(text).trim().as_bytes())
             .ok()
-            .filter(|it| !it.is_empty());
+            .filter(|secret| !secret.is_empty());
         let secret = secret
             .ok_or_else(|| anyhow!("key-file: {file} must contain only the secret, in base64"))?;
         Ok(TSigner::new(
@@ -84,14 +88,15 @@ impl Rfc2136 {
 
 /// Leaves the other values of `name` as they are.
 fn update(zone: &Name, change: Change, name: &Name, value: &str) -> anyhow::Result<Message> {
-    let (class, ttl) = if change == Change::Add {
-        (DNSClass::IN, TTL)
-    } else {
-        (DNSClass::NONE, 0)
+    // The class NONE deletes one value (RFC 2136, section 2.5.4).
+    let (class, ttl) = match change {
+        Change::Add => (DNSClass::IN, TTL),
+        Change::Delete => (DNSClass::NONE, 0),
     };
-    let text = TXT::try_new(value.as_bytes().chunks(255))?;
+    let text = TXT::try_new(value.as_bytes().chunks(MAX_STRING))?;
     let mut record = Record::from_rdata(name.clone(), ttl, RData::TXT(text));
     record.dns_class = class;
+
     let mut message = Message::query();
     message.metadata.op_code = OpCode::Update;
     message.add_zone(Query::query(zone.clone(), RecordType::SOA));

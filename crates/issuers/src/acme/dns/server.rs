@@ -18,10 +18,11 @@ use super::record::shown;
 const PORT: u16 = 53;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The address of a DNS server.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
 #[serde(try_from = "String")]
 pub struct Server {
-    /// IPv6 in brackets.
+    /// A name or an IP address. An IPv6 address is in brackets.
     host: String,
     port: u16,
 }
@@ -32,6 +33,7 @@ impl Server {
         request.metadata.recursion_desired = true;
         request.add_query(Query::query(name.clone(), kind));
         let (response, _) = self.exchange(&request).await?;
+
         let is_answer = matches!(
             response.response_code,
             ResponseCode::NoError | ResponseCode::NXDomain
@@ -56,25 +58,26 @@ impl Server {
     async fn send(&self, request: &Message) -> anyhow::Result<(Message, Vec<u8>)> {
         let mut stream =
             outgoing::connect_directly((self.host.trim_matches(['[', ']']), self.port)).await?;
+
+        // Over TCP, each message follows its length in two bytes (RFC 1035, section 4.2.2).
         let sent = request.to_vec()?;
         stream
             .write_all(&[&u16::try_from(sent.len())?.to_be_bytes(), &*sent].concat())
             .await?;
         let mut received = vec![0; stream.read_u16().await?.into()];
         stream.read_exact(&mut received).await?;
-        let answers =
-            |it: &Message| it.id == request.id && it.message_type == MessageType::Response;
-        Ok((
-            Message::from_vec(&received)
-                .ok()
-                .filter(answers)
-                .context("malformed response")?,
-            received,
-        ))
+
+        let response = Message::from_vec(&received)
+            .ok()
+            .filter(|message| {
+                message.id == request.id && message.message_type == MessageType::Response
+            })
+            .context("malformed response")?;
+        Ok((response, received))
     }
 }
 
-/// As the tools of DNS print it, such as `SERVFAIL`.
+/// Formats the response code as DNS tools print it, such as `SERVFAIL`.
 pub fn code_of(response: &Message) -> String {
     format!("{:?}", response.response_code).to_ascii_uppercase()
 }
@@ -105,11 +108,13 @@ impl TryFrom<String> for Server {
         if let Ok(address) = text.parse::<IpAddr>() {
             return Ok(address.into());
         }
-        let port = text.rsplit_once(':').filter(|_| !text.ends_with(']'));
-        match (
-            HostName::new(&text),
-            port.map_or(Ok(PORT), |(_, port)| port.parse()),
-        ) {
+
+        let port = match text.rsplit_once(':') {
+            // A colon within brackets belongs to an IPv6 address.
+            Some((_, port)) if !text.ends_with(']') => port.parse(),
+            _ => Ok(PORT),
+        };
+        match (HostName::new(&text), port) {
             (Ok(host), Ok(port)) => Ok(Self {
                 host: host.to_string(),
                 port,

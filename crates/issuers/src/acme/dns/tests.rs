@@ -49,8 +49,8 @@ async fn broken() -> Server {
     server
 }
 
-async fn resolver(records: Records) -> Resolver {
-    Resolver::new(&[broken().await, serve(move || records.clone()).await]).await
+async fn resolver(records: Records) -> DnsResolver {
+    DnsResolver::new(&[broken().await, serve(move || records.clone()).await]).await
 }
 
 #[tokio::test]

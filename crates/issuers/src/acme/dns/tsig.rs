@@ -8,6 +8,7 @@ use serde::Deserialize;
 /// Seconds by which the clocks may differ.
 pub const FUDGE: u16 = 300;
 
+/// The algorithm of a TSIG key.
 #[derive(Clone, Copy, Default, Deserialize)]
 pub enum Algorithm {
     #[default]
@@ -29,6 +30,7 @@ impl From<Algorithm> for TsigAlgorithm {
     }
 }
 
+/// Why an exchange is not authenticated.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignatureError {
     #[error("the server does not know the key (BADKEY): check key-name and algorithm")]
@@ -49,13 +51,11 @@ pub fn verify(
     received: &[u8],
     request_mac: &[u8],
 ) -> Result<(), SignatureError> {
-    match response
+    let signature = response
         .signature
         .as_ref()
-        .ok_or(SignatureError::Unsigned)?
-        .data
-        .error
-    {
+        .ok_or(SignatureError::Unsigned)?;
+    match signature.data.error {
         Some(TsigError::BadKey) => Err(SignatureError::UnknownKey),
         Some(TsigError::BadSig) => Err(SignatureError::WrongSecret),
         Some(TsigError::BadTime) => Err(SignatureError::Clock),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::{Claim, Document, Place};
+use crate::acme::certificate::StoredCertificate;
 use crate::acme::record::{Entry, Record};
 use crate::acme::setback::shorten;
 use crate::acme::subject::Subject;
@@ -15,9 +16,31 @@ const ROOM_FOR_NEW: usize = 930 * KIB;
 const ROOM: usize = 1000 * KIB;
 /// Assumed size of a certificate, unless the document has a larger one.
 const CERTIFICATE: usize = 6 * KIB;
-/// A lease, a challenge and an order or its failure.
+/// Assumed size of a lease, a challenge and an order or its failure.
 const ORDER: usize = 2 * KIB;
 const SHORT_MESSAGE: usize = 80;
+
+/// Upper bounds of the bytes that field names, punctuation and numbers take in the JSON of each
+/// part.
+mod overhead {
+    pub const DOCUMENT: usize = 128;
+    pub const ACCOUNT: usize = 8;
+    pub const ADDRESS: usize = 40;
+    pub const HEAD: usize = 24;
+    pub const LEASE: usize = 90;
+    pub const KEY_AUTHORIZATION: usize = 30;
+    pub const RENEWAL_REQUEST: usize = 32;
+    pub const CHALLENGE_TURN: usize = 24;
+    pub const APPROVAL: usize = 28;
+    pub const RECORD: usize = 44;
+    pub const ENTRY: usize = 22;
+    pub const CERTIFICATE: usize = 280;
+    pub const ORDER: usize = 60;
+    pub const FAILURE: usize = 150;
+    pub const BRAKE: usize = 52;
+    pub const EARLY_RENEWAL: usize = 24;
+    pub const MIRROR: usize = 72;
+}
 
 /// An upper bound of the serialized size of the records, in bytes.
 #[derive(Clone, Default)]
@@ -30,7 +53,7 @@ pub(super) struct Usage {
 
 impl Usage {
     pub fn add(&mut self, place: Place, subject: &Subject, record: &Record) {
-        self.bytes += size(place, subject, record);
+        self.bytes += record_size(place, subject, record);
         for (_, certificate) in record.certificates() {
             let pem = &certificate.pem;
             let whole = pem.leaf.len() + pem.intermediates.len() + pem.key.len();
@@ -38,22 +61,23 @@ impl Usage {
         }
         for chain in shared_chains(place, record) {
             let count = self.intermediates.entry(chain.clone()).or_default();
-            self.bytes += if *count == 0 { escaped(chain.len()) } else { 0 };
+            if *count == 0 {
+                self.bytes += pem_size(chain.len());
+            }
             *count += 1;
         }
     }
 
     pub fn remove(&mut self, place: Place, subject: &Subject, record: &Record) {
-        self.bytes -= size(place, subject, record);
+        self.bytes -= record_size(place, subject, record);
         for chain in shared_chains(place, record) {
             match self.intermediates.get_mut(chain) {
                 Some(count @ 2..) => *count -= 1,
-                _ => {
-                    self.bytes -= self
-                        .intermediates
-                        .remove(chain)
-                        .map_or(0, |_| escaped(chain.len()))
+                Some(_) => {
+                    self.intermediates.remove(chain);
+                    self.bytes -= pem_size(chain.len());
                 }
+                None => {}
             }
         }
     }
@@ -65,82 +89,118 @@ fn is_only_mirrored(place: Place, record: &Record) -> bool {
 }
 
 fn shared_chains(place: Place, record: &Record) -> impl Iterator<Item = &Rc<str>> {
-    let is_shared = !is_only_mirrored(place, record);
+    let skipped = if is_only_mirrored(place, record) {
+        1
+    } else {
+        0
+    };
     record
         .certificates()
-        .filter(move |_| is_shared)
+        .skip(skipped)
         .map(|(_, certificate)| &certificate.pem.intermediates)
 }
 
-/// PEM in a JSON string within a JSON string.
-fn escaped(pem: usize) -> usize {
+/// The size of `pem` bytes of PEM in a JSON string within a JSON string.
+fn pem_size(pem: usize) -> usize {
     pem + pem / 32 + 16
 }
 
-fn text(text: &str) -> usize {
+/// The size of `text` when it is escaped twice.
+fn text_size(text: &str) -> usize {
     text.len() + 3 * text.matches(['"', '\\']).count()
 }
 
-fn size(place: Place, subject: &Subject, record: &Record) -> usize {
-    let name = subject.domain().map_or(40, |name| name.as_str().len() + 2);
-    let lease = record
-        .lease
-        .as_ref()
-        .map_or(0, |lease| 90 + lease.holder.len());
-    let challenge = record
-        .key_authorization
-        .as_ref()
-        .map_or(0, |it| 30 + text(it));
-    let flags =
-        32 * usize::from(record.is_renewal_requested) + 24 * usize::from(record.challenge_turn > 0);
-    let head = name + lease + challenge + flags + record.approved.map_or(0, |_| 28) + 24;
-    let is_tabled = !is_only_mirrored(place, record);
-    let entry = |entry: &Entry| {
-        let certificate = entry.certificate.as_ref().filter(|_| is_tabled);
-        22 + entry.directory.len()
-            + certificate.map_or(0, |it| 280 + escaped(it.pem.leaf.len() + it.pem.key.len()))
-            + entry.order.as_ref().map_or(0, |it| {
-                60 + text(&it.url) + text(&it.account) + escaped(it.key.len())
-            })
-            + entry
-                .failure
-                .as_ref()
-                .map_or(0, |it| 150 + text(&it.message))
-            + entry
-                .brake
-                .as_ref()
-                .map_or(0, |it| 52 + 24 * it.early.len())
-    };
-    let own = head + 44 + record.entries.iter().map(entry).sum::<usize>();
-    if place != Place::Main {
-        return own;
-    }
-    let mirror = record
-        .certificates()
-        .next_back()
-        .map_or(0, |(entry, certificate)| {
-            let pem = certificate.pem.leaf.len()
-                + certificate.pem.intermediates.len()
-                + certificate.pem.key.len();
-            72 + entry.directory.len() + pem + pem / 64
-        });
-    // Records that only an earlier release has written take no more room than they did.
-    head + mirror
-        + if record.written == 0 && !is_tabled {
-            0
-        } else {
-            own
+fn record_size(place: Place, subject: &Subject, record: &Record) -> usize {
+    let head = head_size(subject, record);
+    let mut content =
+        head + overhead::RECORD + record.entries.iter().map(entry_size).sum::<usize>();
+    let is_only_mirrored = is_only_mirrored(place, record);
+    if !is_only_mirrored {
+        for (_, StoredCertificate { pem, .. }) in record.certificates() {
+            content += overhead::CERTIFICATE + pem_size(pem.leaf.len() + pem.key.len());
         }
+    }
+    if place != Place::Main {
+        return content;
+    }
+
+    // The main document also has each record in the form of earlier releases. Records that only
+    // such a release has written take no more room than they did.
+    let mirror = head + mirrored_certificate_size(record);
+    if record.written == 0 && is_only_mirrored {
+        mirror
+    } else {
+        mirror + content
+    }
+}
+
+/// The size of the name and of the fields that belong to no CA.
+fn head_size(subject: &Subject, record: &Record) -> usize {
+    let name = subject
+        .domain()
+        .map_or(overhead::ADDRESS, |name| "*.".len() + name.as_str().len());
+
+    let mut size = overhead::HEAD + name;
+    if let Some(lease) = &record.lease {
+        size += overhead::LEASE + lease.holder.len();
+    }
+    if let Some(key_authorization) = &record.key_authorization {
+        size += overhead::KEY_AUTHORIZATION + text_size(key_authorization);
+    }
+    if record.is_renewal_requested {
+        size += overhead::RENEWAL_REQUEST;
+    }
+    if record.challenge_turn > 0 {
+        size += overhead::CHALLENGE_TURN;
+    }
+    if record.approved.is_some() {
+        size += overhead::APPROVAL;
+    }
+    size
+}
+
+/// The size of an entry without its certificate.
+fn entry_size(entry: &Entry) -> usize {
+    let mut size = overhead::ENTRY + entry.directory.len();
+    if let Some(order) = &entry.order {
+        size += overhead::ORDER
+            + text_size(&order.url)
+            + text_size(&order.account)
+            + pem_size(order.key.len());
+    }
+    if let Some(failure) = &entry.failure {
+        size += overhead::FAILURE + text_size(&failure.message);
+    }
+    if let Some(brake) = &entry.brake {
+        size += overhead::BRAKE + overhead::EARLY_RENEWAL * brake.early.len();
+    }
+    size
+}
+
+fn mirrored_certificate_size(record: &Record) -> usize {
+    let Some((entry, StoredCertificate { pem, .. })) = record.certificates().next_back() else {
+        return 0;
+    };
+    let pem = pem.leaf.len() + pem.intermediates.len() + pem.key.len();
+    let escaped_newlines = pem / 64;
+    overhead::MIRROR + entry.directory.len() + pem + escaped_newlines
+}
+
+fn has_certificate_or_order(record: &Record) -> bool {
+    record
+        .entries
+        .iter()
+        .any(|entry| entry.certificate.is_some() || entry.order.is_some())
 }
 
 impl Document {
-    /// In bytes, without pauses.
+    /// An upper bound of the serialized size in bytes, without pauses.
     pub fn size(&self) -> usize {
         let accounts = self
             .accounts
             .iter()
-            .map(|(id, credentials)| id.len() + text(credentials) + 8);
-        128 + self.usage.bytes + accounts.sum::<usize>()
+            .map(|(id, credentials)| overhead::ACCOUNT + id.len() + text_size(credentials));
+        overhead::DOCUMENT + self.usage.bytes + accounts.sum::<usize>()
     }
 
     pub(super) fn has_room(&self, subject: &Subject) -> bool {
@@ -156,20 +216,22 @@ impl Document {
         self.is_bounded && self.size() + others.count() * self.reserve() > self.limit(subject)
     }
 
+    /// The room that one order and its certificate may need.
     fn reserve(&self) -> usize {
-        escaped(self.usage.largest_certificate.max(CERTIFICATE)) + ORDER
+        pem_size(self.usage.largest_certificate.max(CERTIFICATE)) + ORDER
     }
 
+    /// The size up to which the document takes an order for `subject`.
     fn limit(&self, subject: &Subject) -> usize {
-        let is_begun = |entry: &Entry| entry.certificate.is_some() || entry.order.is_some();
         let is_new = self
             .get(subject)
-            .is_none_or(|record| !record.entries.iter().any(is_begun));
+            .is_none_or(|record| !has_certificate_or_order(record));
         let room = if self.is_bounded {
             ROOM.saturating_sub(self.reserve())
         } else {
             usize::MAX
         };
+
         // A file has no maximum size, but each change rewrites it.
         if is_new && (self.is_bounded || self.place == Place::Main) {
             room.min(ROOM_FOR_NEW)
@@ -181,16 +243,11 @@ impl Document {
     /// Removes the least useful data until the order of `claim` fits. Returns whether it does.
     pub(super) fn make_room(&mut self, claim: &Claim<'_>, now: i64) -> bool {
         while !self.has_room(claim.subject) {
-            let idle = || {
-                let others = self
-                    .records
-                    .iter()
-                    .filter(|(subject, _)| *subject != claim.subject);
-                others.filter(|(_, record)| !record.is_leased(now))
-            };
-            let victim = unwanted(idle(), claim).or_else(|| failing(idle(), claim));
-            let removed = victim.map(|subject| (subject, Record::default()));
-            let Some((subject, record)) = removed.or_else(|| idle().find_map(trimmed)) else {
+            let idle = self
+                .records
+                .iter()
+                .filter(|(subject, record)| *subject != claim.subject && !record.is_leased(now));
+            let Some((subject, record)) = least_useful(idle, claim) else {
                 return false;
             };
             self.put(&subject.clone(), record);
@@ -199,36 +256,44 @@ impl Document {
     }
 }
 
-type Stored<'a> = (&'a Subject, &'a Rc<Record>);
+type NamedRecord<'a> = (&'a Subject, &'a Rc<Record>);
+
+/// Selects the next record to shrink, and returns what is left of it.
+fn least_useful<'a>(
+    mut idle: impl Iterator<Item = NamedRecord<'a>> + Clone,
+    claim: &Claim<'_>,
+) -> Option<(&'a Subject, Record)> {
+    match unwanted(idle.clone(), claim).or_else(|| failing(idle.clone(), claim)) {
+        Some(subject) => Some((subject, Record::default())),
+        None => idle.find_map(trimmed),
+    }
+}
 
 /// The deleted name whose certificate expires first.
 fn unwanted<'a>(
-    records: impl Iterator<Item = Stored<'a>>,
+    records: impl Iterator<Item = NamedRecord<'a>>,
     claim: &Claim<'_>,
 ) -> Option<&'a Subject> {
     let unwanted = records.filter(|(subject, _)| !claim.wanted.contains_key(subject));
     unwanted
-        .min_by_key(|(_, record)| record.newest().map(|it| it.not_after))
+        .min_by_key(|(_, record)| record.newest().map(|newest| newest.not_after))
         .map(|(subject, _)| subject)
 }
 
 /// A name without certificate and order, of a namespace that has more of them than that of the claimant. Its next
 /// attempt cannot displace the claimant in turn.
 fn failing<'a>(
-    records: impl Iterator<Item = Stored<'a>>,
+    records: impl Iterator<Item = NamedRecord<'a>>,
     claim: &Claim<'_>,
 ) -> Option<&'a Subject> {
     let namespace = |subject| claim.wanted.get(subject).map(|request| &request.namespace);
     let mut failing = BTreeMap::<_, Vec<_>>::new();
     for (subject, record) in records {
-        if record
-            .entries
-            .iter()
-            .all(|entry| entry.certificate.is_none() && entry.order.is_none())
-        {
+        if !has_certificate_or_order(record) {
             failing.entry(namespace(subject)).or_default().push(subject);
         }
     }
+
     let own = failing.get(&namespace(claim.subject)).map_or(0, Vec::len);
     failing
         .into_values()
@@ -238,18 +303,18 @@ fn failing<'a>(
 }
 
 /// The record without replaced certificates and with short messages, if that makes it smaller.
-fn trimmed<'a>((subject, record): Stored<'a>) -> Option<(&'a Subject, Record)> {
+fn trimmed<'a>((subject, record): NamedRecord<'a>) -> Option<(&'a Subject, Record)> {
     let mut trimmed = Record::clone(record);
     let with_certificate = trimmed
         .entries
         .iter_mut()
         .rev()
         .filter(|entry| entry.certificate.is_some());
-    with_certificate
-        .skip(1)
-        .for_each(|entry| entry.certificate = None);
-    trimmed
-        .failures()
-        .for_each(|failure| shorten(&mut failure.message, SHORT_MESSAGE));
+    for replaced in with_certificate.skip(1) {
+        replaced.certificate = None;
+    }
+    for failure in trimmed.failures() {
+        shorten(&mut failure.message, SHORT_MESSAGE);
+    }
     (trimmed != **record).then_some((subject, trimmed))
 }

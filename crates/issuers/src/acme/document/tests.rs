@@ -6,7 +6,7 @@ use crate::acme::testing::{CA, OTHER_CA, certificate, order, subject, wanted};
 const NOW: i64 = 1_800_000_000;
 const MAX_SECRET: usize = 1024 * 1024;
 
-fn claim(stored: &mut Stored, subject: &Subject, wanted: &Wanted) -> Claimed {
+fn claim(stored: &mut Stored, subject: &Subject, wanted: &Wanted) -> ClaimOutcome {
     let (seen, place) = (stored.get(subject).cloned(), stored.place_of_order(subject));
     let expected = stored.at(place).get(subject).cloned();
     let claim = Claim {
@@ -26,7 +26,7 @@ fn attempt(
     wanted: &Wanted,
     finish: impl FnOnce(&mut Record),
 ) -> bool {
-    claim(stored, subject, wanted) == Claimed::Granted
+    claim(stored, subject, wanted) == ClaimOutcome::Granted
         && stored
             .at_mut(stored.home(subject))
             .change(subject, |record| {
@@ -47,7 +47,7 @@ fn fail(stored: &mut Stored, subject: &Subject, wanted: &Wanted, cause: Cause) -
         record.fail(
             "a",
             CA,
-            &Setback::new(cause, &"a \"word\" ".repeat(99)),
+            &OrderFailure::new(cause, &"a \"word\" ".repeat(99)),
             NOW,
         );
     })
@@ -130,7 +130,7 @@ fn running_orders_reserve_their_room() {
     let (mut stored, wanted) = (Stored::new(true), wanted("shops", 400));
     let granted: Vec<_> = wanted
         .keys()
-        .filter(|it| claim(&mut stored, it, &wanted) == Claimed::Granted)
+        .filter(|it| claim(&mut stored, it, &wanted) == ClaimOutcome::Granted)
         .collect();
     assert!(granted.len() > 100);
     granted
@@ -192,10 +192,10 @@ fn a_claim_fails_if_the_record_changed_or_names_go_to_shards_by_now() {
         skew: 0,
         wanted: &wanted,
     };
-    assert_eq!(main.claim(&claim(&a), None, NOW), Claimed::Granted);
-    assert_eq!(main.claim(&claim(&a), None, NOW), Claimed::NotNow);
+    assert_eq!(main.claim(&claim(&a), None, NOW), ClaimOutcome::Granted);
+    assert_eq!(main.claim(&claim(&a), None, NOW), ClaimOutcome::NotNow);
     main.is_sharded = true;
-    assert_eq!(main.claim(&claim(&b), None, NOW), Claimed::NotNow);
+    assert_eq!(main.claim(&claim(&b), None, NOW), ClaimOutcome::NotNow);
 }
 
 #[test]
@@ -225,11 +225,11 @@ fn a_name_moves_to_its_shard_when_the_main_document_has_no_room_for_its_renewal(
 fn pauses_are_bounded_and_that_of_the_account_stays() {
     let mut main = Stored::new(true).at(Place::Main).blank();
     let pause = |scope, seconds| {
-        let setback = Setback {
+        let failure = OrderFailure {
             retry_after: Some(seconds),
-            ..Setback::new(Cause::Limit(scope), "")
+            ..OrderFailure::new(Cause::Limit(scope), "")
         };
-        Pause::of("account".into(), &setback, NOW).unwrap()
+        Pause::of("account".into(), &failure, NOW).unwrap()
     };
     assert!(main.pause(&pause(Scope::Account, 60)) && !main.pause(&pause(Scope::Account, 30)));
     assert!(

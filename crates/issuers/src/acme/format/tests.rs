@@ -55,13 +55,13 @@ mod earlier {
     }
 }
 
-fn real(name: &str) -> Certificate {
+fn real(name: &str) -> StoredCertificate {
     let pair = Authority::new("ca")
         .leaf(&[name])
         .valid(NOW - DAY, NOW + 89 * DAY)
         .issue()
         .parse();
-    Certificate::of(&pair, Pem::split(&pair.to_pem()))
+    StoredCertificate::of(&pair, Pem::split(&pair.to_pem()))
 }
 
 fn read(place: Place, json: &[u8]) -> Option<Document> {

@@ -9,18 +9,20 @@ use portcullis_base::names::domains::is_within;
 
 use crate::acme::accounts::AccountConfig;
 use crate::acme::document::Pause;
-use crate::acme::setback::Setback;
+use crate::acme::setback::OrderFailure;
 use crate::acme::subject::Subject;
 
+/// Concurrent orders of one account.
 pub const MAX_ORDERS: usize = 16;
-/// Half of them, so that the slow orders of one namespace leave room for the others.
+/// One namespace gets half of the orders, so that its slow ones leave room for the others.
 pub const MAX_ORDERS_OF_NAMESPACE: usize = 8;
-/// Further ones, one for each namespace, because an order can wait minutes for DNS.
+/// Orders beyond the maximum, one for each namespace, because an order can wait minutes for DNS.
 pub const RESERVED_ORDERS: usize = 16;
 const MAX_CHECKS: usize = 4;
 /// Seconds after consecutive outages, in which one order at a time probes the CA.
 const OUTAGE_DELAYS: [i64; 5] = [5, 15, 60, 120, 300];
 
+/// The kind of a job at a CA: an order, or a request for renewal information.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Work {
     Order,
@@ -43,25 +45,27 @@ pub struct Ticket {
     pub lane: Lane,
 }
 
+/// The planner's state of one account.
 pub struct Issuer {
     pub account: Rc<AccountConfig>,
     pub orders: Queue,
     pub checks: Queue,
     /// Names that do something else if this CA turns out to be unavailable.
-    pub impatient: BTreeSet<Subject>,
+    pub dependents: BTreeSet<Subject>,
     outage: Option<Outage>,
     pauses: Vec<Pause>,
     /// A CA whose renewal information is unavailable may still issue.
     checks_from: i64,
 }
 
-/// Known to this process only: the cause may be its own network.
+/// A CA that serves no name. Only this process knows of it: the cause may be its own network.
 struct Outage {
     count: usize,
     until: i64,
     message: String,
 }
 
+/// The waiting names and the running jobs of one kind of [`Work`].
 pub struct Queue {
     waiting: FairQueue<(Arc<str>, Lane), Subject>,
     running: usize,
@@ -118,12 +122,12 @@ impl Issuer {
     pub fn new(account: Rc<AccountConfig>) -> Self {
         let orders = Queue::new();
         let checks = Queue::new();
-        let impatient = BTreeSet::new();
+        let dependents = BTreeSet::new();
         Self {
             account,
             orders,
             checks,
-            impatient,
+            dependents,
             outage: None,
             pauses: Vec::new(),
             checks_from: i64::MIN,
@@ -131,10 +135,9 @@ impl Issuer {
     }
 
     pub fn enqueue(&mut self, ticket: Ticket, namespace: &Arc<str>, subject: Subject) {
-        let queue = if ticket.work == Work::Order {
-            &mut self.orders
-        } else {
-            &mut self.checks
+        let queue = match ticket.work {
+            Work::Order => &mut self.orders,
+            Work::Check => &mut self.checks,
         };
         queue
             .waiting
@@ -146,6 +149,7 @@ impl Issuer {
         match work {
             Work::Order if !self.orders.waiting.is_empty() && self.orders_from() <= now => {
                 if self.outage.is_some() {
+                    // One order at a time probes the CA.
                     self.orders.pop(1, 0)
                 } else {
                     self.orders.pop(MAX_ORDERS, RESERVED_ORDERS)
@@ -162,23 +166,25 @@ impl Issuer {
     pub fn wake_at(&self, now: i64) -> Option<i64> {
         let orders = (!self.orders.waiting.is_empty()).then(|| self.orders_from());
         let checks = (!self.checks.waiting.is_empty()).then(|| self.checks_from());
-        orders
-            .filter(|at| *at > now)
+        [orders, checks]
             .into_iter()
-            .chain(checks.filter(|at| *at > now))
+            .flatten()
+            .filter(|at| *at > now)
             .min()
     }
 
     /// The earliest time at which another order can be expected to start.
     pub fn available_at(&self, now: i64) -> i64 {
         let is_probing = self.outages() > 1 && self.orders.running > 0;
-        self.orders_from().max(if is_probing {
+        let earliest = if is_probing {
             now + OUTAGE_DELAYS[1]
         } else {
             now
-        })
+        };
+        self.orders_from().max(earliest)
     }
 
+    /// The time before which no order starts, because of a pause or an outage.
     pub fn orders_from(&self) -> i64 {
         let pause = self.pause_of_account().map(|pause| pause.delay.end());
         pause
@@ -194,7 +200,7 @@ impl Issuer {
         self.outage.as_ref().map_or(0, |outage| outage.count)
     }
 
-    pub fn is_closed(&self, now: i64) -> bool {
+    pub fn is_paused(&self, now: i64) -> bool {
         self.pause_of_account()
             .is_some_and(|pause| pause.is_outage && pause.delay.end() > now)
     }
@@ -219,23 +225,23 @@ impl Issuer {
 
     /// Why no order succeeds, in the words of the CA.
     pub fn problem(&self, now: i64) -> Option<&str> {
-        let pause = self
-            .pause_of_account()
-            .filter(|pause| pause.delay.end() > now);
-        pause
-            .map(|pause| &*pause.message)
-            .or(self.outage.as_ref().map(|outage| &*outage.message))
+        match self.pause_of_account() {
+            Some(pause) if pause.delay.end() > now => Some(&pause.message),
+            _ => self.outage.as_ref().map(|outage| &*outage.message),
+        }
     }
 
     /// `from` is the start of the pause on this clock.
     pub fn pause(&mut self, pause: &Pause, from: i64, now: i64) {
         let mut pause = pause.clone();
         pause.delay.from = from;
+
+        // Of two pauses with the same scope, the one that ends later stays.
         let is_shorter =
-            |it: &Pause| it.domain == pause.domain && it.delay.end() < pause.delay.end();
+            |known: &Pause| known.domain == pause.domain && known.delay.end() < pause.delay.end();
         self.pauses
-            .retain(|it| it.delay.end() > now && !is_shorter(it));
-        if self.pauses.iter().all(|it| it.domain != pause.domain) {
+            .retain(|known| known.delay.end() > now && !is_shorter(known));
+        if self.pauses.iter().all(|known| known.domain != pause.domain) {
             self.pauses.push(pause);
         }
     }
@@ -247,33 +253,34 @@ impl Issuer {
     /// `outages` is their number at the start of the order: orders that fail together count once.
     pub fn order_failed(
         &mut self,
-        setback: &Setback,
+        failure: &OrderFailure,
         outages: usize,
         longest_delay: i64,
         now: i64,
     ) {
-        if let Some(pause) = Pause::of(self.account.id(), setback, now) {
+        if let Some(pause) = Pause::of(self.account.id(), failure, now) {
             self.pause(&pause, now, now);
         }
-        if !setback.concerns_all_names() {
+
+        if !failure.concerns_all_names() {
+            // The failure is about this name, so the CA itself works.
             self.recover();
         } else if outages == self.outages() {
             let backoff = OUTAGE_DELAYS[outages.min(OUTAGE_DELAYS.len() - 1)].min(longest_delay);
-            let until = now
-                + setback
-                    .retry_after
-                    .map_or(backoff, |it| it.max(OUTAGE_DELAYS[0]));
+            let delay = failure
+                .retry_after
+                .map_or(backoff, |seconds| seconds.max(OUTAGE_DELAYS[0]));
             self.outage = Some(Outage {
                 count: outages + 1,
-                until,
-                message: setback.message.clone(),
+                until: now + delay,
+                message: failure.message.clone(),
             });
         }
     }
 
-    pub fn check_failed(&mut self, setback: &Setback, now: i64) {
-        if setback.concerns_all_names() {
-            let delay = setback
+    pub fn check_failed(&mut self, failure: &OrderFailure, now: i64) {
+        if failure.concerns_all_names() {
+            let delay = failure
                 .retry_after
                 .unwrap_or(0)
                 .max(OUTAGE_DELAYS[OUTAGE_DELAYS.len() - 1]);
@@ -281,12 +288,13 @@ impl Issuer {
         }
     }
 
-    pub fn shift(&mut self, seconds: i64) {
-        let outage = self.outage.iter_mut().map(|outage| &mut outage.until);
-        let pauses = self.pauses.iter_mut().map(|pause| &mut pause.delay.from);
-        outage
-            .chain(pauses)
-            .chain([&mut self.checks_from])
-            .for_each(|at| *at = at.saturating_add(seconds));
+    pub fn shift_clock(&mut self, seconds: i64) {
+        if let Some(outage) = &mut self.outage {
+            outage.until = outage.until.saturating_add(seconds);
+        }
+        for pause in &mut self.pauses {
+            pause.delay.from = pause.delay.from.saturating_add(seconds);
+        }
+        self.checks_from = self.checks_from.saturating_add(seconds);
     }
 }

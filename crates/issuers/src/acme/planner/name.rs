@@ -7,19 +7,23 @@ use time::format_description::well_known::Rfc3339;
 
 use super::Arrival;
 use super::issuer::{Issuer, Lane, Ticket, Work};
-use crate::acme::certificate::{Certificate, Fingerprint};
+use crate::acme::certificate::{Fingerprint, StoredCertificate};
 use crate::acme::record::{DAY, EARLY_PER_WEEK, Entry, Failure, Record, WEEK};
 use crate::acme::renewal::{Renewal, Suggestion};
-use crate::acme::setback::Setback;
+use crate::acme::setback::OrderFailure;
 use crate::acme::subject::{Request, Subject};
 
 /// A restart often follows a correction, so it shortens the delay after a failure to this.
 const RETRY_AFTER_RESTART: i64 = 60;
 /// Seconds that an urgent order waits for its first CA before it goes to the fallback.
-const PATIENCE: i64 = 10;
+const FALLBACK_AFTER: i64 = 10;
+/// A time that has always passed.
+const AT_ONCE: i64 = i64::MIN;
 
+/// The planner's state of one name that is wanted or stored.
 #[derive(Default)]
 pub struct Name {
+    /// `None` if the name is not wanted.
     pub request: Option<Request>,
     /// The first CA, then the fallback.
     issuers: Vec<usize>,
@@ -27,19 +31,38 @@ pub struct Name {
     /// The lead of this clock over that of the writer of `record`.
     pub skew: i64,
     is_restored: bool,
-    /// Of the current certificate.
+    /// The renewal schedule of the current certificate.
     renewal: Option<Renewal>,
+    /// Certificates that are revoked or damaged.
     rejected: Vec<Fingerprint>,
     /// A certificate that disappeared from the storage stays in use until it is replaced.
-    vanished: Option<Certificate>,
+    vanished: Option<StoredCertificate>,
+    /// How often a certificate has disappeared.
     losses: usize,
-    /// No job starts before this time. With the reason, if the user must know it.
-    pub deferred: Option<(i64, Option<String>)>,
+    pub deferred: Option<Deferral>,
+    /// A job for the name is running.
     pub is_busy: bool,
     pub ticket: Option<Ticket>,
     pub wake_at: Option<i64>,
 }
 
+/// A time before which no job starts, because the storage did not accept the last one.
+pub struct Deferral {
+    pub until: i64,
+    /// The reason, if the user must know it.
+    pub storage_error: Option<String>,
+}
+
+impl Deferral {
+    pub fn until(until: i64) -> Self {
+        Self {
+            until,
+            storage_error: None,
+        }
+    }
+}
+
+/// What a name needs now, and when to decide again.
 #[derive(Default)]
 pub struct Decision {
     pub step: Option<Step>,
@@ -49,9 +72,11 @@ pub struct Decision {
     pub is_due: bool,
 }
 
+/// The next job of a name.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Step {
-    Contact(Ticket),
+    /// Wait in a queue for a request to a CA.
+    Enqueue(Ticket),
     Evict,
 }
 
@@ -75,7 +100,7 @@ impl Decision {
 struct Current<'a> {
     issuer: usize,
     entry: &'a Entry,
-    certificate: &'a Certificate,
+    certificate: &'a StoredCertificate,
 }
 
 impl Name {
@@ -86,6 +111,7 @@ impl Name {
         }
     }
 
+    /// Replaces the record, and starts a new renewal schedule if its certificate has changed.
     pub fn observe(
         &mut self,
         record: Option<Rc<Record>>,
@@ -97,13 +123,14 @@ impl Name {
         let written = self.record.as_ref().map(|record| record.written);
         if written != before.as_ref().map(|record| record.written) {
             let age = now.saturating_sub(written.unwrap_or(now));
-            self.skew = if arrival == Arrival::Live {
-                age
-            } else {
-                age.min(0)
+            self.skew = match arrival {
+                Arrival::Live => age,
+                // The record may be old, so only a time in the future shows that the clocks differ.
+                Arrival::Restored => age.min(0),
             };
         }
-        (self.is_restored, self.deferred) = (arrival == Arrival::Restored, None);
+        self.is_restored = arrival == Arrival::Restored;
+        self.deferred = None;
 
         let Some(Current { certificate, .. }) = self.current_in(self.record.as_deref(), issuers)
         else {
@@ -114,33 +141,32 @@ impl Name {
             self.renewal = None;
             return;
         };
-        if self
+
+        let is_scheduled = self
             .renewal
             .as_ref()
-            .is_none_or(|renewal| renewal.of != certificate.fingerprint)
-        {
-            let schedule = if self.is_restored {
-                Renewal::of_restored
-            } else {
-                Renewal::of_new
-            };
-            self.renewal = Some(schedule(certificate, now));
+            .is_some_and(|renewal| renewal.of == certificate.fingerprint);
+        if !is_scheduled {
+            self.renewal = Some(match arrival {
+                Arrival::Restored => Renewal::of_restored(certificate, now),
+                Arrival::Live => Renewal::of_new(certificate, now),
+            });
             let stored = || self.record.iter().flat_map(|record| record.certificates());
             self.rejected
-                .retain(|rejected| stored().any(|(_, it)| it.fingerprint == *rejected));
+                .retain(|rejected| stored().any(|(_, kept)| kept.fingerprint == *rejected));
             self.vanished = None;
         }
     }
 
-    /// Returns whether that is news.
+    /// Marks certificates for replacement. Returns whether any of them was not marked before.
     pub fn reject(&mut self, is_rejected: impl Fn(&Fingerprint) -> bool) -> bool {
         let known = self.rejected.len();
         let stored = self
             .record
             .iter()
             .flat_map(|record| record.certificates())
-            .map(|(_, it)| it);
-        for Certificate { fingerprint, .. } in stored.chain(&self.vanished) {
+            .map(|(_, certificate)| certificate);
+        for StoredCertificate { fingerprint, .. } in stored.chain(&self.vanished) {
             if is_rejected(fingerprint) && !self.rejected.contains(fingerprint) {
                 self.rejected.push(*fingerprint);
             }
@@ -148,56 +174,45 @@ impl Name {
         self.rejected.len() > known
     }
 
-    pub fn checked(
+    pub fn record_check(
         &mut self,
-        certificate: &Certificate,
-        outcome: Result<Suggestion, Setback>,
+        certificate: &StoredCertificate,
+        outcome: Result<Suggestion, OrderFailure>,
         now: i64,
     ) {
         let Some(renewal) = self
             .renewal
             .as_mut()
-            .filter(|it| it.of == certificate.fingerprint)
+            .filter(|renewal| renewal.of == certificate.fingerprint)
         else {
             return;
         };
         match outcome {
             Ok(suggestion) => renewal.follow(certificate, suggestion, now),
-            Err(setback) => renewal.postpone(certificate, setback.retry_after, now),
+            Err(failure) => renewal.postpone(certificate, failure.retry_after, now),
         }
     }
 
-    pub fn shift(&mut self, seconds: i64) {
-        let check = self
-            .renewal
-            .iter_mut()
-            .flat_map(|it| [&mut it.check_at, &mut it.earliest]);
-        let deferred = self.deferred.iter_mut().map(|(until, _)| until);
-        check
-            .chain(deferred)
-            .chain([&mut self.skew])
-            .for_each(|at| *at = at.saturating_add(seconds));
+    pub fn shift_clock(&mut self, seconds: i64) {
+        if let Some(renewal) = &mut self.renewal {
+            renewal.check_at = renewal.check_at.saturating_add(seconds);
+            renewal.earliest = renewal.earliest.saturating_add(seconds);
+        }
+        if let Some(deferral) = &mut self.deferred {
+            deferral.until = deferral.until.saturating_add(seconds);
+        }
+        self.skew = self.skew.saturating_add(seconds);
     }
 
+    /// Decides between waiting, an eviction, a request for renewal information and an order.
     pub fn decide(&self, subject: &Subject, issuers: &[Issuer], now: i64) -> Decision {
-        let lease = self
-            .record
-            .as_ref()
-            .and_then(|record| record.lease.as_ref());
-        let leased = lease.map(|lease| self.local(lease.term.end()));
-        if let Some(until) = leased.max(self.deferred.as_ref().map(|(until, _)| *until))
+        if let Some(until) = self.blocked_until()
             && until > now
         {
             return Decision::wait(until);
         }
         if self.request.is_none() || self.issuers.is_empty() {
-            return match self.record.as_ref().map(|record| self.useful_until(record)) {
-                Some(until) if until > now => Decision::wait(until),
-                until => Decision {
-                    step: until.map(|_| Step::Evict),
-                    ..Decision::default()
-                },
-            };
+            return self.decide_eviction(now);
         }
 
         let current = self.current(issuers);
@@ -208,41 +223,61 @@ impl Name {
             ..Decision::default()
         };
         decision.wake_by(due_at, now);
+
         if let (Some(current), Some(renewal)) = (&current, &self.renewal) {
-            let may_check = current.certificate.not_after > now;
+            let is_check_due = current.certificate.not_after > now && renewal.check_at <= now;
             let check = |lane| {
-                Some(Step::Contact(Ticket {
+                Step::Enqueue(Ticket {
                     issuer: current.issuer,
                     work: Work::Check,
                     lane,
-                }))
+                })
             };
-            match (may_check && renewal.check_at <= now, decision.is_due) {
-                (false, false) => decision.wake_by(renewal.check_at, now),
-                (true, false) => {
-                    return Decision {
-                        step: check(Lane::Routine),
-                        ..decision
-                    };
+            if !decision.is_due {
+                if is_check_due {
+                    decision.step = Some(check(Lane::Routine));
+                    return decision;
                 }
-                // The CA may have moved the renewal.
-                (true, true) if due_at > i64::MIN && now < urgent_at => {
-                    if issuers[current.issuer].checks_from() <= now {
-                        let step = check(Lane::Renewal);
-                        let depends_on = Some(current.issuer);
-                        return Decision {
-                            step,
-                            depends_on,
-                            wake_at: Some(urgent_at),
-                            ..decision
-                        };
-                    }
+                decision.wake_by(renewal.check_at, now);
+            } else if is_check_due {
+                // The CA may have moved the renewal, so it is asked first if the order can wait.
+                let can_wait = due_at != AT_ONCE && now < urgent_at;
+                if can_wait && issuers[current.issuer].checks_from() <= now {
+                    decision.step = Some(check(Lane::Renewal));
+                    decision.depends_on = Some(current.issuer);
+                    decision.wake_at = Some(urgent_at);
+                    return decision;
                 }
-                (_, true) => {}
             }
         }
+
         self.choose_issuer(&mut decision, subject, urgent_at, issuers, now);
         decision
+    }
+
+    /// The end of the lease or of the deferral, whichever is later.
+    fn blocked_until(&self) -> Option<i64> {
+        let lease = self
+            .record
+            .as_ref()
+            .and_then(|record| record.lease.as_ref());
+        let leased_until = lease.map(|lease| self.local(lease.term.end()));
+        leased_until.max(self.deferred.as_ref().map(|deferral| deferral.until))
+    }
+
+    /// Decides for a name that is not wanted, or that no account covers.
+    fn decide_eviction(&self, now: i64) -> Decision {
+        let Some(record) = &self.record else {
+            return Decision::default();
+        };
+        let until = self.useful_until(record);
+        if until > now {
+            return Decision::wait(until);
+        }
+        Decision {
+            step: Some(Step::Evict),
+            ..Decision::default()
+        }
     }
 
     /// A due certificate is ordered from the first CA, or from the fallback if it is urgent and the first CA is not
@@ -257,68 +292,78 @@ impl Name {
     ) {
         let has_order = |issuer: usize| {
             self.entry(&issuers[issuer])
-                .is_some_and(|it| it.order.is_some())
+                .is_some_and(|entry| entry.order.is_some())
         };
         let ready_at = |issuer: usize| self.ready_at(subject, &issuers[issuer], now);
+
         let first = self.issuers[0];
         let has_fallback = decision.is_due && self.issuers.len() > 1;
-        let falls_back = has_fallback && urgent_at <= now && ready_at(first) > now + PATIENCE;
+        let falls_back = has_fallback && urgent_at <= now && ready_at(first) > now + FALLBACK_AFTER;
         let is_due = decision.is_due;
         let candidates = self.issuers.iter().copied();
-        let candidates =
-            candidates.filter(|it| falls_back || (is_due && *it == first) || has_order(*it));
+        let candidates = candidates
+            .filter(|issuer| falls_back || (is_due && *issuer == first) || has_order(*issuer));
         let best = candidates
             .clone()
             .min_by_key(|issuer| (ready_at(*issuer), !has_order(*issuer)));
         let Some(issuer) = best else { return };
 
+        // The choice can change when the order becomes urgent, the CA fails, or the other recovers.
         if has_fallback {
             decision.wake_by(urgent_at, now);
             decision.depends_on = (urgent_at <= now || issuer != first).then_some(issuer);
-            candidates
-                .filter(|other| *other != issuer)
-                .for_each(|it| decision.wake_by(ready_at(it), now));
+            for other in candidates.filter(|other| *other != issuer) {
+                decision.wake_by(ready_at(other), now);
+            }
         }
+
         if let Some((until, _)) = self.obstacle(subject, &issuers[issuer], now) {
-            return decision.wake_by(until, now);
+            decision.wake_by(until, now);
+            return;
         }
+
         let lane = match self.failure(&issuers[issuer]) {
             Some(_) => Lane::Retry,
             None if self.renewal.is_some() => Lane::Renewal,
             None => Lane::Routine,
         };
-        decision.step = Some(Step::Contact(Ticket {
+        decision.step = Some(Step::Enqueue(Ticket {
             issuer,
             work: Work::Order,
             lane,
         }));
     }
 
-    /// `i64::MIN` if the reason is not the age of the certificate.
+    /// When the next certificate is due: [`AT_ONCE`] if the reason is not the age of the current
+    /// one.
     fn due_at(&self, current: Option<&Current<'_>>, now: i64) -> i64 {
         let is_requested = self
             .record
             .as_ref()
             .is_some_and(|record| record.is_renewal_requested);
         match (current, &self.renewal, &self.vanished) {
-            (Some(it), Some(renewal), _) if !is_requested && !self.is_rejected(it.certificate) => {
+            (Some(current), Some(renewal), _)
+                if !is_requested && !self.is_rejected(current.certificate) =>
+            {
                 // After a failure, the brake may have counted a certificate that could not be used.
-                let brake = it
-                    .entry
-                    .brake
-                    .as_ref()
-                    .filter(|_| it.entry.failure.is_none());
-                renewal.due(it.certificate, brake, now)
+                let brake = match current.entry.failure {
+                    Some(_) => None,
+                    None => current.entry.brake.as_ref(),
+                };
+                renewal.due(current.certificate, brake, now)
             }
             // Another gateway with other names keeps evicting it, and the brake with it.
-            (None, _, Some(lost)) if self.losses > 1 && !self.is_rejected(lost) => lost.last(3),
-            _ => i64::MIN,
+            (None, _, Some(lost)) if self.losses > 1 && !self.is_rejected(lost) => {
+                lost.start_of_last(3)
+            }
+            _ => AT_ONCE,
         }
     }
 
+    /// When an order may go to the fallback CA: in the last sixth of the lifetime.
     fn urgent_at(&self, current: Option<&Current<'_>>) -> i64 {
         let usable = current.filter(|current| !self.is_rejected(current.certificate));
-        usable.map_or(i64::MIN, |current| current.certificate.last(6))
+        usable.map_or(AT_ONCE, |current| current.certificate.start_of_last(6))
     }
 
     fn ready_at(&self, subject: &Subject, issuer: &Issuer, now: i64) -> i64 {
@@ -335,20 +380,28 @@ impl Name {
         now: i64,
     ) -> Option<(i64, Obstacle<'a>)> {
         let entry = self.entry(issuer);
-        let is_new = entry.is_none_or(|entry| entry.order.is_none());
-        let is_first = is_new
-            && self
-                .valid_certificate(&issuer.account.directory, now)
-                .is_none();
-        let brake = entry
-            .filter(|_| is_new)
-            .and_then(|entry| entry.brake.as_ref()?.holds_until(now));
-        let pause = issuer.pause_of_domain(subject, now).filter(|_| is_first);
+        let has_order = entry.is_some_and(|entry| entry.order.is_some());
+        let is_renewal = self
+            .valid_certificate(&issuer.account.directory, now)
+            .is_some();
+
+        // The brake only holds back new orders, and the pause of a domain only first certificates.
+        let brake = if has_order {
+            None
+        } else {
+            entry.and_then(|entry| entry.brake.as_ref()?.holds_until(now))
+        };
+        let pause = if has_order || is_renewal {
+            None
+        } else {
+            issuer.pause_of_domain(subject, now)
+        };
+
         let obstacles = [
             brake.map(|until| (until, Obstacle::Brake)),
             pause.map(|pause| (pause.delay.end(), Obstacle::Reported(&pause.message))),
             self.failure(issuer)
-                .map(|it| (self.retry_at(it), Obstacle::Reported(&it.message))),
+                .map(|failure| (self.retry_at(failure), Obstacle::Reported(&failure.message))),
         ];
         obstacles
             .into_iter()
@@ -372,15 +425,16 @@ impl Name {
             let failure = entry
                 .failure
                 .as_ref()
-                .map(|it| after(DAY).max(self.local(it.retry.end())));
+                .map(|failure| after(DAY).max(self.local(failure.retry.end())));
             let order = entry.order.as_ref().map(|_| after(WEEK));
             entry
                 .certificate
                 .as_ref()
-                .map(|it| it.not_after)
+                .map(|certificate| certificate.not_after)
                 .max(failure)
                 .max(order)
         };
+
         record
             .entries
             .iter()
@@ -390,7 +444,7 @@ impl Name {
     }
 
     /// A certificate of a CA that is no longer configured is served until it is replaced.
-    pub fn served(&self, issuers: &[Issuer], now: i64) -> Option<&Certificate> {
+    pub fn served(&self, issuers: &[Issuer], now: i64) -> Option<&StoredCertificate> {
         let stored = self.record.iter().flat_map(|record| record.certificates());
         let stored = stored
             .map(|(entry, certificate)| (self.issuer_of(entry, issuers).is_some(), certificate));
@@ -399,12 +453,19 @@ impl Name {
             .iter()
             .map(|certificate| (true, certificate))
             .chain(stored);
-        let best = all.max_by_key(|(is_configured, it)| {
-            (it.not_after > now, *is_configured, !self.is_rejected(it))
+
+        // Of equally good certificates the last one wins, which is the newest.
+        let best = all.max_by_key(|(is_configured, certificate)| {
+            (
+                certificate.not_after > now,
+                *is_configured,
+                !self.is_rejected(certificate),
+            )
         });
         best.map(|(_, certificate)| certificate)
     }
 
+    /// Explains why a wanted name lacks the certificate that is due.
     pub fn problem(&self, subject: &Subject, issuers: &[Issuer], now: i64) -> Option<String> {
         self.request.as_ref()?;
         if self.issuers.is_empty() {
@@ -413,61 +474,70 @@ impl Name {
                     .into(),
             );
         }
+
         let current = self.current(issuers);
         if self.due_at(current.as_ref(), now) > now {
+            // Nothing is due, but a clock that is far ahead makes even a new certificate look old.
             let Current {
                 entry, certificate, ..
             } = current?;
             let issued = entry.brake.as_ref()?.last;
-            return (certificate.last(3) <= issued && issued <= now)
+            return (certificate.start_of_last(3) <= issued && issued <= now)
                 .then(|| "the new certificate is already due for renewal: check the clock".into());
         }
-        if let Some((_, Some(reason))) = &self.deferred {
+
+        if let Some(deferral) = &self.deferred
+            && let Some(reason) = &deferral.storage_error
+        {
             return Some(reason.clone());
         }
-        let of_issuer = |issuer: &usize| {
-            let issuer = &issuers[*issuer];
-            let reason = match self.obstacle(subject, issuer, now) {
-                Some((_, Obstacle::Reported(message))) => message,
-                Some((_, Obstacle::Brake)) => match self.failure(issuer) {
-                    Some(failure) => &failure.message,
-                    None => &format!(
-                        "it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that"
-                    ),
-                },
-                None => issuer
-                    .problem(now)
-                    .or(self.failure(issuer).map(|failure| &*failure.message))?,
-            };
-            // The time stays after it has come, so that the message does not change while the attempt runs.
-            let failure = self.failure(issuer).map(|failure| self.retry_at(failure));
-            let obstacle = self.obstacle(subject, issuer, now).map(|(until, _)| until);
-            let at = issuer
-                .orders_from()
-                .max(obstacle.max(failure).unwrap_or(i64::MIN));
-            let at = OffsetDateTime::from_unix_timestamp(at)
-                .ok()
-                .and_then(|at| at.format(&Rfc3339).ok());
-            Some(at.map_or_else(
-                || reason.to_owned(),
-                |at| format!("{reason}; next attempt at {at}"),
-            ))
-        };
-        let first = of_issuer(&self.issuers[0])?;
-        let fallback = self.issuers.get(1).and_then(of_issuer);
-        Some(fallback.map_or_else(
-            || first.clone(),
-            |fallback| format!("{first}; fallback: {fallback}"),
-        ))
+
+        let first = self.problem_at(subject, &issuers[self.issuers[0]], now)?;
+        let fallback = self
+            .issuers
+            .get(1)
+            .and_then(|&fallback| self.problem_at(subject, &issuers[fallback], now));
+        match fallback {
+            Some(fallback) => Some(format!("{first}; fallback: {fallback}")),
+            None => Some(first),
+        }
     }
 
-    pub fn valid_certificate(&self, directory: &str, now: i64) -> Option<&Certificate> {
+    /// Explains why `issuer` has not issued the certificate, and when it is tried again.
+    fn problem_at(&self, subject: &Subject, issuer: &Issuer, now: i64) -> Option<String> {
+        let (held_until, obstacle) = self.obstacle(subject, issuer, now).unzip();
+        let failure = self.failure(issuer);
+        let last_error = failure.map(|failure| &*failure.message);
+        let reason = match (obstacle, last_error) {
+            (Some(Obstacle::Reported(message)), _) | (Some(Obstacle::Brake), Some(message)) => {
+                message
+            }
+            (Some(Obstacle::Brake), None) => &format!(
+                "it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that"
+            ),
+            (None, _) => issuer.problem(now).or(last_error)?,
+        };
+
+        // The time stays after it has come, so that the message does not change while the attempt
+        // runs.
+        let retry_at = failure.map(|failure| self.retry_at(failure));
+        let next_attempt = held_until
+            .max(retry_at)
+            .unwrap_or(AT_ONCE)
+            .max(issuer.orders_from());
+        match format_time(next_attempt) {
+            Some(at) => Some(format!("{reason}; next attempt at {at}")),
+            None => Some(reason.to_owned()),
+        }
+    }
+
+    pub fn valid_certificate(&self, directory: &str, now: i64) -> Option<&StoredCertificate> {
         self.record
             .as_ref()?
             .entry(directory)?
             .certificate
             .as_ref()
-            .filter(|it| it.not_after > now)
+            .filter(|certificate| certificate.not_after > now)
     }
 
     fn current(&self, issuers: &[Issuer]) -> Option<Current<'_>> {
@@ -506,7 +576,7 @@ impl Name {
         self.record.as_ref()?.failure(&issuer.account.directory)
     }
 
-    fn is_rejected(&self, certificate: &Certificate) -> bool {
+    fn is_rejected(&self, certificate: &StoredCertificate) -> bool {
         self.rejected.contains(&certificate.fingerprint)
     }
 
@@ -516,7 +586,16 @@ impl Name {
     }
 }
 
+fn format_time(unix_seconds: i64) -> Option<String> {
+    OffsetDateTime::from_unix_timestamp(unix_seconds)
+        .ok()?
+        .format(&Rfc3339)
+        .ok()
+}
+
+/// Why a name has to wait for its order.
 enum Obstacle<'a> {
     Brake,
+    /// A failure or a pause, with its message.
     Reported(&'a str),
 }

@@ -62,28 +62,28 @@ fn store(planner: &mut Planner, subject: &Subject, now: i64, change: impl FnOnce
     );
 }
 
-fn succeed(planner: &mut Planner, order: Order, now: i64) -> Certificate {
+fn succeed(planner: &mut Planner, order: Order, now: i64) -> StoredCertificate {
     let issued = certificate(now, now + 90 * DAY);
     store(planner, &order.subject, now, |it| {
         it.succeed("a", &order.account.directory, issued.clone(), now)
     });
-    planner.report(Report::Order(order, Ordered::Issued), now);
+    planner.report(Report::Order(order, OrderOutcome::Issued), now);
     issued
 }
 
 fn fail(planner: &mut Planner, order: Order, cause: Cause, retry_after: Option<i64>, now: i64) {
-    let setback = Setback {
+    let failure = OrderFailure {
         retry_after,
-        ..Setback::new(cause, "the words of the CA")
+        ..OrderFailure::new(cause, "the words of the CA")
     };
     store(planner, &order.subject, now, |record| {
         record.acquire("a", order.skew, now);
-        record.fail("a", &order.account.directory, &setback, now);
+        record.fail("a", &order.account.directory, &failure, now);
     });
-    planner.report(Report::Order(order, Ordered::Failed(setback)), now);
+    planner.report(Report::Order(order, OrderOutcome::Failed(failure)), now);
 }
 
-fn with_certificate(namespace: &str) -> (Planner, Certificate) {
+fn with_certificate(namespace: &str) -> (Planner, StoredCertificate) {
     let mut planner = planner(&[(namespace, 1)]);
     let order = sole(orders(&mut planner, NOW));
     let issued = succeed(&mut planner, order, NOW);
@@ -192,9 +192,9 @@ fn a_restart_and_a_request_shorten_a_backoff_but_no_retry_after() {
             record.fail(
                 "a",
                 CA,
-                &Setback {
+                &OrderFailure {
                     retry_after,
-                    ..Setback::new(Cause::Refused, "")
+                    ..OrderFailure::new(Cause::Refused, "")
                 },
                 NOW,
             );
@@ -226,7 +226,7 @@ fn delays_last_their_duration_whatever_the_clocks_say() {
             record.acquire("b", 0, NOW + writer)
         });
         assert!(orders(&mut planner, NOW).is_empty());
-        planner.shift(jump);
+        planner.shift_clock(jump);
         assert!(orders(&mut planner, NOW + jump + LEASE - 1).is_empty());
         sole(orders(&mut planner, NOW + jump + LEASE));
     }
@@ -290,25 +290,30 @@ fn revoked_certificates_are_replaced_at_once_until_the_brake_holds() {
 #[test]
 fn the_fallback_issues_only_what_is_urgent_and_the_first_ca_renews_it() {
     let (mut planner, first) = with_certificate("backed");
-    let order = sole(orders(&mut planner, first.last(3)));
+    let order = sole(orders(&mut planner, first.start_of_last(3)));
     fail(
         &mut planner,
         order,
         Cause::Outage,
         Some(20 * DAY),
-        first.last(3),
+        first.start_of_last(3),
     );
-    assert!(orders(&mut planner, first.last(6) - 1).is_empty());
-    let order = sole(orders(&mut planner, first.last(6)));
+    assert!(orders(&mut planner, first.start_of_last(6) - 1).is_empty());
+    let order = sole(orders(&mut planner, first.start_of_last(6)));
     assert_eq!(
         (&*order.account.directory, &order.replaces),
         (OTHER_CA, &None)
     );
-    let second = succeed(&mut planner, order, first.last(6));
-    assert_eq!(planner.served(first.last(6)).next().unwrap().1, &second);
-    assert!(orders(&mut planner, second.last(3) - 1).is_empty());
+    let second = succeed(&mut planner, order, first.start_of_last(6));
     assert_eq!(
-        sole(orders(&mut planner, second.last(3))).account.directory,
+        planner.served(first.start_of_last(6)).next().unwrap().1,
+        &second
+    );
+    assert!(orders(&mut planner, second.start_of_last(3) - 1).is_empty());
+    assert_eq!(
+        sole(orders(&mut planner, second.start_of_last(3)))
+            .account
+            .directory,
         CA
     );
 }
@@ -338,7 +343,7 @@ fn a_certificate_that_keeps_disappearing_is_served_and_not_ordered_each_time() {
     planner.observe(&subject(SHOP), None, Arrival::Live, NOW);
     assert!(orders(&mut planner, NOW).is_empty());
     assert_eq!(planner.served(NOW).next().unwrap().1, &second);
-    sole(orders(&mut planner, second.last(3)));
+    sole(orders(&mut planner, second.start_of_last(3)));
 }
 
 #[test]

@@ -8,10 +8,10 @@ use fastrand::Rng;
 use portcullis_base::names::parent_of;
 
 use super::{END, START};
-use crate::acme::certificate::{Certificate, Fingerprint};
+use crate::acme::certificate::{Fingerprint, StoredCertificate};
 use crate::acme::record::{DAY, HOUR, WEEK};
 use crate::acme::renewal::Suggestion;
-use crate::acme::setback::{Cause, Scope, Setback};
+use crate::acme::setback::{Cause, OrderFailure, Scope};
 use crate::acme::subject::Subject;
 use crate::acme::testing::certificate;
 
@@ -53,7 +53,7 @@ struct Order {
 pub enum Status {
     Pending,
     Ready,
-    Valid(Certificate),
+    Valid(StoredCertificate),
     Invalid,
 }
 
@@ -116,7 +116,7 @@ impl Ca {
             .any(|(outage, _)| outage.start < during.end && during.start < outage.end)
     }
 
-    pub fn issued(&self) -> impl Iterator<Item = (&Subject, &Certificate)> {
+    pub fn issued(&self) -> impl Iterator<Item = (&Subject, &StoredCertificate)> {
         self.orders.iter().filter_map(|order| match &order.status {
             Status::Valid(certificate) => Some((&order.name, certificate)),
             _ => None,
@@ -124,12 +124,12 @@ impl Ca {
     }
 
     /// Returns whether ARI announces it.
-    pub fn revoke(&mut self, certificate: &Certificate) -> bool {
+    pub fn revoke(&mut self, certificate: &StoredCertificate) -> bool {
         self.revoked.insert(certificate.fingerprint) && self.has_ari
     }
 
     /// The start of each request.
-    fn answer(&mut self, caller: Caller<'_>) -> Result<(), Setback> {
+    fn answer(&mut self, caller: Caller<'_>) -> Result<(), OrderFailure> {
         let outage = self
             .outages
             .iter()
@@ -145,17 +145,17 @@ impl Ca {
         retry_after
             .iter()
             .for_each(|seconds| self.promise("outage".into(), *seconds, caller));
-        Err(Setback {
+        Err(OrderFailure {
             retry_after,
-            ..Setback::new(Cause::Outage, "down for maintenance")
+            ..OrderFailure::new(Cause::Outage, "down for maintenance")
         })
     }
 
     /// The start of each request for an order. One in 500 fails.
-    fn answer_for_order(&mut self, caller: Caller<'_>) -> Result<(), Setback> {
+    fn answer_for_order(&mut self, caller: Caller<'_>) -> Result<(), OrderFailure> {
         self.answer(caller)?;
         if self.rng.u32(..500) == 0 {
-            Err(Setback::new(Cause::Interrupted, "internal error"))
+            Err(OrderFailure::new(Cause::Interrupted, "internal error"))
         } else {
             Ok(())
         }
@@ -195,7 +195,7 @@ impl Ca {
         (count, period): Limit,
         detail: &str,
         caller: Caller<'_>,
-    ) -> Result<(), Setback> {
+    ) -> Result<(), OrderFailure> {
         self.assert_waited(scope, caller);
         let wait = self
             .buckets
@@ -206,9 +206,9 @@ impl Ca {
         }
         self.promise(scope.to_owned(), wait, caller);
         let cause = Cause::Limit(Scope::of(detail, caller.name));
-        Err(Setback {
+        Err(OrderFailure {
             retry_after: Some(wait),
-            ..Setback::new(cause, detail)
+            ..OrderFailure::new(cause, detail)
         })
     }
 
@@ -220,9 +220,9 @@ impl Ca {
     /// Like the client, it repeats the request without a `replaces` that it refuses.
     pub fn new_order(
         &mut self,
-        replaces: Option<&Certificate>,
+        replaces: Option<&StoredCertificate>,
         caller: Caller<'_>,
-    ) -> Result<usize, Setback> {
+    ) -> Result<usize, OrderFailure> {
         self.answer_for_order(caller)?;
         let Caller { name, now, .. } = caller;
         let is_renewal = replaces.is_some();
@@ -275,7 +275,7 @@ impl Ca {
     }
 
     /// The next request of a client that continues from the status of the order. Returns the status before it.
-    pub fn advance(&mut self, order: usize, caller: Caller<'_>) -> Result<Status, Setback> {
+    pub fn advance(&mut self, order: usize, caller: Caller<'_>) -> Result<Status, OrderFailure> {
         self.answer_for_order(caller)?;
         let (Caller { name, now, .. }, is_renewal) =
             (caller, self.orders[order].replaces.is_some());
@@ -310,9 +310,9 @@ impl Ca {
 
     pub fn renewal_info(
         &mut self,
-        certificate: &Certificate,
+        certificate: &StoredCertificate,
         caller: Caller<'_>,
-    ) -> Result<Suggestion, Setback> {
+    ) -> Result<Suggestion, OrderFailure> {
         self.answer(caller)?;
         assert!(
             self.certificates.contains_key(&certificate.fingerprint),
@@ -327,7 +327,7 @@ impl Ca {
         }
         let start = match self.revoked.contains(&certificate.fingerprint) {
             true => certificate.not_before - HOUR,
-            false => certificate.last(if self.lifetime < WEEK { 2 } else { 3 }),
+            false => certificate.start_of_last(if self.lifetime < WEEK { 2 } else { 3 }),
         };
         let window = start..start + (self.lifetime / 50).min(HOUR);
         let info = Some(crate::revocation::RenewalInfo {

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use super::ca::{Caller, Status};
 use super::{DAY, END, Event, REPLICAS, World, accounts};
-use crate::acme::certificate::{Certificate, Fingerprint};
-use crate::acme::document::{Claim, Claimed, Pause, Place};
-use crate::acme::planner::{Arrival, Check, Job, Order, Ordered, Planner, Report};
+use crate::acme::certificate::{Fingerprint, StoredCertificate};
+use crate::acme::document::{Claim, ClaimOutcome, Pause, Place};
+use crate::acme::planner::{Arrival, Check, Job, Order, OrderOutcome, Planner, Report};
 use crate::acme::record::{PendingOrder, Record};
 use crate::acme::renewal::Suggestion;
-use crate::acme::setback::{Cause, Scope, Setback};
+use crate::acme::setback::{Cause, OrderFailure, Scope};
 use crate::acme::subject::{Subject, Wanted};
 use crate::acme::testing;
 
@@ -97,7 +97,7 @@ impl World {
         if let Some(process) = &mut self.processes[replica] {
             process
                 .planner
-                .shift(offset - std::mem::replace(&mut process.offset, offset));
+                .shift_clock(offset - std::mem::replace(&mut process.offset, offset));
             self.wake_by(replica, self.now);
         }
     }
@@ -214,18 +214,18 @@ impl World {
                 "ARI before its Retry-After"
             );
         }
-        if let Err(setback) = &outcome {
-            self.share_pause(replica, job.account.id(), setback);
+        if let Err(failure) = &outcome {
+            self.share_pause(replica, job.account.id(), failure);
         }
         self.report(replica, Report::Check(job, outcome));
     }
 
-    fn share_pause(&mut self, replica: usize, account: String, setback: &Setback) {
+    fn share_pause(&mut self, replica: usize, account: String, failure: &OrderFailure) {
         let now = self.now + self.processes[replica].as_ref().unwrap().offset;
-        let Some(pause) = Pause::of(account, setback, now) else {
+        let Some(pause) = Pause::of(account, failure, now) else {
             return;
         };
-        self.seen.insert(match setback.cause {
+        self.seen.insert(match failure.cause {
             Cause::Limit(Scope::Account) => "a limit of the account",
             Cause::Limit(_) => "a limit of a domain",
             _ => "an outage with Retry-After",
@@ -262,10 +262,10 @@ impl World {
                 .stored
                 .at_mut(place)
                 .claim(&claim, expected.as_ref(), now)
-                != Claimed::Granted
+                != ClaimOutcome::Granted
         {
             self.seen.insert("a lost race for a lease");
-            return self.report(replica, Report::Order(job, Ordered::NotNow));
+            return self.report(replica, Report::Order(job, OrderOutcome::NotNow));
         }
         self.announce(name);
         let number = job
@@ -301,10 +301,10 @@ impl World {
         );
         let is_late = self.now > END - 14 * DAY;
         let crashes = |world: &mut Self| !is_late && world.rng.u32(..2000) == 0;
-        if process.planner.is_closed(job.issuer, now) {
+        if process.planner.is_paused(job.issuer, now) {
             return self.finish(
                 step,
-                Err(Setback::new(Cause::Outage, "the CA is unavailable")),
+                Err(OrderFailure::new(Cause::Outage, "the CA is unavailable")),
             );
         }
         match step.number {
@@ -323,7 +323,7 @@ impl World {
                     )));
                     step.number = Some(number);
                 }
-                Err(setback) => return self.finish(step, Err(setback)),
+                Err(failure) => return self.finish(step, Err(failure)),
             },
             Some(number) => match self.cas[ca].advance(number, caller) {
                 Ok(Status::Ready | Status::Valid(_)) if crashes(self) => {
@@ -333,15 +333,16 @@ impl World {
                 Ok(Status::Pending | Status::Ready) => {}
                 Ok(Status::Valid(certificate)) => return self.finish(step, Ok(certificate)),
                 Ok(Status::Invalid) => {
-                    return self.finish(step, Err(Setback::new(Cause::Validation, "no answer")));
+                    return self
+                        .finish(step, Err(OrderFailure::new(Cause::Validation, "no answer")));
                 }
-                Err(setback) => return self.finish(step, Err(setback)),
+                Err(failure) => return self.finish(step, Err(failure)),
             },
         }
         self.at(self.now + 1, Event::Step(step.into()));
     }
 
-    fn finish(&mut self, step: Step, outcome: Result<Certificate, Setback>) {
+    fn finish(&mut self, step: Step, outcome: Result<StoredCertificate, OrderFailure>) {
         let Step {
             replica,
             holder,
@@ -365,14 +366,14 @@ impl World {
                     record.succeed(&holder, directory, certificate, now);
                     true
                 });
-                Ordered::Issued
+                OrderOutcome::Issued
             }
-            Err(setback) => {
-                self.share_pause(replica, job.account.id(), &setback);
+            Err(failure) => {
+                self.share_pause(replica, job.account.id(), &failure);
                 self.write(place, &job.subject, |record| {
-                    record.fail(&holder, directory, &setback, now)
+                    record.fail(&holder, directory, &failure, now)
                 });
-                Ordered::Failed(setback)
+                OrderOutcome::Failed(failure)
             }
         };
         self.report(replica, Report::Order(job, outcome));

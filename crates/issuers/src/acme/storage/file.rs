@@ -42,11 +42,15 @@ impl Files {
         let folder = self.folder.clone();
         let path = self.path(place);
         let version = version.map(str::to_owned);
+
         let write = move || {
             let staged = state_files::stage(&folder, &json)?;
+
+            // The lock makes the comparison and the rename one step for all processes.
             let lock = File::create(folder.join("lock"))?;
             lock.lock()?;
-            if read(&path)?.1.stored() != version.as_deref() {
+            let (_, current) = read(&path)?;
+            if current.stored() != version.as_deref() {
                 return Ok(None);
             }
             staged.persist(path)?;

@@ -19,7 +19,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Secrets {
     pub api: Api,
-    /// Of the main document.
+    /// The name of the Secret with the main document.
     pub name: ObjectName,
 }
 
@@ -40,6 +40,7 @@ impl Secrets {
         let Some(body) = found else {
             return Ok((Json::default(), Version::Absent));
         };
+
         let secret = ApiObject::parse(&body)?;
         let encoded = secret.document.text_at(["data", KEY]).unwrap_or_default();
         let json = BASE64.decode(encoded.as_bytes()).context(KEY)?;
@@ -60,6 +61,8 @@ impl Secrets {
             r#"{{"metadata":{metadata},"data":{{"{KEY}":"{}"}}}}"#,
             *data
         );
+
+        // The API server answers 409 if `resourceVersion` is outdated, or a new Secret exists.
         let (method, path, media_type) = match version {
             Some(_) => (
                 Method::PATCH,
