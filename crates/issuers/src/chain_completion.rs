@@ -34,10 +34,10 @@ const RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(
 /// A namespace and a URL.
 type Key = (Arc<str>, Box<str>);
 
-/// Must be used on a local runtime.
+/// Runs one download for each namespace and issuer URL. It must be used on a local runtime.
 pub struct ChainCompletion {
     shared: Rc<Shared>,
-    /// By the fingerprint of the leaf.
+    /// The download of each leaf, by fingerprint. A download stops when no leaf holds it.
     wanted: HashMap<[u8; 32], Rc<Task>>,
     downloads: HashMap<Key, Weak<Task>>,
 }
@@ -70,17 +70,17 @@ impl ChainCompletion {
     /// `added` are new or changed certificates in use; `dropped` are the leaves that no longer are.
     pub fn follow(&mut self, added: &[Arc<Certificate>], dropped: &[[u8; 32]]) {
         for Certificate { pair, secret, .. } in added.iter().map(Arc::as_ref) {
-            match secret.as_ref().zip(pair.issuer_url.clone()) {
-                Some((secret, url)) => {
-                    let download = self.download((secret.namespace.clone(), url));
-                    self.wanted.insert(pair.fingerprint, download)
-                }
-                None => self.wanted.remove(&pair.fingerprint),
-            };
+            if let (Some(secret), Some(url)) = (secret, &pair.issuer_url) {
+                let download = self.download((secret.namespace.clone(), url.clone()));
+                self.wanted.insert(pair.fingerprint, download);
+            } else {
+                self.wanted.remove(&pair.fingerprint);
+            }
         }
-        dropped
-            .iter()
-            .for_each(|leaf| drop(self.wanted.remove(leaf)));
+        for leaf in dropped {
+            self.wanted.remove(leaf);
+        }
+
         if self.downloads.len() > 2 * self.wanted.len() {
             self.downloads
                 .retain(|_, download| download.strong_count() > 0);
@@ -88,14 +88,13 @@ impl ChainCompletion {
     }
 
     fn download(&mut self, key: Key) -> Rc<Task> {
-        self.downloads
-            .get(&key)
-            .and_then(Weak::upgrade)
-            .unwrap_or_else(|| {
-                let download = Rc::new(Task::spawn(self.shared.clone().run(key.clone())));
-                self.downloads.insert(key, Rc::downgrade(&download));
-                download
-            })
+        if let Some(running) = self.downloads.get(&key).and_then(Weak::upgrade) {
+            return running;
+        }
+
+        let download = Rc::new(Task::spawn(self.shared.clone().run(key.clone())));
+        self.downloads.insert(key, Rc::downgrade(&download));
+        download
     }
 }
 
@@ -114,14 +113,13 @@ impl Shared {
             sleep(RETRY.delay(failures)).await;
             failures = failures.saturating_add(1);
         };
+
+        let batch = Batch {
+            events: vec![Event::Intermediates(namespace, found)],
+            ..Batch::default()
+        };
         // The control loop only ends with the process.
-        let _ = self
-            .batches
-            .send(Batch {
-                events: vec![Event::Intermediates(namespace, found)],
-                ..Batch::default()
-            })
-            .await;
+        let _ = self.batches.send(batch).await;
     }
 
     async fn attempt(&self, namespace: &Arc<str>, url: &str) -> anyhow::Result<Vec<CaCertificate>> {
@@ -131,25 +129,23 @@ impl Shared {
             .acquire(namespace.clone())
             .await
             .context("too many downloads are waiting")?;
-        let settings = self.settings.borrow().clone();
-        let header = None;
-        let roots = Vec::new();
-        let received = Arc::default();
-        let response = http::get(Get {
+
+        let request = Get {
             url,
             trusted: false,
-            header,
-            roots,
+            header: None,
+            roots: Vec::new(),
             max_body: MAX_BODY,
-            settings,
-            received,
-        })
-        .await?;
+            settings: self.settings.borrow().clone(),
+            received: Arc::default(),
+        };
+        let response = http::get(request).await?;
         ensure!(
             response.status().is_success(),
             "the response has the status {}",
             response.status().as_u16()
         );
+
         let found = CaCertificate::all_of(response.body());
         ensure!(
             !found.is_empty(),

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
+use http::HeaderValue;
 use http::header::{ETAG, IF_NONE_MATCH};
-use http::{HeaderValue, StatusCode};
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::{clock, pem};
 use portcullis_certs::stapler::OcspSettings;
@@ -25,9 +25,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::revocation::budget::Budget;
 use crate::revocation::context::Task;
-use crate::revocation::http::{Get, get};
+use crate::revocation::downloader::{CrlDownloader, CrlRequest};
+use crate::revocation::http::system_client;
 
 /// Bytes of all lists of one namespace, which is about 400,000 entries.
 const MAX_OF_NAMESPACE: usize = 16 << 20;
@@ -38,7 +38,7 @@ const MIN_KEPT_SIZE: usize = 256 << 10;
 const MIN_PAUSE: u64 = 2;
 const MAX_PAUSE: u64 = 600;
 
-/// Must be used on a local runtime.
+/// Runs one task for each annotated URL. It must be used on a local runtime.
 pub struct ListDownloads {
     shared: Rc<Shared>,
     running: BTreeMap<ListKey, (Arc<ClientAuthorities>, Task)>,
@@ -46,9 +46,9 @@ pub struct ListDownloads {
 
 struct Shared {
     settings: watch::Sender<Arc<OcspSettings>>,
-    /// For HTTPS, besides the public ones and those of each bundle.
+    /// Roots for HTTPS, besides the public ones and those of each bundle.
     roots: Vec<CertificateDer<'static>>,
-    budget: Budget,
+    downloader: CrlDownloader,
     sizes: RefCell<Sizes>,
     batches: mpsc::Sender<Batch>,
 }
@@ -63,7 +63,7 @@ impl ListDownloads {
         let shared = Shared {
             settings,
             roots,
-            budget: Budget::new(),
+            downloader: CrlDownloader::new(system_client()),
             sizes: RefCell::default(),
             batches,
         };
@@ -82,13 +82,18 @@ impl ListDownloads {
 
     /// `wanted` are all lists, each with the CAs that may sign it.
     pub fn follow(&mut self, wanted: BTreeMap<ListKey, Arc<ClientAuthorities>>, store: &Store) {
-        self.running
-            .retain(|key, (known, _)| wanted.get(key).is_some_and(|it| it.is_same(known)));
+        // A task whose CAs have changed is stopped here, and started again below.
+        self.running.retain(|key, (known, _)| {
+            wanted
+                .get(key)
+                .is_some_and(|authorities| authorities.is_same(known))
+        });
         self.shared
             .sizes
             .borrow_mut()
             .0
             .retain(|key, _| wanted.contains_key(key));
+
         for (key, authorities) in wanted {
             self.running.entry(key.clone()).or_insert_with(|| {
                 let current = store.download(&key).cloned().unwrap_or_default();
@@ -107,30 +112,31 @@ impl ListDownloads {
     /// The events that remove lists from `store`. Those that are needed but not renewed have limits of their own.
     pub fn obsolete(&self, store: &Store) -> Vec<Event> {
         let mut kept = Sizes::default();
-        let mut is_kept = |key: &ListKey, download: &Download| {
-            let list = download
-                .list
-                .as_ref()
-                .filter(|list| store.still_needs(key, list));
-            list.is_some_and(|list| {
-                kept.replace(key, list.der().len().max(MIN_KEPT_SIZE))
+        let mut removals = Vec::new();
+        for (key, download) in store.downloads() {
+            if self.running.contains_key(key) {
+                continue;
+            }
+            if let Some(list) = &download.list
+                && store.still_needs(key, list)
+                && kept
+                    .replace(key, list.der().len().max(MIN_KEPT_SIZE))
                     .is_ok()
-            })
-        };
-        let others = store
-            .downloads()
-            .filter(|(key, it)| !self.running.contains_key(key) && !is_kept(key, it));
-        others
-            .map(|(key, _)| Event::Download(key.clone(), None))
-            .collect()
+            {
+                continue;
+            }
+            removals.push(Event::Download(key.clone(), None));
+        }
+        removals
     }
 }
 
+/// The task that keeps one list current.
 struct Renewal {
     shared: Rc<Shared>,
     key: ListKey,
     authorities: Arc<ClientAuthorities>,
-    /// As in the store.
+    /// The list and the error that the store has.
     current: Download,
     /// The entity tag of the current list.
     tag: Option<HeaderValue>,
@@ -140,6 +146,8 @@ impl Renewal {
     async fn run(mut self) {
         let mut settings = self.shared.settings.subscribe();
         let mut retry = MIN_PAUSE;
+
+        // A list that the store has already counts, even if it exceeds the limits.
         let size = self
             .current
             .list
@@ -150,30 +158,11 @@ impl Renewal {
             .borrow_mut()
             .0
             .insert(self.key.clone(), size);
+
         loop {
-            let (newer, error) = match self.fetch().await {
-                Ok(newer) => (newer, None),
-                Err(error) => (None, Some(error.to_string().into())),
-            };
-            if newer.is_some() || error != self.current.error {
-                self.current = Download {
-                    list: newer.or(self.current.list),
-                    error,
-                };
-                let events = vec![Event::Download(
-                    self.key.clone(),
-                    Some(self.current.clone()),
-                )];
-                // The control loop only ends with the process.
-                let _ = self
-                    .shared
-                    .batches
-                    .send(Batch {
-                        events,
-                        ..Batch::default()
-                    })
-                    .await;
-            }
+            let result = self.fetch().await;
+            self.publish(result).await;
+
             let end = self
                 .current
                 .list
@@ -188,41 +177,59 @@ impl Renewal {
         }
     }
 
+    /// Sends a newer list or a changed error to the store. After an error, the last list stays.
+    async fn publish(&mut self, result: anyhow::Result<Option<Arc<RevocationList>>>) {
+        let (newer, error) = match result {
+            Ok(newer) => (newer, None),
+            Err(error) => (None, Some(error.to_string().into())),
+        };
+        if newer.is_none() && error == self.current.error {
+            return;
+        }
+        self.current = Download {
+            list: newer.or(self.current.list.take()),
+            error,
+        };
+
+        let event = Event::Download(self.key.clone(), Some(self.current.clone()));
+        let batch = Batch {
+            events: vec![event],
+            ..Batch::default()
+        };
+        // The control loop only ends with the process.
+        let _ = self.shared.batches.send(batch).await;
+    }
+
     /// `None` if the server has no newer list.
     async fn fetch(&mut self) -> anyhow::Result<Option<Arc<RevocationList>>> {
-        let turn = self
-            .shared
-            .budget
-            .turn(self.key.0.1.namespace.clone())
-            .await;
-        let meter = self.shared.budget.meter(&turn);
-        let request = Get {
-            url: HttpUrl::parse(&self.key.1)?,
+        let ((_, object), url) = &self.key;
+        let downloader = &self.shared.downloader;
+        let turn = downloader.budget.turn(object.namespace.clone()).await;
+        let meter = downloader.budget.meter(&turn);
+
+        let own_roots = self.authorities.trust().certificates();
+        let request = CrlRequest {
+            url: HttpUrl::parse(url)?,
             trusted: false,
-            header: self.tag.clone().map(|tag| (IF_NONE_MATCH, tag)),
-            roots: self
-                .authorities
-                .trust()
-                .certificates()
-                .chain(self.shared.roots.clone())
-                .collect(),
-            max_body: MAX_OF_NAMESPACE,
+            condition: self.tag.clone().map(|tag| (IF_NONE_MATCH, tag)),
+            roots: own_roots.chain(self.shared.roots.clone()).collect(),
+            max_size: MAX_OF_NAMESPACE,
             settings: self.shared.settings.borrow().clone(),
-            received: meter.received.clone(),
         };
-        let (head, body) = get(request).await?.into_parts();
-        if head.status == StatusCode::NOT_MODIFIED && self.tag.is_some() {
+        let Some(response) = downloader.download(request, &meter).await? else {
             return Ok(None);
-        }
+        };
+        let (head, body) = response.into_parts();
         ensure!(
             head.status.is_success(),
             "the response has the status {}",
             head.status.as_u16()
         );
+
         let authorities = self.authorities.clone();
         let current = self.current.list.clone();
         let newer =
-            spawn_blocking(move || judge(&body, &authorities, current.as_deref())).await??;
+            spawn_blocking(move || verify_list(&body, &authorities, current.as_deref())).await??;
         if let Some(list) = &newer {
             self.shared
                 .sizes
@@ -234,8 +241,8 @@ impl Renewal {
     }
 }
 
-/// `None` if `body` is the `current` list.
-fn judge(
+/// Accepts a list that its CA has signed and that is newer. `None` if it is the `current` one.
+fn verify_list(
     body: &[u8],
     authorities: &ClientAuthorities,
     current: Option<&RevocationList>,
@@ -245,6 +252,7 @@ fn judge(
         .ok()
         .and_then(|[der]| RevocationList::parse(&der));
     let list = list.context("the response is not one revocation list in DER or PEM")?;
+
     let trust = authorities.trust();
     trust
         .check_list(&list)
@@ -253,6 +261,7 @@ fn judge(
         list.has_started(clock::seconds()),
         "the list is not valid yet"
     );
+
     // After a change of the CA, any of its lists is better.
     match current.filter(|current| trust.check_list(current).is_ok()) {
         Some(current) if current.id == list.id => Ok(None),
@@ -273,12 +282,14 @@ fn pause(left: Option<u64>, has_failed: bool, retry: &mut u64) -> Duration {
         *retry = MIN_PAUSE;
         return Duration::from_secs(usual);
     }
+
     // Without a valid list, clients are waiting.
-    let pause = (*retry).min(if left.is_some() {
+    let longest = if left.is_some() {
         usual
     } else {
         MAX_PAUSE / 10
-    });
+    };
+    let pause = (*retry).min(longest);
     *retry = pause * 2;
     Duration::from_secs(pause)
 }
@@ -289,13 +300,15 @@ struct Sizes(BTreeMap<ListKey, usize>);
 
 impl Sizes {
     fn replace(&mut self, key: &ListKey, size: usize) -> anyhow::Result<()> {
-        let others = || self.0.iter().filter(|(other, _)| *other != key);
-        let beside = others().filter(|((object, _), _)| object.1.namespace == key.0.1.namespace);
-        let [own, total] = [
-            beside.map(|it| it.1).sum::<usize>(),
-            others().map(|it| it.1).sum(),
-        ]
-        .map(|sum| sum + size);
+        let ((_, object), _) = key;
+        let mut own = size;
+        let mut total = size;
+        for (((_, owner), _), bytes) in self.0.iter().filter(|(other, _)| *other != key) {
+            total += bytes;
+            if owner.namespace == object.namespace {
+                own += bytes;
+            }
+        }
         ensure!(
             own <= MAX_OF_NAMESPACE,
             "the lists of the namespace would exceed {} MiB",

@@ -34,6 +34,7 @@ const LEAF_LIFETIME: Duration = Duration::days(90);
 /// For clients whose clock is behind.
 const BACKDATED: Duration = Duration::hours(1);
 
+/// The root of the local CA, with its key.
 pub struct LocalCa {
     issuer: Issuer<'static, rcgen::KeyPair>,
     /// PEM file with the root certificate alone.
@@ -85,6 +86,7 @@ impl LocalCa {
     fn read(folder: &Path) -> anyhow::Result<Self> {
         let text = Zeroizing::new(fs::read(folder.join(AUTHORITY))?);
         let pair = KeyPair::parse(&text, &text)?;
+
         let now = portcullis_base::clock::now();
         anyhow::ensure!(
             now >= pair.not_before,
@@ -94,12 +96,14 @@ impl LocalCa {
             now < pair.not_after,
             "its root certificate has expired: check the clock first"
         );
+
         let key = rcgen::KeyPair::try_from(pem::private_key(&text)?.as_slice())?;
         let root = pem::encode("CERTIFICATE", pair.leaf());
         let root_file = folder.join(ROOT);
         if fs::read_to_string(&root_file).ok().as_ref() != Some(&root) {
             state_files::stage(folder, root.as_bytes())?.persist(&root_file)?;
         }
+
         let id = std::array::from_fn(|index| pair.fingerprint[index]);
         let name = format!("portcullis-local-ca-{}", HEXLOWER.encode(&id));
         Ok(Self {
@@ -116,6 +120,7 @@ impl LocalCa {
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
+
         let key = rcgen::KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         let mut pair = KeyPair::parse(certificate.der(), key.serialized_der())?;
@@ -132,6 +137,8 @@ fn create(folder: &Path) -> anyhow::Result<()> {
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+
+    // A constraint on DNS names does not restrict IP addresses, so all of them are excluded.
     let all_addresses = [
         CidrSubnet::V4([0; 4], [0; 4]),
         CidrSubnet::V6([0; 16], [0; 16]),
@@ -142,9 +149,11 @@ fn create(folder: &Path) -> anyhow::Result<()> {
             .into(),
         excluded_subtrees: all_addresses.map(GeneralSubtree::IpAddress).into(),
     });
+
     let key = rcgen::KeyPair::generate()?;
     let pair = KeyPair::parse(params.self_signed(&key)?.der(), key.serialized_der())?;
     let staged = state_files::stage(folder, Zeroizing::new(pair.to_pem()).as_bytes())?;
+    // If another process was faster, its CA is used.
     match staged.persist_noclobber(folder.join(AUTHORITY)) {
         Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => {
             Err(failed.error.into())

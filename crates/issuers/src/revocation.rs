@@ -7,6 +7,7 @@
 mod ari;
 pub(crate) mod budget;
 pub(crate) mod context;
+pub(crate) mod downloader;
 pub(crate) mod http;
 mod lists;
 mod metrics;
@@ -37,6 +38,7 @@ use tokio::sync::mpsc;
 use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
 
+/// A message to the revocation checks.
 pub enum Update {
     /// Adds a certificate, or replaces the one with the same leaf.
     Add(Arc<Certificate>),
@@ -75,21 +77,21 @@ pub async fn run(
 /// Each batch causes a compile and a check of all hosts, so the pause grows with the number of certificates: one
 /// second for each thousand.
 async fn report(results: &Results, batches: &mpsc::Sender<Batch>) {
-    while batches
-        .send(Batch {
+    loop {
+        let batch = Batch {
             events: results.changes().await,
             ..Batch::default()
-        })
-        .await
-        .is_ok()
-    {
-        sleep(Duration::from_millis(
-            100 + results.count().min(30_000) as u64,
-        ))
-        .await;
+        };
+        if batches.send(batch).await.is_err() {
+            return;
+        }
+
+        let pause = Duration::from_millis(100 + results.count().min(30_000) as u64);
+        sleep(pause).await;
     }
 }
 
+/// Starts and stops the checks as certificates come and go.
 struct Watcher {
     context: Rc<Context>,
     /// Boxed, because up to half of the slots are empty.
@@ -184,6 +186,7 @@ impl Watcher {
         if std::mem::replace(&mut watched.ocsp_fails, fails) != fails
             && let Some(facts) = RevocationFacts::read(watched.certificate.pair.leaf())
         {
+            // The old membership ends first. Dropped later, it would remove the new one's entry.
             watched.crl = None;
             watched.crl = self.join_list(&watched.certificate, &facts, fails);
         }
@@ -191,13 +194,13 @@ impl Watcher {
     }
 
     fn record(&self, leaf: Leaf, info: &RenewalInfo) {
-        let Some(watched) = self
-            .certificates
-            .get(&leaf)
-            .filter(|_| self.context.options.ari)
-        else {
+        if !self.context.options.ari {
+            return;
+        }
+        let Some(watched) = self.certificates.get(&leaf) else {
             return;
         };
+
         let pair = &watched.certificate.pair;
         let answer = info.answer(&(pair.not_before..pair.not_after), self.context.now());
         self.context.results.edit(leaf, |status| {
@@ -212,10 +215,11 @@ impl Watcher {
         let before =
             std::mem::replace(self, Self::new(Context::new(environment, options, results)));
         self.directories.continue_outages(&before.directories);
+
         let all: Vec<_> = before
             .certificates
             .into_values()
-            .map(|it| (it.certificate, it.ocsp_fails))
+            .map(|watched| (watched.certificate, watched.ocsp_fails))
             .collect();
         for (certificate, ocsp_fails) in all {
             self.add(certificate, ocsp_fails);

@@ -9,9 +9,9 @@ use portcullis_certs::keys::KeyPair;
 use super::LocalCa;
 use crate::acme::default_renewal;
 
+/// The last usable local CA, and the problem of its files.
 pub struct CurrentCa {
     state_dir: Option<PathBuf>,
-    /// The last one that was usable.
     ca: Option<LocalCa>,
     problem: Option<String>,
 }
@@ -44,14 +44,21 @@ impl CurrentCa {
         if is_working && folder.as_ref().is_ok_and(|folder| !LocalCa::exists(folder)) {
             return false;
         }
+
         let opened = folder
             .map_err(anyhow::Error::from)
             .and_then(|folder| LocalCa::open(&folder));
-        let problem = opened
-            .map(|ca| self.ca = Some(ca))
-            .err()
-            .map(|error| with_causes(&error));
-        std::mem::replace(&mut self.problem, problem) != self.problem
+        let problem = match opened {
+            Ok(ca) => {
+                self.ca = Some(ca);
+                None
+            }
+            Err(error) => Some(with_causes(&error)),
+        };
+
+        let is_changed = problem != self.problem;
+        self.problem = problem;
+        is_changed
     }
 
     /// Whether a host with the certificate `pair` needs a new one at `now`, and can get it.

@@ -4,6 +4,7 @@
 //! from [`PUBLIC_CAS`].
 
 use std::cell::RefCell;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,7 @@ use super::context::{Context, MAX_WAITERS, Task, namespace};
 use super::http::Get;
 use super::renewal_info::{self, RenewalInfo};
 
-/// By the organization of the issuer. Used only for chains that lead to a public root.
+/// Directories by the organization of the issuer, only for chains that lead to a public root.
 const PUBLIC_CAS: [(&str, &str); 3] = [
     (
         "Let's Encrypt",
@@ -50,6 +51,7 @@ const MIN_INTERVAL: Duration = Duration::from_secs(60);
 /// Without `Retry-After` (RFC 9773, section 4.3.3). Also how long a directory is cached.
 const INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
+/// The ACME directories that are known for the issuers of certificates.
 pub struct Directories {
     context: Rc<Context>,
     /// By a part of the issuer's name, the longest first.
@@ -61,22 +63,18 @@ impl Directories {
     pub fn new(context: Rc<Context>) -> Self {
         let mut configured: Vec<(String, Rc<Directory>)> = Vec::new();
         for (name, url) in &context.options.directories {
-            let shared = configured
-                .iter()
-                .map(|(_, it)| it)
-                .find(|it| it.url == *url)
-                .cloned();
-            configured.push((
-                name.clone(),
-                shared.unwrap_or_else(|| Directory::new(&context, url.clone(), true)),
-            ));
+            // Names with the same URL share its limits and its outages.
+            let directory = match configured.iter().find(|(_, known)| known.url == *url) {
+                Some((_, known)) => known.clone(),
+                None => Directory::new(&context, url.clone(), Source::Configured),
+            };
+            configured.push((name.clone(), directory));
         }
         configured.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
+
         let public = |(name, url)| {
-            Some((
-                name,
-                Directory::new(&context, HttpUrl::parse(url).ok()?, false),
-            ))
+            let url = HttpUrl::parse(url).ok()?;
+            Some((name, Directory::new(&context, url, Source::Public)))
         };
         let public = PUBLIC_CAS.into_iter().filter_map(public).collect();
         Self {
@@ -93,13 +91,19 @@ impl Directories {
         if self.context.options.ari && namespace.is_empty() {
             return None;
         }
-        let directory = self.find(facts).filter(|_| self.context.options.ari);
+
+        let directory = if self.context.options.ari {
+            self.find(facts)
+        } else {
+            None
+        };
         let (Some(directory), Some(id)) = (directory, &facts.ari_id) else {
             self.context
                 .results
                 .edit(pair.fingerprint, |status| status.ari = None);
             return None;
         };
+
         self.context.results.edit(pair.fingerprint, |status| {
             _ = status.ari.get_or_insert_default()
         });
@@ -113,18 +117,18 @@ impl Directories {
 
     pub fn continue_outages(&self, before: &Self) {
         for directory in self.all() {
-            let same = before.all().find(|it| it.url == directory.url);
+            let same = before.all().find(|old| old.url == directory.url);
             directory
                 .outage
-                .replace(same.and_then(|it| it.outage.borrow().clone()));
+                .replace(same.and_then(|old| old.outage.borrow().clone()));
         }
     }
 
     fn all(&self) -> impl Iterator<Item = &Rc<Directory>> {
         self.configured
             .iter()
-            .map(|(_, it)| it)
-            .chain(self.public.iter().map(|(_, it)| it))
+            .map(|(_, directory)| directory)
+            .chain(self.public.iter().map(|(_, directory)| directory))
     }
 
     fn find(&self, facts: &RevocationFacts) -> Option<&Rc<Directory>> {
@@ -135,23 +139,26 @@ impl Directories {
             .configured
             .iter()
             .find(|(name, _)| is_named(name))
-            .map(|(_, it)| it);
+            .map(|(_, directory)| directory);
         configured.or_else(|| {
             self.public
                 .iter()
                 .find(|(name, _)| organization.starts_with(name))
-                .map(|(_, it)| it)
+                .map(|(_, directory)| directory)
         })
     }
 }
 
+/// Keeps the renewal information of one certificate current.
 async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str>, id: String) {
     let context = &directory.context;
     let leaf = pair.fingerprint;
-    if !directory.is_configured && !directory.may_have_issued(pair.clone(), &namespace).await {
-        return context.results.edit(leaf, |status| status.ari = None);
+    if !directory.is_configured() && !directory.may_have_issued(pair.clone(), &namespace).await {
+        context.results.edit(leaf, |status| status.ari = None);
+        return;
     }
-    let validity = pair.not_before..pair.not_after;
+
+    let validity = validity_of(&pair);
     let lifetime = Duration::from_secs(u64::try_from(validity.end - validity.start).unwrap_or(0));
     let interval = (lifetime / 24).clamp(MIN_INTERVAL, INTERVAL);
     let mut failures = 0;
@@ -161,45 +168,21 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
             sleep(interval).await;
             continue;
         }
+
         let turn = acquire(&directory.turns, &namespace).await;
         // Boxed, so that the tasks that wait stay small.
         let result = Box::pin(directory.request(&id, &namespace)).await;
         failures = if result.is_ok() { 0 } else { failures + 1 };
-        let delay = match &result {
-            Ok((_, retry_after)) => retry_after.map_or(interval, |delay| delay.max(MIN_INTERVAL)),
-            Err(Failure {
-                delay: Some(delay), ..
-            }) => *delay,
-            Err(Failure {
-                is_temporary: true, ..
-            }) => retry_delay(failures, fastrand::f64()),
-            Err(_) => interval,
-        };
-        let next = Instant::now() + delay.mul_f64(1.0 + fastrand::f64() / 10.0);
-        let is_refused = matches!(
-            result,
-            Err(Failure {
-                is_temporary: false,
-                ..
-            })
-        );
-        let mut known = None;
-        context.results.edit(leaf, |status| {
-            let check = status.ari.get_or_insert_default();
-            check.error = result.as_ref().err().map(|failure| failure.message.clone());
-            let previous = check.answer.take().map(|it| RenewalInfo {
-                window: it.window,
-                explanation: it.explanation,
-            });
-            known = result.ok().map(|(info, _)| info).or(previous);
-            check.answer = known
-                .as_ref()
-                .map(|info| info.answer(&validity, context.now()));
-        });
+        let next = Instant::now() + next_delay(&result, failures, interval);
+        let is_refused = result.as_ref().is_err_and(|failure| !failure.is_temporary);
+        let known = record_result(context, &pair, result);
+
+        // The turn is held meanwhile, which slows down the namespace's other requests.
         if is_refused {
             sleep(AFTER_REFUSAL).await;
         }
         drop(turn);
+
         // The window can end before the next request.
         if let Some(info) = known
             && let Ok(left) =
@@ -216,11 +199,66 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
     }
 }
 
+/// Renewal information with its `Retry-After`, or the failure of the request.
+type AriResult = Result<(RenewalInfo, Option<Duration>), Failure>;
+
+fn validity_of(pair: &KeyPair) -> Range<i64> {
+    pair.not_before..pair.not_after
+}
+
+/// The time until the next request, with up to a tenth of jitter.
+fn next_delay(result: &AriResult, failures: u32, interval: Duration) -> Duration {
+    let delay = match result {
+        Ok((_, retry_after)) => retry_after.map_or(interval, |delay| delay.max(MIN_INTERVAL)),
+        Err(failure) => match failure.delay {
+            Some(delay) => delay,
+            None if failure.is_temporary => retry_delay(failures, fastrand::f64()),
+            None => interval,
+        },
+    };
+    delay.mul_f64(1.0 + fastrand::f64() / 10.0)
+}
+
+/// Updates the status of `pair`, and returns the information that now applies. After a failure
+/// that is the previous one, judged at the current time.
+fn record_result(context: &Context, pair: &KeyPair, result: AriResult) -> Option<RenewalInfo> {
+    let mut known = None;
+    context.results.edit(pair.fingerprint, |status| {
+        let check = status.ari.get_or_insert_default();
+        match result {
+            Ok((info, _)) => {
+                check.error = None;
+                known = Some(info);
+            }
+            Err(failure) => {
+                check.error = Some(failure.message);
+                known = check.answer.take().map(|previous| RenewalInfo {
+                    window: previous.window,
+                    explanation: previous.explanation,
+                });
+            }
+        }
+        check.answer = known
+            .as_ref()
+            .map(|info| info.answer(&validity_of(pair), context.now()));
+    });
+    known
+}
+
+/// Where the URL of a directory comes from.
+#[derive(PartialEq)]
+enum Source {
+    /// From the settings: its address is not checked, and `acme-roots` applies.
+    Configured,
+    /// From [`PUBLIC_CAS`].
+    Public,
+}
+
+/// One CA, with the limits for requests to it.
 struct Directory {
     context: Rc<Context>,
     url: HttpUrl,
-    /// It comes from the settings: its address is not checked, and `acme-roots` applies.
-    is_configured: bool,
+    source: Source,
     slots: FairSlots<Arc<str>>,
     /// A namespace waits here after a refusal, where it holds up no other.
     turns: FairSlots<Arc<str>>,
@@ -245,16 +283,20 @@ struct Failure {
 }
 
 impl Directory {
-    fn new(context: &Rc<Context>, url: HttpUrl, is_configured: bool) -> Rc<Self> {
+    fn new(context: &Rc<Context>, url: HttpUrl, source: Source) -> Rc<Self> {
         Rc::new(Self {
             context: context.clone(),
             url,
-            is_configured,
+            source,
             slots: FairSlots::new(REQUESTS, REQUESTS, MAX_WAITERS),
             turns: FairSlots::new(usize::MAX, REQUESTS, MAX_WAITERS),
             endpoint: Mutex::default(),
             outage: RefCell::default(),
         })
+    }
+
+    fn is_configured(&self) -> bool {
+        self.source == Source::Configured
     }
 
     /// Verifies the chain in a slot, which limits the threads.
@@ -266,38 +308,30 @@ impl Directory {
             .is_ok_and(|(is_trusted, _)| is_trusted)
     }
 
-    /// Returns the information and its `Retry-After`.
-    async fn request(
-        &self,
-        id: &str,
-        namespace: &Arc<str>,
-    ) -> Result<(RenewalInfo, Option<Duration>), Failure> {
+    async fn request(&self, id: &str, namespace: &Arc<str>) -> AriResult {
         let _slot = acquire(&self.slots, namespace).await;
         let mut url = self.endpoint().await?;
         url.path = format!("{}/{id}", url.path.trim_end_matches('/'));
         let response = self.get(url).await?;
         self.outage.take();
+
         let info = RenewalInfo::parse(response.body());
         self.context
             .environment
             .metrics
             .count("ari", if info.is_some() { "ok" } else { "invalid" });
-        let info = info.ok_or_else(|| {
-            self.failure("the response has no valid suggestedWindow", None, false)
-        })?;
+        let info = info.ok_or_else(|| self.failure("the response has no valid suggestedWindow"))?;
         Ok((
             info,
             renewal_info::retry_after(response.headers(), self.context.now()),
         ))
     }
 
+    /// Returns the `renewalInfo` URL of the directory. It fails without a request during an outage.
     async fn endpoint(&self) -> Result<HttpUrl, Failure> {
         let mut cached = self.endpoint.lock().await;
-        if let Some(Outage { message, until, .. }) = self
-            .outage
-            .borrow()
-            .as_ref()
-            .filter(|it| it.until > Instant::now())
+        if let Some(Outage { message, until, .. }) = &*self.outage.borrow()
+            && *until > Instant::now()
         {
             return Err(Failure {
                 message: message.clone(),
@@ -305,38 +339,37 @@ impl Directory {
                 is_temporary: true,
             });
         }
-        if let Some((url, _)) = cached
-            .as_ref()
-            .filter(|(_, read)| read.elapsed() < INTERVAL)
+        if let Some((url, read_at)) = &*cached
+            && read_at.elapsed() < INTERVAL
         {
             return Ok(url.clone());
         }
+
         let response = self
             .get(self.url.clone())
             .await
             .map_err(|failure| self.pause(failure))?;
+        // A directory with HTTPS may not refer to plain HTTP.
         let url =
             renewal_info::endpoint(response.body()).filter(|url| url.https || !self.url.https);
-        let missing = || {
-            self.pause(self.failure(
-                "the directory has no valid renewalInfo",
-                Some(INTERVAL),
-                false,
-            ))
+        let Some(url) = url else {
+            return Err(self.pause(Failure {
+                delay: Some(INTERVAL),
+                ..self.failure("the directory has no valid renewalInfo")
+            }));
         };
-        Ok(cached
-            .insert((url.ok_or_else(missing)?, Instant::now()))
-            .0
-            .clone())
+
+        *cached = Some((url.clone(), Instant::now()));
+        Ok(url)
     }
 
     /// Returns a response with the status 200.
     async fn get(&self, url: HttpUrl) -> Result<Response<Bytes>, Failure> {
         let get = Get {
-            trusted: self.is_configured && url.origin() == self.url.origin(),
+            trusted: self.is_configured() && url.origin() == self.url.origin(),
             url,
             header: None,
-            roots: if self.is_configured {
+            roots: if self.is_configured() {
                 self.context.roots.clone()
             } else {
                 Vec::new()
@@ -345,6 +378,7 @@ impl Directory {
             settings: self.context.options.ocsp.clone(),
             received: Arc::default(),
         };
+
         let (error, delay) = match (self.context.environment.get)(get).await {
             Ok(response) if response.status() == StatusCode::OK => return Ok(response),
             Ok(response) => {
@@ -356,32 +390,34 @@ impl Directory {
             }
             Err(error) => (error, None),
         };
+
         self.context.environment.metrics.count("ari", error.label());
         Err(match error {
-            // Other statuses can be caused by the certificate, which a tenant controls.
+            // Statuses other than 429 and 503 start no outage: they can be caused by the
+            // certificate, which a tenant controls.
             FetchError::Exchange(ExchangeError::Status(status))
                 if !matches!(status.as_u16(), 429 | 503) =>
             {
-                self.failure(
-                    error,
-                    delay.map(|delay| delay.max(MIN_INTERVAL)),
-                    status.is_server_error(),
-                )
+                Failure {
+                    delay: delay.map(|delay| delay.max(MIN_INTERVAL)),
+                    is_temporary: status.is_server_error(),
+                    ..self.failure(error)
+                }
             }
-            _ => self.pause(self.failure(error, delay, true)),
+            _ => self.pause(Failure {
+                delay,
+                is_temporary: true,
+                ..self.failure(error)
+            }),
         })
     }
 
-    fn failure(
-        &self,
-        cause: impl std::fmt::Display,
-        delay: Option<Duration>,
-        is_temporary: bool,
-    ) -> Failure {
+    /// Creates a failure that an early retry would not repair.
+    fn failure(&self, cause: impl std::fmt::Display) -> Failure {
         Failure {
             message: format!("{}: {cause}", self.url).into(),
-            delay,
-            is_temporary,
+            delay: None,
+            is_temporary: false,
         }
     }
 
@@ -392,10 +428,11 @@ impl Directory {
         let (failures, until) = match outage.as_ref() {
             Some(current) if current.until > now => (current.failures, current.until),
             before => {
-                let failures = before.map_or(0, |it| it.failures).saturating_add(1);
+                let failures = before.map_or(0, |ended| ended.failures).saturating_add(1);
                 (failures, now + retry_delay(failures, fastrand::f64()))
             }
         };
+
         let until = until.max(now + failure.delay.unwrap_or_default());
         *outage = Some(Outage {
             message: failure.message.clone(),

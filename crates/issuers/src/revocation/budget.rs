@@ -28,13 +28,10 @@ const MIN_CHARGE: u32 = 64 * 1024;
 struct Allowance(Instant);
 
 impl Allowance {
+    /// Waits until the allowance is no longer overdrawn.
     async fn available(self) {
-        sleep(
-            self.0
-                .saturating_duration_since(Instant::now())
-                .saturating_sub(HOUR),
-        )
-        .await;
+        let until_complete = self.0.saturating_duration_since(Instant::now());
+        sleep(until_complete.saturating_sub(HOUR)).await;
     }
 
     fn charged(self, bytes: u32, per_hour: u32) -> Self {
@@ -42,11 +39,12 @@ impl Allowance {
     }
 }
 
+/// The slots and the hourly bytes that downloads share.
 pub struct Budget {
     /// A namespace waits for its allowance here, where it holds up no other.
     of_namespaces: FairSlots<Arc<str>>,
     shared: FairSlots<Arc<str>>,
-    /// Without those that are complete.
+    /// The allowances of namespaces, without those that are complete.
     allowances: RefCell<HashMap<Arc<str>, Allowance>>,
     total: Cell<Allowance>,
 }

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use futures_util::future::LocalBoxFuture;
 use portcullis_base::clock;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::Certificate;
@@ -11,7 +10,7 @@ use portcullis_certs::revocation::certificate::is_publicly_trusted;
 use rustls_pki_types::CertificateDer;
 use tokio::task::{JoinHandle, spawn_local};
 
-use super::http::{self, Get, Outcome};
+use super::http::{HttpClient, system_client};
 use super::metrics::RevocationMetrics;
 use super::options::{Options, private_roots};
 use super::results::Results;
@@ -19,6 +18,7 @@ use super::results::Results;
 /// Waiters in a queue. Each certificate has at most one in each; beyond the limit, they try again later.
 pub const MAX_WAITERS: usize = 200_000;
 
+/// The state that the tasks share. A change of the options replaces it.
 pub struct Context {
     pub environment: Environment,
     pub options: Options,
@@ -32,17 +32,16 @@ pub struct Context {
 pub struct Environment {
     /// In Unix seconds.
     pub(super) clock: Rc<dyn Fn() -> i64>,
-    pub(super) get: Rc<dyn Fn(Get) -> LocalBoxFuture<'static, Outcome>>,
+    pub(super) get: HttpClient,
     pub(super) is_publicly_trusted: fn(&KeyPair) -> bool,
     pub(super) metrics: RevocationMetrics,
 }
 
 impl Environment {
     pub fn system(metrics: RevocationMetrics) -> Self {
-        let get = Rc::new(|get| Box::pin(http::get(get)) as _);
         Self {
             clock: Rc::new(clock::now),
-            get,
+            get: system_client(),
             is_publicly_trusted,
             metrics,
         }

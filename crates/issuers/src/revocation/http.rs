@@ -1,9 +1,11 @@
 //! One GET request under the address rules of OCSP.
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
 use http::header::{HeaderName, HeaderValue};
 use http::{Method, Response};
 use portcullis_base::names::http_url::HttpUrl;
@@ -12,6 +14,7 @@ use portcullis_certs::stapler::OcspSettings;
 use portcullis_tls::client::ClientTls;
 use rustls_pki_types::CertificateDer;
 
+/// A GET request with its limits.
 pub struct Get {
     pub url: HttpUrl,
     /// The URL comes from the settings: its address is not checked.
@@ -28,29 +31,23 @@ pub struct Get {
 /// A response with any status.
 pub type Outcome = Result<Response<Bytes>, FetchError>;
 
-pub async fn get(
-    Get {
-        url,
-        trusted,
-        header,
-        roots,
-        max_body,
-        settings,
-        received,
-    }: Get,
-) -> Outcome {
-    let reach = settings.reach(trusted);
-    let deadline = Deadline::Stalled(settings.timeout, &received);
+/// Sends requests. Tests replace it.
+pub type HttpClient = Rc<dyn Fn(Get) -> LocalBoxFuture<'static, Outcome>>;
+
+pub fn system_client() -> HttpClient {
+    Rc::new(|request| Box::pin(get(request)))
+}
+
+pub async fn get(request: Get) -> Outcome {
     let call = Call {
-        headers: header.into_iter().collect(),
-        ..Call::new(Method::GET, url)
+        headers: request.header.into_iter().collect(),
+        ..Call::new(Method::GET, request.url)
     };
-    Fetch {
-        reach,
-        roots: &ClientTls::with_default_roots_and(&roots),
-        deadline,
-        max_body,
-    }
-    .send(call)
-    .await
+    let fetch = Fetch {
+        reach: request.settings.reach(request.trusted),
+        roots: &ClientTls::with_default_roots_and(&request.roots),
+        deadline: Deadline::Stalled(request.settings.timeout, &request.received),
+        max_body: request.max_body,
+    };
+    fetch.send(call).await
 }

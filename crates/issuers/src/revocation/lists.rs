@@ -25,9 +25,9 @@ use tokio::sync::Notify;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use super::budget::{Budget, Turn};
+use super::budget::Turn;
 use super::context::{Context, Task, namespace};
-use super::http::Get;
+use super::downloader::{CrlDownloader, CrlRequest};
 use super::results::Leaf;
 
 /// In bytes.
@@ -47,14 +47,22 @@ enum Failure {
     Outdated,
 }
 
+/// The result of a successful request.
+enum Fetched {
+    List,
+    NotModified,
+}
+
 type Running = RefCell<HashMap<Scope, (Rc<List>, Task)>>;
 
+/// The CRLs of the served certificates, each with its task.
 pub struct Lists {
     context: Rc<Context>,
-    budget: Rc<Budget>,
+    downloader: Rc<CrlDownloader>,
     running: Rc<Running>,
 }
 
+/// One CRL, and the certificates that refer to it.
 struct List {
     scope: Scope,
     /// Never empty while the task runs.
@@ -81,7 +89,9 @@ impl Drop for Membership {
     fn drop(&mut self) {
         let mut members = self.list.members.borrow_mut();
         members.remove(&self.leaf);
-        if let Some(running) = self.running.upgrade().filter(|_| members.is_empty()) {
+        if members.is_empty()
+            && let Some(running) = self.running.upgrade()
+        {
             running.borrow_mut().remove(&self.list.scope);
         }
     }
@@ -90,8 +100,8 @@ impl Drop for Membership {
 impl Lists {
     pub fn new(context: Rc<Context>) -> Self {
         Self {
+            downloader: Rc::new(CrlDownloader::new(context.environment.get.clone())),
             context,
-            budget: Rc::new(Budget::new()),
             running: Rc::default(),
         }
     }
@@ -120,16 +130,13 @@ impl Lists {
             .results
             .edit_crl(leaf, |check| check.error = list.as_ref().err().cloned());
         let list = list.ok()?;
-        let serial = facts.serial.clone();
-        let namespace = namespace(certificate);
-        list.members.borrow_mut().insert(
-            leaf,
-            Member {
-                serial,
-                namespace,
-                not_after: pair.not_after,
-            },
-        );
+
+        let member = Member {
+            serial: facts.serial.clone(),
+            namespace: namespace(certificate),
+            not_after: pair.not_after,
+        };
+        list.members.borrow_mut().insert(leaf, member);
         list.has_new.set(true);
         list.joined.notify_one();
         Some(Membership {
@@ -139,41 +146,44 @@ impl Lists {
         })
     }
 
+    /// Returns the list of `scope`, and starts its task if it has none.
     fn start(&self, scope: Scope) -> Result<Rc<List>, Arc<str>> {
         if let Some((list, _)) = self.running.borrow().get(&scope) {
             return Ok(list.clone());
         }
+
         let replacement = self.context.options.ocsp.overrides.get(&scope.url);
-        let url = replacement
-            .cloned()
-            .map_or_else(|| HttpUrl::parse(&scope.url), Ok);
-        let url = url.map_err(|error| format!("the URL of the CRL is not allowed: {error}"))?;
-        let (members, has_new, joined) = Default::default();
+        let url = match replacement {
+            Some(url) => url.clone(),
+            None => HttpUrl::parse(&scope.url)
+                .map_err(|error| format!("the URL of the CRL is not allowed: {error}"))?,
+        };
+
         let list = Rc::new(List {
             scope: scope.clone(),
-            members,
-            has_new,
-            joined,
+            members: RefCell::default(),
+            has_new: Cell::new(false),
+            joined: Notify::new(),
         });
-        let downloader = Downloader {
+        let check = ListCheck {
+            downloader: self.downloader.clone(),
             context: self.context.clone(),
             list: list.clone(),
             url,
             trusted: replacement.is_some(),
             known: None,
         };
-        self.running.borrow_mut().insert(
-            scope,
-            (
-                list.clone(),
-                Task::spawn(downloader.run(self.budget.clone())),
-            ),
-        );
+        let task = Task::spawn(check.run());
+        self.running
+            .borrow_mut()
+            .insert(scope, (list.clone(), task));
         Ok(list)
     }
 }
 
-struct Downloader {
+/// The task that checks the members of one list.
+struct ListCheck {
+    downloader: Rc<CrlDownloader>,
     context: Rc<Context>,
     list: Rc<List>,
     url: HttpUrl,
@@ -189,27 +199,22 @@ struct Known {
     condition: Option<(HeaderName, HeaderValue)>,
 }
 
-impl Downloader {
-    async fn run(mut self, budget: Rc<Budget>) {
+impl ListCheck {
+    async fn run(mut self) {
         let mut failures = 0;
         loop {
             let mut delay = MAX_INTERVAL;
             // CAs remove expired certificates from their lists.
-            let now = self.context.now();
-            if self
-                .list
-                .members
-                .borrow()
-                .values()
-                .any(|member| member.not_after >= now)
-            {
-                let result = self.attempt(&budget).await;
+            if self.has_unexpired_member() {
+                let result = self.attempt().await;
                 failures = if result.is_ok() { 0 } else { failures + 1 };
                 self.conclude(result);
                 delay = self.delay(failures);
             } else {
                 self.list.has_new.set(false);
             }
+
+            // A new member ends the wait early.
             sleep(MIN_INTERVAL).await;
             let joined = async {
                 while !self.list.has_new.get() {
@@ -220,8 +225,15 @@ impl Downloader {
         }
     }
 
+    fn has_unexpired_member(&self) -> bool {
+        let now = self.context.now();
+        let members = self.list.members.borrow();
+        members.values().any(|member| member.not_after >= now)
+    }
+
     /// The first turn of any namespace with a member, so that one which has used up its budget delays no other.
-    async fn turn(&self, budget: &Budget) -> Turn {
+    async fn turn(&self) -> Turn {
+        let budget = &self.downloader.budget;
         let mut queued = HashSet::new();
         let mut turns = FuturesUnordered::new();
         loop {
@@ -237,41 +249,41 @@ impl Downloader {
         }
     }
 
-    /// Returns whether there was a list in the response.
-    async fn attempt(&mut self, budget: &Budget) -> Result<bool, Failure> {
-        let turn = self.turn(budget).await;
-        let is_needed = self.list.has_new.take() || self.remaining().is_none();
-        if let Some(known) = self.known.as_mut().filter(|_| is_needed) {
-            known.condition = None;
-        }
-        let header = self
-            .known
-            .as_ref()
-            .and_then(|known| known.condition.clone());
-        let is_conditional = header.is_some();
-        let meter = budget.meter(&turn);
-        let outcome = (self.context.environment.get)(Get {
+    fn request(&self) -> CrlRequest {
+        let mut roots = self.context.roots.clone();
+        roots.push(self.list.scope.issuer.clone());
+        CrlRequest {
             url: self.url.clone(),
             trusted: self.trusted,
-            header,
-            roots: self
-                .context
-                .roots
-                .iter()
-                .chain([&self.list.scope.issuer])
-                .cloned()
-                .collect(),
-            max_body: MAX_LIST,
+            condition: self
+                .known
+                .as_ref()
+                .and_then(|known| known.condition.clone()),
+            roots,
+            max_size: MAX_LIST,
             settings: self.context.options.ocsp.clone(),
-            received: meter.received.clone(),
-        })
-        .await;
+        }
+    }
+
+    /// Downloads and verifies the list, and looks up its members.
+    async fn attempt(&mut self) -> Result<Fetched, Failure> {
+        let turn = self.turn().await;
+
+        // "Not modified" says nothing about a new member, and does not renew an expired list.
+        let needs_body = self.list.has_new.take() || self.remaining().is_none();
+        if needs_body && let Some(known) = &mut self.known {
+            known.condition = None;
+        }
+
+        let meter = self.downloader.budget.meter(&turn);
+        let response = self.downloader.download(self.request(), &meter).await?;
         drop(meter);
-        let (head, body) = outcome?.into_parts();
-        match head.status {
-            StatusCode::OK => {}
-            StatusCode::NOT_MODIFIED if is_conditional => return Ok(false),
-            status => return Err(FetchError::from(ExchangeError::Status(status)).into()),
+        let Some(response) = response else {
+            return Ok(Fetched::NotModified);
+        };
+        let (head, body) = response.into_parts();
+        if head.status != StatusCode::OK {
+            return Err(FetchError::from(ExchangeError::Status(head.status)).into());
         }
 
         let serials: HashSet<_> = self
@@ -279,7 +291,7 @@ impl Downloader {
             .members
             .borrow()
             .values()
-            .map(|it| it.serial.clone())
+            .map(|member| member.serial.clone())
             .collect();
         let scope = self.list.scope.clone();
         let now = self.context.now();
@@ -288,10 +300,12 @@ impl Downloader {
         let (excerpt, serials, _) = spawn_blocking(verify)
             .await
             .map_err(|_| CrlError::Malformed)?;
-        self.accept(&excerpt?, &serials, &head.headers)
-            .map(|()| true)
+
+        self.accept(&excerpt?, &serials, &head.headers)?;
+        Ok(Fetched::List)
     }
 
+    /// Records the answers of a verified list, in which `serials` were looked up.
     fn accept(
         &mut self,
         excerpt: &Excerpt,
@@ -303,17 +317,18 @@ impl Downloader {
             next_update,
             ..
         } = excerpt;
+
         // A cache or an attacker can replay a list from before a revocation.
-        if self
-            .known
-            .as_ref()
-            .is_some_and(|known| known.this_update > this_update)
+        if let Some(known) = &self.known
+            && known.this_update > this_update
         {
             return Err(Failure::Outdated);
         }
+
         let mut has_new = false;
         for (leaf, Member { serial, .. }) in &*self.list.members.borrow() {
             if !serials.contains(serial) {
+                // This member joined while the list was verified.
                 has_new = true;
                 continue;
             }
@@ -322,13 +337,13 @@ impl Downloader {
                 revocation: excerpt.revoked.get(serial).copied(),
             };
             self.context.results.edit_crl(*leaf, |check| {
-                check.answer = check
-                    .answer
-                    .filter(|known| !answer.supersedes(known))
-                    .or(Some(answer));
+                if check.answer.is_none_or(|known| answer.supersedes(&known)) {
+                    check.answer = Some(answer);
+                }
             });
         }
         self.list.has_new.set(has_new);
+
         let validator = |name, condition| Some((condition, headers.get(name)?.clone()));
         let condition =
             validator(ETAG, IF_NONE_MATCH).or_else(|| validator(LAST_MODIFIED, IF_MODIFIED_SINCE));
@@ -341,14 +356,15 @@ impl Downloader {
     }
 
     /// Records the error. "Not revoked" ends with the validity of its list; a revocation stays.
-    fn conclude(&self, result: Result<bool, Failure>) {
+    fn conclude(&self, result: Result<Fetched, Failure>) {
         let label = match &result {
-            Ok(true) => "ok",
-            Ok(false) => "not_modified",
+            Ok(Fetched::List) => "ok",
+            Ok(Fetched::NotModified) => "not_modified",
             Err(Failure::Http(error)) => error.label(),
             Err(Failure::Invalid(_) | Failure::Outdated) => "invalid",
         };
         self.context.environment.metrics.count("crl", label);
+
         let error: Option<Arc<str>> = result
             .err()
             .map(|failure| format!("{}: {failure}", self.url).into());

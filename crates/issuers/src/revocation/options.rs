@@ -10,11 +10,12 @@ use portcullis_certs::stapler::OcspSettings;
 use portcullis_settings::Settings;
 use rustls_pki_types::CertificateDer;
 
+/// Which revocation checks run, and how they reach their servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     pub(super) crl: bool,
     pub(super) ari: bool,
-    /// By a part of the issuer's name.
+    /// ACME directories, by a part of the issuer's name.
     pub(super) directories: BTreeMap<String, HttpUrl>,
     /// Further roots for the connections to `directories` and for the downloads of CRLs.
     pub(super) roots: Option<PathBuf>,

@@ -24,28 +24,23 @@ pub fn endpoint(directory: &[u8]) -> Option<HttpUrl> {
     struct Directory {
         renewal_info: String,
     }
-    HttpUrl::parse_trusted(
-        &serde_json::from_slice::<Directory>(directory)
-            .ok()?
-            .renewal_info,
-    )
-    .ok()
+    let directory: Directory = serde_json::from_slice(directory).ok()?;
+    HttpUrl::parse_trusted(&directory.renewal_info).ok()
 }
 
 pub fn retry_after(headers: &HeaderMap, now: i64) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
-    let until = || {
-        OffsetDateTime::parse(text, &Rfc2822)
-            .ok()
-            .map(OffsetDateTime::unix_timestamp)
+    let seconds = match text.parse() {
+        Ok(seconds) => seconds,
+        Err(_) => {
+            let until = OffsetDateTime::parse(text, &Rfc2822).ok()?;
+            u64::try_from(until.unix_timestamp().saturating_sub(now)).ok()?
+        }
     };
-    let seconds = text
-        .parse()
-        .ok()
-        .or_else(|| u64::try_from(until()?.saturating_sub(now)).ok())?;
     Some(Duration::from_secs(seconds.min(MAX_RETRY_AFTER)))
 }
 
+/// The period in which a CA suggests a renewal, and the URL of its explanation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RenewalInfo {
     /// Never empty.
@@ -75,7 +70,7 @@ impl RenewalInfo {
         Range { start, end }: Range<OffsetDateTime>,
         explanation: Option<String>,
     ) -> Option<Self> {
-        // It becomes part of logs and Events.
+        // The URL becomes part of logs and Events.
         let is_plain_url = |url: &String| {
             url.len() <= MAX_EXPLANATION
                 && url.bytes().all(|byte| byte.is_ascii_graphic())
@@ -94,14 +89,16 @@ impl RenewalInfo {
             self.window.end < validity.start + (validity.end - validity.start) * percent / 100
         };
         let has_passed = now >= self.window.end;
-        let verdict =
-            if ends_before(45) || self.explanation.is_some() && (has_passed || ends_before(66)) {
-                Verdict::RevocationAnnounced
-            } else if has_passed {
-                Verdict::RenewalOverdue
-            } else {
-                Verdict::Good
-            };
+        let is_early_for_any_lifetime = ends_before(45);
+        let is_moved_with_reason = self.explanation.is_some() && (has_passed || ends_before(66));
+
+        let verdict = if is_early_for_any_lifetime || is_moved_with_reason {
+            Verdict::RevocationAnnounced
+        } else if has_passed {
+            Verdict::RenewalOverdue
+        } else {
+            Verdict::Good
+        };
         AriAnswer {
             window: self.window.clone(),
             explanation: self.explanation.clone(),

@@ -14,10 +14,12 @@ pub type Leaf = [u8; 32];
 /// Beyond this limit, revocations of certificates that are not served are dropped.
 const MAX_REVOKED: usize = 10_000;
 
+/// The statuses that the checks write, and from which the events for the store are taken.
 #[derive(Default)]
 pub struct Results {
     statuses: RefCell<HashMap<Leaf, Arc<RevocationStatus>>>,
-    /// Served or not, because an Ingress can be deleted and created again while the CRL is unavailable.
+    /// Revoked certificates, served or not, because an Ingress can be deleted and created again
+    /// while the CRL is unavailable.
     revoked: RefCell<HashMap<Leaf, CrlAnswer>>,
     unreported: RefCell<HashSet<Leaf>>,
     changed: Notify,
@@ -45,6 +47,7 @@ impl Results {
         if status == *before {
             return;
         }
+
         if status == empty {
             statuses.remove(&leaf);
         } else {
@@ -58,18 +61,19 @@ impl Results {
     pub fn edit_crl(&self, leaf: Leaf, edit: impl FnOnce(&mut Check<CrlAnswer>)) {
         let mut revoked = self.revoked.borrow_mut();
         self.edit(leaf, |status| {
+            // The revocation is always taken out, and only put back if it survives the edit.
             let check = status.crl.get_or_insert(Check {
                 answer: revoked.remove(&leaf),
                 error: None,
             });
             edit(check);
-            revoked.extend(
-                check
-                    .answer
-                    .filter(|it| it.revocation.is_some())
-                    .map(|answer| (leaf, answer)),
-            );
+            if let Some(answer) = check.answer
+                && answer.revocation.is_some()
+            {
+                revoked.insert(leaf, answer);
+            }
         });
+
         if revoked.len() > MAX_REVOKED + self.count() {
             let statuses = self.statuses.borrow();
             revoked.retain(|leaf, _| statuses.contains_key(leaf));
