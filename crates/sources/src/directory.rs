@@ -39,8 +39,9 @@ use watch::{Inbox, Touch, Touched, Watcher};
 
 /// Interval of [`Tree::rescan`].
 const RESCAN: Duration = Duration::from_secs(30);
-/// Initial and maximum pause after a batch, in which further changes are collected.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(50));
+/// After a batch, further changes are collected for this long. The pause doubles during a burst.
+const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MAX_PAUSE: Duration = Duration::from_millis(50);
 
 /// Folders of manifests and PEM pairs. A root may also be one file.
 pub struct Directory {
@@ -62,23 +63,23 @@ impl Directory {
     pub fn visit(roots: Vec<PathBuf>, words: &[&str], visit: &mut dyn FnMut(&Element<'_>)) {
         let mut places = Tree::new(roots, "").list();
         places.sort();
-        for place in places.iter().filter(|place| place.unit.key.is_none()) {
+        for place in places.iter().filter(|place| place.unit.is_manifest()) {
             let Ok((content, _)) = read::read_file(&place.unit.path) else {
                 continue;
             };
             let Ok(text) = str::from_utf8(&content) else {
                 continue;
             };
+
             let is_relevant =
                 |_, text: &str| words.iter().any(|word| text.contains(word)).then_some(());
             for mut document in
                 documents_if(text, is_relevant).filter_map(|document| document.content.ok())
             {
-                document
-                    .items_at(["items"])
-                    .iter()
-                    .chain([&document])
-                    .for_each(&mut *visit);
+                for item in document.items_at(["items"]) {
+                    visit(item);
+                }
+                visit(&document);
                 document.wipe();
             }
         }
@@ -95,6 +96,8 @@ impl Directory {
         // Events carry absolute paths.
         let roots = self.roots.iter().map(|root| absolute(root)).collect();
         let mut tree = Tree::new(roots, &self.pem_namespace);
+
+        // The first scan sends its objects in pieces, as it reads them.
         let outlet = batches.clone();
         tree = blocking(tree, move |tree| {
             if let Some(folder) = cache {
@@ -109,11 +112,13 @@ impl Directory {
             });
         })
         .await;
+
         if let Some(batch) = tree.take_batch()
             && batches.send(batch).await.is_err()
         {
             return;
         }
+
         // Watches start after the first scan, because each opened file would cause an event. The second scan reads
         // only the files that changed meanwhile.
         let inbox = Arc::new(Inbox::new(tree.roots()));
@@ -123,58 +128,75 @@ impl Directory {
             tree.scan(Instant::now());
         })
         .await;
-        let mut rescan = Instant::now() + RESCAN;
-        let mut pause = PAUSE.0;
-        let mut gather_until = Instant::now();
-        loop {
-            if let Some(batch) = tree.take_batch() {
-                if batches.send(batch).await.is_err() {
-                    return;
-                }
-                gather_until = Instant::now() + pause;
+
+        follow_changes(tree, &inbox, &batches).await;
+    }
+}
+
+/// Sends a batch after each change, until the receiver is dropped.
+async fn follow_changes(mut tree: Tree, inbox: &Arc<Inbox>, batches: &Sender<Batch>) {
+    let mut rescan = Instant::now() + RESCAN;
+    let mut pause = MIN_PAUSE;
+    let mut gather_until = Instant::now();
+    loop {
+        if let Some(batch) = tree.take_batch() {
+            if batches.send(batch).await.is_err() {
+                return;
             }
-            tokio::select! {
-                () = inbox.changed() => {}
-                () = due(tree.next_due()) => {}
-                () = due(Some(rescan)) => {}
-                () = batches.closed() => return,
-            }
-            // Only now, so that a single change costs no timer.
-            sleep_until(gather_until.into()).await;
-            let mut touched = inbox.take();
-            // More than one change in a pause is a burst. Temporary files do not count.
-            pause = match touched
-                .paths
-                .keys()
-                .filter(|path| Unit::of(path).is_some())
-                .count()
-            {
-                0 | 1 => PAUSE.0,
-                _ => (pause * 2).min(PAUSE.1),
-            };
-            if touched.lost {
-                // Limits the rate of full scans while events overflow.
-                sleep(PAUSE.1).await;
-            }
-            let all = touched.lost || Instant::now() >= rescan;
-            if all && !tree.has_watcher() {
-                tree.watch(Watcher::new(inbox.clone()));
-                touched.lost = true;
-            }
-            tree = if all || tree.is_expensive(&touched, Instant::now()) {
-                if let Some(batch) = tree.last_good_before(touched.paths.keys()) {
-                    // A dropped receiver is detected above.
-                    let _ = batches.send(batch).await;
-                }
-                blocking(tree, move |tree| follow(tree, touched, all)).await
-            } else {
-                follow(&mut tree, touched, false);
-                tree
-            };
-            if all {
-                rescan = Instant::now() + RESCAN;
-            }
+            gather_until = Instant::now() + pause;
         }
+
+        tokio::select! {
+            () = inbox.changed() => {}
+            () = due(tree.next_due()) => {}
+            () = due(Some(rescan)) => {}
+            () = batches.closed() => return,
+        }
+
+        // The pause only follows the next event, so that a single change costs no timer.
+        sleep_until(gather_until.into()).await;
+        let mut touched = inbox.take();
+        pause = next_pause(pause, &touched);
+        if touched.lost {
+            // Limits the rate of full scans while events overflow.
+            sleep(MAX_PAUSE).await;
+        }
+
+        let is_rescan = touched.lost || Instant::now() >= rescan;
+        if is_rescan && !tree.has_watcher() {
+            // A new watcher has missed all earlier events.
+            tree.watch(Watcher::new(inbox.clone()));
+            touched.lost = true;
+        }
+
+        // Small changes are read right here, on the control thread.
+        tree = if is_rescan || tree.is_expensive(&touched, Instant::now()) {
+            if let Some(batch) = tree.last_good_before(touched.paths.keys()) {
+                // A dropped receiver is detected above.
+                let _ = batches.send(batch).await;
+            }
+            blocking(tree, move |tree| follow(tree, touched, is_rescan)).await
+        } else {
+            follow(&mut tree, touched, is_rescan);
+            tree
+        };
+        if is_rescan {
+            rescan = Instant::now() + RESCAN;
+        }
+    }
+}
+
+/// More than one change in a pause is a burst. Temporary files do not count.
+fn next_pause(pause: Duration, touched: &Touched) -> Duration {
+    let changes = touched
+        .paths
+        .keys()
+        .filter_map(|path| Unit::of(path))
+        .count();
+    if changes > 1 {
+        (pause * 2).min(MAX_PAUSE)
+    } else {
+        MIN_PAUSE
     }
 }
 
@@ -191,6 +213,7 @@ fn follow(tree: &mut Tree, touched: Touched, rescan: bool) {
             Touch::Writing => tree.write_started(path, now),
         }
     }
+
     tree.tick(now);
     if touched.lost {
         tree.scan(now);
@@ -202,7 +225,7 @@ fn follow(tree: &mut Tree, touched: Touched, rescan: bool) {
 /// Does not resolve symbolic links, because their targets can change.
 fn absolute(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    // Without a slash at the end.
+    // This removes a slash at the end.
     path.components().collect()
 }
 

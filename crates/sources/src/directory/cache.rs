@@ -31,6 +31,7 @@ type Index = HashMap<Digest, Digest>;
 /// Without a text, the entry is deleted.
 type Update = (Digest, Option<(Arc<PathBuf>, Arc<SecretText>)>);
 
+/// The folder with the entries, and the thread that writes them.
 pub struct ManifestCache {
     folder: PathBuf,
     /// Entries of earlier runs whose manifests have not been read yet.
@@ -42,24 +43,22 @@ impl ManifestCache {
     pub fn open(folder: PathBuf) -> Self {
         let unclaimed = read_index(&folder);
         let (sender, updates) = mpsc::channel();
-        let mut writer = Writer {
+        let writer = Writer {
             folder: folder.clone(),
             index: unclaimed.clone(),
             has_failed: false,
         };
+
         let thread = thread::Builder::new()
             .name("manifest-cache".into())
-            .spawn(move || {
-                while let Ok(first) = updates.recv() {
-                    let newest: HashMap<_, _> =
-                        iter::once(first).chain(updates.try_iter()).collect();
-                    newest.into_iter().for_each(|update| writer.apply(update));
-                }
-            });
-        let writer = thread
-            .inspect_err(|error| report(&folder, error))
-            .ok()
-            .map(|thread| (sender, thread));
+            .spawn(move || writer.run(&updates));
+        let writer = match thread {
+            Ok(thread) => Some((sender, thread)),
+            Err(error) => {
+                report(&folder, &error);
+                None
+            }
+        };
         Self {
             folder,
             unclaimed,
@@ -84,17 +83,16 @@ impl ManifestCache {
     pub fn claim_rest(&mut self, unreadable: &[&PathBuf]) -> Vec<LastGood> {
         let mut kept = Vec::new();
         for (key, version) in mem::take(&mut self.unclaimed) {
-            let stored = (!unreadable.is_empty())
-                .then(|| read_entry(&entry(&self.folder, key, version)))
-                .flatten();
-            match stored
-                .filter(|(path, _)| unreadable.iter().any(|folder| path.starts_with(folder)))
+            if !unreadable.is_empty()
+                && let Some((path, text)) = read_entry(&entry(&self.folder, key, version))
+                && unreadable.iter().any(|folder| path.starts_with(folder))
             {
-                Some((path, text)) => kept.push(LastGood {
+                kept.push(LastGood {
                     path,
                     text: Arc::new(text.into()),
-                }),
-                None => self.send((key, None)),
+                });
+            } else {
+                self.send((key, None));
             }
         }
         kept
@@ -107,10 +105,9 @@ impl ManifestCache {
 
     fn send(&self, update: Update) {
         // The thread only ends with this sender.
-        self.writer
-            .iter()
-            .zip([update])
-            .for_each(|((sender, _), update)| _ = sender.send(update));
+        if let Some((sender, _)) = &self.writer {
+            let _ = sender.send(update);
+        }
     }
 }
 
@@ -132,6 +129,16 @@ struct Writer {
 }
 
 impl Writer {
+    /// Of the updates that wait for one manifest, only the newest is written.
+    fn run(mut self, updates: &mpsc::Receiver<Update>) {
+        while let Ok(first) = updates.recv() {
+            let newest: HashMap<_, _> = iter::once(first).chain(updates.try_iter()).collect();
+            for update in newest {
+                self.apply(update);
+            }
+        }
+    }
+
     fn apply(&mut self, (key, manifest): Update) {
         let version = manifest
             .as_ref()
@@ -139,8 +146,9 @@ impl Writer {
         if self.index.get(&key) == version.as_ref() {
             return;
         }
+
         let outdated = self.index.remove(&key);
-        if let Some(((path, text), version)) = manifest.zip(version) {
+        if let (Some((path, text)), Some(version)) = (manifest, version) {
             let written = self.write(&entry(&self.folder, key, version), &path, &text);
             match &written {
                 Ok(()) => _ = self.index.insert(key, version),
@@ -149,7 +157,9 @@ impl Writer {
             }
             self.has_failed = written.is_err();
         }
-        // Also after a failure, because it can have objects that were removed.
+
+        // The old entry is deleted even after a failure, because it can have objects that were
+        // removed.
         if let Some(outdated) = outdated {
             let _ = fs::remove_file(entry(&self.folder, key, outdated));
         }
@@ -163,6 +173,7 @@ impl Writer {
             document.wipe();
             written?;
         }
+
         state_files::create_folder(&self.folder)?;
         let staged = self.folder.join(format!("{STAGED}{}", std::process::id()));
         let _ = fs::remove_file(&staged);
@@ -180,33 +191,35 @@ fn write_objects(
     out: &mut Vec<u8>,
 ) -> io::Result<()> {
     let is_policy = list.is_none() && ReadyPolicy::is_meant(element);
+    let (implied_version, implied_kind) = list.unzip();
     let version = element
         .get_str("apiVersion")
-        .or(list.map(|it| it.0))
+        .or(implied_version)
         .unwrap_or_default()
         .to_owned();
     let kind = element
         .get_str("kind")
-        .or(list.map(|it| it.1))
+        .or(implied_kind)
         .unwrap_or_default()
         .to_owned();
     let Element::Map(entries) = element else {
         return Ok(());
     };
-    if let Some(item) = kind.strip_suffix("List").filter(|_| !is_policy) {
+
+    if !is_policy && let Some(item_kind) = kind.strip_suffix("List") {
         let Some((_, Element::List(items))) = entries.iter_mut().rfind(|(key, _)| key == "items")
         else {
             return Ok(());
         };
-        return items
-            .iter_mut()
-            .try_for_each(|it| write_objects(it, Some((&version, item)), out));
+        for item in items {
+            write_objects(item, Some((&version, item_kind)), out)?;
+        }
+        return Ok(());
     }
-    let is_read = |known: Kind| {
-        known != Kind::Secret && known.as_str() == kind && known.api_versions().contains(&&*version)
-    };
+
+    // A compiled policy has no type. Other objects get theirs, which a list may only have implied.
     if !is_policy {
-        if !Kind::with_api().any(is_read) && (&*version, &*kind) != ("v1", "Endpoints") {
+        if !is_cached(&version, &kind) {
             return Ok(());
         }
         entries.retain(|(key, _)| key != "apiVersion" && key != "kind");
@@ -215,8 +228,16 @@ fn write_objects(
                 .map(|(key, text)| (key.into(), Element::String(text.into()))),
         );
     }
+
     out.extend(b"\n---\n");
     Ok(serde_json::to_writer(out, element)?)
+}
+
+fn is_cached(api_version: &str, kind: &str) -> bool {
+    let is_read = Kind::with_api()
+        .filter(|known| *known != Kind::Secret)
+        .any(|known| known.as_str() == kind && known.api_versions().contains(&api_version));
+    is_read || (api_version, kind) == ("v1", "Endpoints")
 }
 
 fn report(folder: &Path, error: &io::Error) {
@@ -245,20 +266,22 @@ fn read_index(folder: &Path) -> Index {
         let name = file.file_name();
         let digests = name.to_str().and_then(|name| name.split_once('-'));
         let digests =
-            digests.map(|(key, version)| [key, version].map(|it| Digest::from_str_radix(it, 16)));
+            digests.map(|(key, version)| [key, version].map(|hex| Digest::from_str_radix(hex, 16)));
         let Some([Ok(key), Ok(version)]) = digests else {
             continue;
         };
+
         if let Some(other) = index.insert(key, version) {
             let mut both = [other, version];
             both.sort_by_key(|version| {
                 entry(folder, key, *version)
                     .metadata()
-                    .and_then(|it| it.modified())
+                    .and_then(|metadata| metadata.modified())
                     .ok()
             });
-            let _ = fs::remove_file(entry(folder, key, both[0]));
-            index.insert(key, both[1]);
+            let [older, newer] = both;
+            let _ = fs::remove_file(entry(folder, key, older));
+            index.insert(key, newer);
         }
     }
     index

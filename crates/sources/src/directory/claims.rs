@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use ahash::AHashMap;
 
+/// The claimants `C` of each key `K`, such as the files that define an object.
 pub struct Claims<K, C>(AHashMap<K, Claim<C>>);
 
 struct Claim<C> {
@@ -32,7 +33,7 @@ impl<K: Clone + Eq + Hash, C: Ord> Claims<K, C> {
         self.all(key).first()
     }
 
-    /// Sorted.
+    /// All claimants, the winner first.
     pub fn all(&self, key: &K) -> &[Arc<C>] {
         self.0.get(key).map_or(&[], |claim| &claim.claimants)
     }
@@ -63,8 +64,9 @@ impl<K: Clone + Eq + Hash, C: Ord> Claims<K, C> {
     /// Records the version in use of a claimed key. Returns whether it changed.
     pub fn set_version(&mut self, key: &K, digest: u64) -> bool {
         let version = NonZeroU64::MIN | digest;
-        self.0
-            .get_mut(key)
-            .is_some_and(|claim| claim.version.replace(version) != Some(version))
+        let Some(claim) = self.0.get_mut(key) else {
+            return false;
+        };
+        claim.version.replace(version) != Some(version)
     }
 }

@@ -37,7 +37,7 @@ pub struct Content {
     pub refusals: Vec<Refusal>,
     /// Replacements for refused and unreadable objects.
     pub stand_ins: Vec<Defined>,
-    /// Those whose name is unreadable, each with the digest of its document.
+    /// Stand-ins whose name is unreadable, each with the digest of its document.
     pub(crate) unnamed: Vec<(Unnamed, u64)>,
     /// Size of a manifest.
     pub bytes: usize,
@@ -86,22 +86,21 @@ pub fn decode(
     namespace: &Arc<str>,
     hasher: &impl BuildHasher,
 ) -> Content {
-    match unit.key {
-        Some(_) => decode_pair(unit, contents, namespace, hasher),
-        None => {
-            let mut content = decode_manifest(&contents[0], hasher);
-            let defines_more = content
-                .objects
-                .iter()
-                .any(|it| it.object.kind() != Kind::Secret);
-            if defines_more && !content.broken {
-                content.text = Some(Arc::new(
-                    String::from_utf8_lossy(&contents[0]).into_owned().into(),
-                ));
-            }
-            content
-        }
+    if unit.is_pair() {
+        return decode_pair(unit, contents, namespace, hasher);
     }
+
+    let [bytes, _] = contents;
+    let mut content = decode_manifest(bytes, hasher);
+    let has_only_secrets = content
+        .objects
+        .iter()
+        .all(|defined| defined.object.kind() == Kind::Secret);
+    if !has_only_secrets && !content.broken {
+        let text = String::from_utf8_lossy(bytes).into_owned();
+        content.text = Some(Arc::new(text.into()));
+    }
+    content
 }
 
 pub fn digest([first, second]: &Contents, hasher: &impl BuildHasher) -> u64 {
@@ -116,6 +115,8 @@ fn decode_pair(
 ) -> Content {
     let name = ObjectName::new(namespace.clone(), unit.secret_name());
     let [certificates, key] = contents;
+
+    // If the process dies while the mark exists, the next generation refuses this version.
     let content =
         crash_marks::Content::of((Kind::Secret, &name), |digest| certificates.hash(digest));
     let _mark = match crash_marks::admit(content) {
@@ -134,6 +135,7 @@ fn decode_pair(
             };
         }
     };
+
     let secret = Secret::from_pem(Metadata::named(name), certificates, key);
     let digest = digest(contents, hasher);
     Content {
@@ -155,9 +157,10 @@ pub fn unread(unit: &Unit, error: &ReadError, namespace: &Arc<str>) -> Diagnosti
         severity,
         ..file_error(reason, error.problem.to_string())
     };
-    if unit.key.is_none() {
+    if unit.is_manifest() {
         return diagnostic;
     }
+
     let name = ObjectName::new(namespace.clone(), unit.secret_name());
     let part = if unit.key.as_ref() == Some(&error.file) {
         Part::Key
@@ -175,6 +178,7 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
     if let Ok(text) = std::str::from_utf8(bytes) {
         return decode_text(text, hasher);
     }
+
     let text = Zeroizing::new(String::from_utf8_lossy(bytes).into_owned());
     // Like kubectl, this accepts comments in another encoding.
     let is_damaged = |line: &str| {
@@ -186,6 +190,8 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
     let Some(line) = text.lines().position(is_damaged) else {
         return decode_text(&text, hasher);
     };
+
+    // No document is parsed. Each only yields the stand-ins that close what it covers.
     let mut manifest = Manifest::new(hasher);
     let salvage = |_, text: &str| {
         manifest.add_stand_ins(refusals::salvage_text(text), text);
@@ -203,14 +209,21 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
     let mut manifest = Manifest::new(hasher);
     manifest.content.bytes = text.len();
     manifest.content.empty = text.trim_start_matches('\u{feff}').trim().is_empty();
+
+    // The guard sees the text of each document before it is parsed, and skips a refused one.
     let mut refused = Vec::new();
     let current = Cell::new("");
     let guard = |line, text| {
         current.set(text);
-        admit(text)
-            .map_err(|refusal| refused.push((line, text, refusal)))
-            .ok()
+        match admit(text) {
+            Ok(mark) => Some(mark),
+            Err(refusal) => {
+                refused.push((line, text, refusal));
+                None
+            }
+        }
     };
+
     for document in documents_if(text, guard) {
         match document.content {
             Ok(mut element) => {
@@ -230,9 +243,10 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
             }
         }
     }
-    refused
-        .into_iter()
-        .for_each(|(line, text, refusal)| manifest.refuse_text(line, text, refusal));
+
+    for (line, text, refusal) in refused {
+        manifest.refuse_text(line, text, refusal);
+    }
     manifest.into_content()
 }
 
@@ -240,16 +254,18 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
 fn admit(text: &str) -> Result<Option<crash_marks::Mark>, Refusal> {
     // Compiled policies have no `apiVersion`, and no outline that could deny.
     let may_refuse = text.len() >= MIN_REFUSED_TEXT && text.contains("apiVersion");
-    may_refuse
-        .then(|| crash_marks::admit_text(refusals::content_of_text(text)))
-        .transpose()
+    if !may_refuse {
+        return Ok(None);
+    }
+    crash_marks::admit_text(refusals::content_of_text(text)).map(Some)
 }
 
 /// Shorter documents are always parsed. A refusal is more precise afterwards, when the object is known.
 pub const MIN_REFUSED_TEXT: usize = 16 << 10;
 
+/// Collects the objects and the problems of one manifest, document by document.
 struct Manifest<'a, H> {
-    /// Without diagnostics.
+    /// Its diagnostics are added at the end.
     content: Content,
     diagnostics: Capped,
     /// Index of `content.unknown`.
@@ -346,8 +362,10 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         depth: usize,
     ) {
         if list.is_none() && ReadyPolicy::is_meant(element) {
-            return self.decode_ready_policy(line, element);
+            self.decode_ready_policy(line, element);
+            return;
         }
+
         let api_version = element
             .get_str("apiVersion")
             .or(list.map(|(api_version, _)| api_version));
@@ -363,8 +381,10 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                 ),
             };
             self.add_stand_ins(refusals::salvage(element, list), element);
-            return self.reject(Reason::NotAnObject, message);
+            self.reject(Reason::NotAnObject, message);
+            return;
         };
+
         match (kind.strip_suffix("List"), element.get("items")) {
             (Some(item), Some(Element::List(items))) if depth < MAX_LIST_DEPTH => {
                 for element in items {
@@ -397,16 +417,20 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         let decoded = match refusals::decode(api_version, kind, element, &mut diagnostics) {
             Ok(decoded) => decoded,
             Err(refused) => {
-                // Differs from that of the object, which replaces its stand-in when the refusal ends.
+                // The digest differs from the object's, so that the object replaces its stand-in
+                // when the refusal ends.
                 let digest = self.hasher.hash_one(("refused", element));
-                return self.refuse(
+                self.refuse(
                     refused.refusal,
                     refused.diagnostic,
                     refused.stand_in,
                     digest,
                 );
+                return;
             }
         };
+
+        // An unknown kind can be a misspelled one, so it may need a stand-in too.
         if !matches!(decoded, Decoded::Object(_)) {
             self.add_stand_ins(
                 refusals::salvage(element, Some((api_version, kind))),
@@ -414,19 +438,12 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             );
         }
         if let Decoded::Unknown(_) = decoded
-            && let Some(warning) = foreign_policies::unenforced(api_version, kind, element)
+            && let Some(warning) = unknown_kind_warning(line, api_version, kind, element)
         {
-            return self.diagnostics.push(warning);
+            self.diagnostics.push(warning);
+            return;
         }
-        if let Decoded::Unknown(_) = decoded
-            && let Some(message) = near_misses::intended_kind(api_version, kind)
-        {
-            let error = file_error(Reason::UnknownKind, format!("line {line}: {message}"));
-            return self.diagnostics.push(Diagnostic {
-                severity: Severity::Warning,
-                ..error
-            });
-        }
+
         match decoded {
             Decoded::Object(mut object) => {
                 if let Object::Pod(pod) = &mut object {
@@ -466,13 +483,12 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
     }
 
     fn report(&mut self, line: u64, diagnostics: Diagnostics) {
-        self.diagnostics
-            .extend(diagnostics.into_list().into_iter().map(|mut diagnostic| {
-                if diagnostic.object.is_none() {
-                    diagnostic.message = format!("document at line {line}: {}", diagnostic.message);
-                }
-                diagnostic
-            }));
+        for mut diagnostic in diagnostics.into_list() {
+            if diagnostic.object.is_none() {
+                diagnostic.message = format!("document at line {line}: {}", diagnostic.message);
+            }
+            self.diagnostics.push(diagnostic);
+        }
     }
 
     fn define(&mut self, line: u64, defined: Defined) {
@@ -493,5 +509,22 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
     }
 }
 
+/// Warns about a policy of another implementation, or a kind that is probably misspelled.
+fn unknown_kind_warning(
+    line: u64,
+    api_version: &str,
+    kind: &str,
+    element: &Element<'_>,
+) -> Option<Diagnostic> {
+    if let Some(warning) = foreign_policies::unenforced(api_version, kind, element) {
+        return Some(warning);
+    }
+
+    let message = near_misses::intended_kind(api_version, kind)?;
+    Some(Diagnostic {
+        severity: Severity::Warning,
+        ..file_error(Reason::UnknownKind, format!("line {line}: {message}"))
+    })
+}
 /// Maximum depth of nested lists.
 const MAX_LIST_DEPTH: usize = 4;

@@ -28,7 +28,8 @@ pub struct Capped {
 impl Capped {
     pub fn push(&mut self, diagnostic: Diagnostic) {
         if self.list.len() < MAX_PER_FILE {
-            return self.list.push(diagnostic);
+            self.list.push(diagnostic);
+            return;
         }
         self.more += 1;
         self.worst = self.worst.max(Some(diagnostic.severity));
@@ -43,14 +44,6 @@ impl Capped {
             });
         }
         self.list
-    }
-}
-
-impl Extend<Diagnostic> for Capped {
-    fn extend<T: IntoIterator<Item = Diagnostic>>(&mut self, diagnostics: T) {
-        diagnostics
-            .into_iter()
-            .for_each(|diagnostic| self.push(diagnostic));
     }
 }
 
@@ -73,6 +66,7 @@ impl Reported {
         for diagnostic in &mut diagnostics {
             diagnostic.file = Some(file.clone());
         }
+
         let before = if diagnostics.is_empty() {
             self.0.remove(&*file)
         } else {

@@ -8,31 +8,31 @@ type Entries<'n> = Vec<(Cow<'n, str>, Element<'n>)>;
 
 /// One EndpointSlice for each subset, for the Service with the same name.
 pub fn slices<'n>(endpoints: &'n Element<'n>) -> impl Iterator<Item = Element<'n>> {
-    let metadata = endpoints.get("metadata");
-    let text = move |key| metadata.and_then(|metadata| metadata.get_str(key));
-    endpoints
-        .items_at(["subsets"])
-        .iter()
-        .enumerate()
-        .map(move |(index, subset)| {
-            let service = text("name").unwrap_or_default();
-            let labels = map([("kubernetes.io/service-name", string(service))]);
-            // Unique among the slices of the Service.
-            let name = Element::String(Cow::Owned(format!("{service}.endpoints-{index}")));
-            let mut metadata = vec![("name".into(), name), ("labels".into(), labels)];
-            metadata
-                .extend(text("namespace").map(|namespace| ("namespace".into(), string(namespace))));
-            let ready = addresses(subset, "addresses", true).chain(addresses(
-                subset,
-                "notReadyAddresses",
-                false,
-            ));
-            map([
-                ("metadata", Element::Map(metadata)),
-                ("ports", ports(subset)),
-                ("endpoints", Element::List(ready.collect())),
-            ])
-        })
+    let subsets = endpoints.items_at(["subsets"]).iter().enumerate();
+    subsets.map(move |(index, subset)| {
+        let all = [("addresses", true), ("notReadyAddresses", false)]
+            .into_iter()
+            .flat_map(|(key, is_ready)| addresses(subset, key, is_ready));
+        map([
+            ("metadata", slice_metadata(endpoints, index)),
+            ("ports", ports(subset)),
+            ("endpoints", Element::List(all.collect())),
+        ])
+    })
+}
+
+fn slice_metadata<'n>(endpoints: &'n Element<'n>, index: usize) -> Element<'n> {
+    let text = |key| endpoints.get("metadata")?.get_str(key);
+    let service = text("name").unwrap_or_default();
+    let labels = map([("kubernetes.io/service-name", string(service))]);
+
+    // The name must be unique among the slices of the Service.
+    let name = Element::String(Cow::Owned(format!("{service}.endpoints-{index}")));
+    let mut metadata = vec![("name".into(), name), ("labels".into(), labels)];
+    if let Some(namespace) = text("namespace") {
+        metadata.push(("namespace".into(), string(namespace)));
+    }
+    Element::Map(metadata)
 }
 
 fn ports<'n>(subset: &'n Element<'n>) -> Element<'n> {

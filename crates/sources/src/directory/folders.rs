@@ -45,6 +45,21 @@ struct Folder {
     units: BTreeSet<Arc<Place>>,
 }
 
+/// Whether a listing replaces the watches of known folders. It must after an event, because a path
+/// can lead to a new folder with the same inode.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Watches {
+    Keep,
+    Replace,
+}
+
+/// A folder that is read through the path that was checked.
+struct Admitted {
+    identity: Identity,
+    /// The path contains a symbolic link below the root.
+    linked: bool,
+}
+
 /// The subfolders that are listed with a folder.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Subfolders {
@@ -60,7 +75,7 @@ struct Unwatched {
 }
 
 /// Why a folder is not read.
-enum Refusal {
+enum Skipped {
     /// It does not exist or is not a folder.
     NotHere,
     /// It is read through another path.
@@ -68,6 +83,7 @@ enum Refusal {
     Problem(Diagnostic),
 }
 
+/// The folders that are read, with their watches and their problems.
 #[derive(Default)]
 pub struct Folders {
     watcher: Option<Watcher>,
@@ -108,8 +124,8 @@ impl Folders {
         }
     }
 
-    /// Watches the folders that contain the name of a root. `touched` replaces existing watches.
-    pub fn hold(&mut self, root: &Path, touched: bool) {
+    /// Watches the folders that contain the name of a root.
+    pub fn watch_holders(&mut self, root: &Path, watches: Watches) {
         if self.watcher.is_none() {
             return;
         }
@@ -120,7 +136,8 @@ impl Folders {
                 continue;
             };
             let identity = identity(&metadata);
-            if self.holders.insert(holder.clone(), identity) != Some(identity) || touched {
+            let is_new = self.holders.insert(holder.clone(), identity) != Some(identity);
+            if is_new || watches == Watches::Replace {
                 self.watch(&holder);
             }
         }
@@ -130,16 +147,16 @@ impl Folders {
         self.known.contains_key(path)
     }
 
-    /// Lists `folder` and its subfolders. Returns the current units and those that were removed. `touched` replaces
-    /// the watches, because a path can lead to a new folder with the same inode.
+    /// Lists `folder` and its subfolders. Returns the current units and those that were removed.
+    /// `top` is the path of the root with the index `root`.
     pub fn scan(
         &mut self,
         root: usize,
         top: &Path,
         folder: &Path,
-        touched: bool,
+        watches: Watches,
     ) -> Vec<Arc<Place>> {
-        self.walk(root, top, folder, touched, Subfolders::All)
+        self.walk(root, top, folder, watches, Subfolders::All)
     }
 
     fn walk(
@@ -147,71 +164,81 @@ impl Folders {
         root: usize,
         top: &Path,
         folder: &Path,
-        touched: bool,
+        watches: Watches,
         subfolders: Subfolders,
     ) -> Vec<Arc<Place>> {
         let mut units = Vec::new();
         let mut pending = vec![folder.to_owned()];
         while let Some(folder) = pending.pop() {
-            let (identity, linked) = match self.admit(root, top, &folder) {
+            let admitted = match self.admit(root, top, &folder) {
                 Ok(admitted) => admitted,
-                Err(Refusal::NotHere) => {
-                    units.extend(self.drop(&folder));
+                Err(Skipped::NotHere) => {
+                    units.extend(self.remove_folder(&folder));
                     continue;
                 }
-                Err(Refusal::Elsewhere(identity)) => {
-                    units.extend(self.drop(&folder));
+                Err(Skipped::Elsewhere(identity)) => {
+                    units.extend(self.remove_folder(&folder));
                     self.alternatives.insert(folder, identity);
                     continue;
                 }
-                Err(Refusal::Problem(problem)) => {
-                    self.problem(&folder, problem);
+                Err(Skipped::Problem(problem)) => {
+                    self.set_problem(&folder, problem);
                     continue;
                 }
             };
-            // It was renamed, or this path takes precedence. The old watch must be removed first, because both have
-            // the same inode.
-            if let Some(old) = self
-                .paths
-                .get(&identity)
-                .filter(|path| **path != folder)
-                .cloned()
-            {
-                units.extend(self.drop(&old));
-                if is_still(&old, identity) {
-                    self.alternatives.insert(old, identity);
-                }
-            }
-            self.enter(&folder, identity, root, linked, touched);
+
+            // The watch of another path must be removed first, because both have the same inode.
+            units.extend(self.take_over(&folder, admitted.identity));
+            self.enter(&folder, admitted, root, watches);
+
             match found(self.list(&folder)) {
                 Ok(Some(listing)) => {
-                    self.solved(&folder);
+                    self.clear_problem(&folder);
                     units.extend(self.update(&folder, listing.units, listing.has_links));
                     for gone in self.children_besides(&folder, &listing.folders) {
-                        units.extend(self.drop(&gone));
+                        units.extend(self.remove_folder(&gone));
                     }
-                    listing
-                        .strays
-                        .into_iter()
-                        .for_each(|(file, warning)| self.problem(&file, warning));
+                    for (file, warning) in listing.strays {
+                        self.set_problem(&file, warning);
+                    }
+
                     let is_due =
                         |path: &PathBuf| subfolders == Subfolders::All || !self.contains(path);
                     pending.extend(listing.folders.into_iter().rev().filter(is_due));
                 }
-                Ok(None) => units.extend(self.drop(&folder)),
-                Err(error) => self.unreadable(&folder, &error),
+                Ok(None) => units.extend(self.remove_folder(&folder)),
+                Err(error) => self.mark_unreadable(&folder, &error),
             }
         }
         units
     }
 
+    /// Stops reading a folder through another path than `path`: it was renamed, or `path` takes
+    /// precedence. Returns the units of the old path.
+    fn take_over(&mut self, path: &Path, identity: Identity) -> Vec<Arc<Place>> {
+        let Some(old) = self
+            .paths
+            .get(&identity)
+            .filter(|old| *old != path)
+            .cloned()
+        else {
+            return Vec::new();
+        };
+
+        let units = self.remove_folder(&old);
+        if is_still(&old, identity) {
+            self.alternatives.insert(old, identity);
+        }
+        units
+    }
+
     /// Removes `folder` and its subfolders with their problems. Returns the units that were in them.
-    pub fn drop(&mut self, folder: &Path) -> Vec<Arc<Place>> {
+    pub fn remove_folder(&mut self, folder: &Path) -> Vec<Arc<Place>> {
         for path in below(&self.problems, folder).cloned().collect::<Vec<_>>() {
-            self.solved(&path);
+            self.clear_problem(&path);
         }
         for path in below(&self.unwatched, folder).cloned().collect::<Vec<_>>() {
-            self.watched(&path);
+            self.mark_watched(&path);
         }
         for path in below(&self.alternatives, folder)
             .cloned()
@@ -219,6 +246,7 @@ impl Folders {
         {
             self.alternatives.remove(&path);
         }
+
         let mut units = Vec::new();
         for path in below(&self.known, folder).cloned().collect::<Vec<_>>() {
             if let Some(watcher) = &mut self.watcher {
@@ -263,25 +291,19 @@ impl Folders {
     }
 
     pub fn add(&mut self, place: &Arc<Place>) {
-        if let Some(folder) = place
-            .unit
-            .path
-            .parent()
-            .and_then(|folder| self.known.get_mut(folder))
-        {
+        if let Some(folder) = self.folder_of(place) {
             folder.units.insert(place.clone());
         }
     }
 
     pub fn remove(&mut self, place: &Arc<Place>) {
-        if let Some(folder) = place
-            .unit
-            .path
-            .parent()
-            .and_then(|folder| self.known.get_mut(folder))
-        {
+        if let Some(folder) = self.folder_of(place) {
             folder.units.remove(place);
         }
+    }
+
+    fn folder_of(&mut self, place: &Place) -> Option<&mut Folder> {
+        self.known.get_mut(place.unit.path.parent()?)
     }
 
     /// Problems of the path itself, not of file contents.
@@ -289,19 +311,19 @@ impl Folders {
         if let Some(problem) = self.problems.get(path) {
             return vec![problem.clone()];
         }
-        let unwatched = self
-            .unwatched
-            .get(path)
-            .filter(|unwatched| unwatched.reported);
-        let diagnostic = unwatched.map(|Unwatched { why, .. }| {
-            let message =
-                format!("the folder cannot be watched, so changes take up to 30 s: {why}");
-            Diagnostic {
-                severity: Severity::Warning,
-                ..file_error(Reason::NotWatched, message)
-            }
-        });
-        diagnostic.into_iter().collect()
+        let Some(Unwatched {
+            why,
+            reported: true,
+        }) = self.unwatched.get(path)
+        else {
+            return Vec::new();
+        };
+
+        let message = format!("the folder cannot be watched, so changes take up to 30 s: {why}");
+        vec![Diagnostic {
+            severity: Severity::Warning,
+            ..file_error(Reason::NotWatched, message)
+        }]
     }
 
     /// Returns and resets the paths whose diagnostics may have changed.
@@ -309,20 +331,20 @@ impl Folders {
         std::mem::take(&mut self.dirty)
     }
 
-    pub fn problem(&mut self, path: &Path, diagnostic: Diagnostic) {
+    pub fn set_problem(&mut self, path: &Path, diagnostic: Diagnostic) {
         self.dirty.insert(path.to_owned());
         self.problems.insert(path.to_owned(), diagnostic);
     }
 
-    pub fn solved(&mut self, path: &Path) {
+    pub fn clear_problem(&mut self, path: &Path) {
         if self.problems.remove(path).is_some() {
             self.dirty.insert(path.to_owned());
         }
     }
 
     /// Reports an unreadable folder or root. Its files are kept.
-    pub fn unreadable(&mut self, path: &Path, error: &io::Error) {
-        self.problem(path, unreadable(error));
+    pub fn mark_unreadable(&mut self, path: &Path, error: &io::Error) {
+        self.set_problem(path, unreadable(error));
     }
 
     pub fn all_unreadable(&self) -> impl Iterator<Item = &PathBuf> {
@@ -346,7 +368,7 @@ impl Folders {
     }
 
     /// Reports that changes in `folder` cause no events.
-    pub fn not_watched(&mut self, folder: &Path, error: &WatchError) {
+    pub fn mark_unwatched(&mut self, folder: &Path, error: &WatchError) {
         let reported = self
             .unwatched
             .values()
@@ -354,6 +376,7 @@ impl Folders {
             .count()
             < MAX_REPORTED;
         let why = error.to_string();
+
         match self.unwatched.get_mut(folder) {
             Some(unwatched) => {
                 unwatched.reported |= reported;
@@ -370,18 +393,18 @@ impl Folders {
         self.dirty.insert(folder.to_owned());
     }
 
-    fn watched(&mut self, folder: &Path) {
+    fn mark_watched(&mut self, folder: &Path) {
         if self.unwatched.remove(folder).is_some() {
             self.dirty.insert(folder.to_owned());
         }
     }
 
-    /// Checks whether `folder` must be read. Returns its identity, and whether its path contains a symbolic link.
-    fn admit(&self, root: usize, top: &Path, folder: &Path) -> Result<(Identity, bool), Refusal> {
+    /// Checks whether `folder` must be read.
+    fn admit(&self, root: usize, top: &Path, folder: &Path) -> Result<Admitted, Skipped> {
         let identity = match found(fs::metadata(folder)) {
             Ok(Some(metadata)) if metadata.is_dir() => identity(&metadata),
-            Ok(_) => return Err(Refusal::NotHere),
-            Err(error) => return Err(Refusal::Problem(unreadable(&error))),
+            Ok(_) => return Err(Skipped::NotHere),
+            Err(error) => return Err(Skipped::Problem(unreadable(&error))),
         };
         if folder
             .strip_prefix(top)
@@ -389,27 +412,31 @@ impl Folders {
         {
             let message =
                 format!("the folder is ignored: it is more than {MAX_DEPTH} levels below the root");
-            return Err(Refusal::Problem(file_error(Reason::TooDeep, message)));
+            return Err(Skipped::Problem(file_error(Reason::TooDeep, message)));
         }
+
         let around = folder.parent().and_then(|parent| self.known.get(parent));
         let linked =
             folder != top && (folder.is_symlink() || around.is_some_and(|around| around.linked));
-        // The folder is already read through another path. This also ends loops.
-        let other = self
-            .paths
-            .get(&identity)
-            .filter(|path| *path != folder && is_still(path, identity));
-        let other = other.and_then(|path| self.known.get_key_value(path));
-        match other {
-            Some((path, other)) if (other.linked, other.root, &**path) < (linked, root, folder) => {
-                Err(Refusal::Elsewhere(identity))
-            }
-            _ => Ok((identity, linked)),
+
+        // The folder may be read through another path that takes precedence. This also ends loops.
+        if let Some(path) = self.paths.get(&identity)
+            && path != folder
+            && is_still(path, identity)
+            && let Some(other) = self.known.get(path)
+            && (other.linked, other.root, &**path) < (linked, root, folder)
+        {
+            return Err(Skipped::Elsewhere(identity));
         }
+        Ok(Admitted { identity, linked })
     }
 
     /// Adds the folder and its watch.
-    fn enter(&mut self, path: &Path, identity: Identity, root: usize, linked: bool, touched: bool) {
+    fn enter(&mut self, path: &Path, admitted: Admitted, root: usize, watches: Watches) {
+        let Admitted { identity, linked } = admitted;
+
+        // The units stay even if the path leads to a new folder, so that the listing finds the
+        // removed ones.
         let before = self.known.remove(path);
         let known = before.as_ref().map(|before| before.identity);
         let same = before.as_ref().filter(|before| before.identity == identity);
@@ -428,9 +455,11 @@ impl Folders {
                 units,
             },
         );
-        if known == Some(identity) && !touched {
+
+        if known == Some(identity) && watches == Watches::Keep {
             return;
         }
+
         self.alternatives.remove(path);
         if let Some(before) = known.filter(|before| *before != identity) {
             self.leave(before);
@@ -444,10 +473,10 @@ impl Folders {
             return;
         };
         match watcher.add(folder) {
-            Ok(()) => self.watched(folder),
+            Ok(()) => self.mark_watched(folder),
             // A missing folder is handled elsewhere.
-            Err(WatchError::NotFound) => self.watched(folder),
-            Err(error) => self.not_watched(folder, &error),
+            Err(WatchError::NotFound) => self.mark_watched(folder),
+            Err(error) => self.mark_unwatched(folder, &error),
         }
     }
 
@@ -459,16 +488,20 @@ impl Folders {
             if is_hidden(&path) {
                 continue;
             }
+
             let unit = Unit::of(&path);
             let kind = entry.file_type()?;
             listing.has_links |= kind.is_symlink();
-            let is_folder = kind.is_dir()
-                || kind.is_symlink()
-                    && match found(fs::metadata(&path)) {
-                        Ok(target) => target.is_some_and(|target| target.is_dir()),
-                        // The target is unknown now: assume that it has not changed.
-                        Err(_) => self.contains(&path) || unit.is_none(),
-                    };
+            let is_folder = if kind.is_symlink() {
+                match found(fs::metadata(&path)) {
+                    Ok(target) => target.is_some_and(|target| target.is_dir()),
+                    // The target is unknown now: assume that it has not changed.
+                    Err(_) => self.contains(&path) || unit.is_none(),
+                }
+            } else {
+                kind.is_dir()
+            };
+
             if is_folder {
                 listing.folders.insert(path);
             } else if let Some(unit) = unit {
@@ -477,6 +510,7 @@ impl Folders {
                 listing.strays.push((path, warning));
             }
         }
+
         listing.units.sort_unstable();
         listing.units.dedup();
         Ok(listing)
@@ -490,7 +524,9 @@ impl Folders {
         let root = known.root;
         let before = std::mem::take(&mut known.units);
         let mut rest = before.iter().peekable();
-        // Known places are kept, because other tables refer to them.
+
+        // Known places are kept, because other tables refer to them. Both lists are sorted, so one
+        // pass finds them.
         let shared = |unit| {
             let place = Place { root, unit };
             while rest.next_if(|known| ***known < place).is_some() {}
@@ -498,7 +534,8 @@ impl Folders {
                 .cloned()
                 .unwrap_or_else(|| Arc::new(place))
         };
-        (known.units, known.has_links) = (units.into_iter().map(shared).collect(), has_links);
+        known.units = units.into_iter().map(shared).collect();
+        known.has_links = has_links;
         known.units.union(&before).cloned().collect()
     }
 

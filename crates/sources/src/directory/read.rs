@@ -37,7 +37,7 @@ impl Stamp {
 /// Digests are only compared within one process.
 static DIGESTS: LazyLock<ahash::RandomState> = LazyLock::new(ahash::RandomState::new);
 
-/// For the files of a unit; `None` if one is missing.
+/// The stamps of the files of a unit; `None` for one that is missing.
 pub type Stamps = [Option<Stamp>; 2];
 
 /// Error for one file of a unit.
@@ -47,6 +47,7 @@ pub struct ReadError {
     pub problem: FileProblem,
 }
 
+/// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FileProblem {
     #[error("the file cannot be read: {}", with_repair(.0))]
@@ -163,6 +164,7 @@ pub fn read(unit: &Unit) -> Result<(Contents, Stamps), ReadError> {
         let (content, stamp) = read_file(&unit.path)?;
         return Ok(([content, Zeroizing::default()], [Some(stamp), None]));
     };
+
     let failed = |file: &Path, problem| {
         Err(ReadError {
             file: file.to_owned(),
@@ -176,12 +178,15 @@ pub fn read(unit: &Unit) -> Result<(Contents, Stamps), ReadError> {
             (None, Some(_)) => return failed(key_path, FileProblem::CertificateMissing),
             _ => {}
         }
-        let ((certificates, one), (key, two)) = match (read_file(&unit.path), read_file(key_path)) {
-            (Ok(certificates), Ok(key)) => (certificates, key),
-            (Err(error), _) | (_, Err(error)) if error.is_absence() => continue,
-            (Err(error), _) | (_, Err(error)) => return Err(error),
-        };
-        let read = [Some(one), Some(two)];
+
+        let ((certificates, certificates_stamp), (key, key_stamp)) =
+            match (read_file(&unit.path), read_file(key_path)) {
+                (Ok(certificates), Ok(key)) => (certificates, key),
+                (Err(error), _) | (_, Err(error)) if error.is_absence() => continue,
+                (Err(error), _) | (_, Err(error)) => return Err(error),
+            };
+
+        let read = [Some(certificates_stamp), Some(key_stamp)];
         if stamps(unit)? == read && (target(&unit.path)?, target(key_path)?) == targets {
             return Ok(([certificates, key], read));
         }
@@ -199,6 +204,7 @@ pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Stamp), ReadError> 
         problem,
     };
     let io = |error| ReadError::io(path, error);
+
     // Opening a named pipe must not wait for a writer.
     let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     let file = File::options()
@@ -206,6 +212,7 @@ pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Stamp), ReadError> 
         .custom_flags(nonblocking)
         .open(path)
         .map_err(io)?;
+
     let metadata = file.metadata().map_err(io)?;
     if metadata.is_dir() {
         return Err(failed(FileProblem::Folder));
@@ -216,7 +223,8 @@ pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Stamp), ReadError> 
     if metadata.len() > MAX_FILE_SIZE {
         return Err(failed(FileProblem::TooLarge));
     }
-    // Enough capacity, because a reallocation would leave a copy of the key in memory.
+
+    // The buffer has spare room, because a reallocation would leave a copy of the key in memory.
     let mut content = Zeroizing::new(vec![0; metadata.len() as usize + 64]);
     // After an error, the next attempt reports it or succeeds.
     let length = (&file).read(&mut content).unwrap_or(0);
@@ -227,6 +235,7 @@ pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Stamp), ReadError> 
             .read_to_end(&mut content)
             .map_err(io)?;
     }
+
     if content.len() as u64 > MAX_FILE_SIZE {
         return Err(failed(FileProblem::TooLarge));
     }

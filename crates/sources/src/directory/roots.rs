@@ -6,34 +6,29 @@ use std::path::{Path, PathBuf};
 
 use super::unit::{Unit, is_volume};
 
-/// Sorted by precedence for objects that several files define.
+/// The configured paths, in their order of precedence for objects that several files define.
 #[derive(Default)]
 pub struct Roots(Vec<PathBuf>);
 
 impl Roots {
     /// Removes roots that are inside of others, also through symbolic links, and the second file of a pair.
     pub fn new(paths: Vec<PathBuf>) -> Self {
-        let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
-        let all: Vec<_> = paths
+        let real: Vec<_> = paths
             .iter()
-            .map(|path| (path.clone(), real(path)))
+            .map(|path| path.canonicalize().unwrap_or_else(|_| path.clone()))
             .collect();
-        let inside = |at: usize, path: &Path, real: &Path| {
-            let mut others = all.iter().enumerate().filter(|(other, _)| *other != at);
-            others.any(|(other, (root, real_root))| {
-                let is_same_pair = Unit::of(path).is_some_and(|unit| Unit::of(root) == Some(unit));
-                if real == real_root || is_same_pair {
-                    other < at
-                } else {
-                    path.starts_with(root) || real.starts_with(real_root)
-                }
-            })
+        let is_covered_by = |at: usize, other: usize| {
+            if real[at] == real[other] || is_same_unit(&paths[at], &paths[other]) {
+                // Of equal roots, the first one stays.
+                other < at
+            } else {
+                paths[at].starts_with(&paths[other]) || real[at].starts_with(&real[other])
+            }
         };
-        let kept = all
-            .iter()
-            .enumerate()
-            .filter(|(at, (path, real))| !inside(*at, path, real));
-        Self(kept.map(|(_, (path, _))| path.clone()).collect())
+
+        let kept =
+            (0..paths.len()).filter(|&at| !(0..paths.len()).any(|other| is_covered_by(at, other)));
+        Self(kept.map(|at| paths[at].clone()).collect())
     }
 
     pub fn paths(&self) -> &[PathBuf] {
@@ -45,20 +40,20 @@ impl Roots {
     }
 
     /// The root that contains `path`.
-    pub fn around(&self, path: &Path) -> Option<usize> {
+    pub fn containing(&self, path: &Path) -> Option<usize> {
         self.0
             .iter()
             .position(|root| path.starts_with(root) && path != root)
     }
 
     /// Roots that a change of `path` can affect: `path` is the root, one of its files, or a symbolic link in its path.
-    pub fn over(&self, path: &Path) -> impl Iterator<Item = usize> {
-        let volume = path.parent().filter(|_| is_volume(path));
+    pub fn affected_by(&self, path: &Path) -> impl Iterator<Item = usize> {
+        let volume = if is_volume(path) { path.parent() } else { None };
         let leads_to = move |root: &Path| {
             let beside = path.parent() == root.parent();
             root.starts_with(path)
                 || volume.is_some_and(|folder| root.starts_with(folder))
-                || beside && Unit::of(path).is_some_and(|unit| Unit::of(root) == Some(unit))
+                || beside && is_same_unit(path, root)
         };
         self.0
             .iter()
@@ -67,12 +62,22 @@ impl Roots {
             .map(|(at, _)| at)
     }
 
+    /// The root through which the file `path` is read.
+    pub fn of_file(&self, path: &Path) -> Option<usize> {
+        self.affected_by(path)
+            .next()
+            .or_else(|| self.containing(path))
+    }
+
     /// Whether `path` belongs to a root. Watched folders can also contain other files.
     pub fn concern(&self, path: &Path) -> bool {
-        self.around(path).is_some() || self.over(path).next().is_some()
+        self.containing(path).is_some() || self.affected_by(path).next().is_some()
     }
 }
 
+fn is_same_unit(a: &Path, b: &Path) -> bool {
+    Unit::of(a).is_some_and(|unit| Unit::of(b) == Some(unit))
+}
 /// Folders that contain the name of a root, or of a symbolic link in its path.
 pub fn holders(root: &Path) -> BTreeSet<PathBuf> {
     let names = root
@@ -99,7 +104,7 @@ mod tests {
             [folder.path().to_owned(), at("current")].into()
         );
         let roots = Roots::new(vec![root.clone(), at("pair/tls.crt")]);
-        let over = |path: &str| roots.over(&at(path)).collect::<Vec<_>>();
+        let over = |path: &str| roots.affected_by(&at(path)).collect::<Vec<_>>();
         assert_eq!(over("current"), [0]);
         assert_eq!(over("current/manifests"), [0]);
         assert_eq!(over("current/other"), [0; 0]);
@@ -107,8 +112,8 @@ mod tests {
         assert_eq!(over("pair/..data"), [1]);
         assert_eq!(over("pair/tls.txt"), [0; 0]);
         assert_eq!(over(""), [0, 1]);
-        assert_eq!(roots.around(&at("current/manifests/a.yaml")), Some(0));
-        assert_eq!(roots.around(&root), None);
+        assert_eq!(roots.containing(&at("current/manifests/a.yaml")), Some(0));
+        assert_eq!(roots.containing(&root), None);
         assert!(!roots.concern(&at("pair/other.crt")));
     }
 

@@ -31,6 +31,15 @@ struct Retry {
     due: Option<Instant>,
 }
 
+/// How often a unit is read again without an event.
+#[derive(Clone, Copy)]
+pub enum Attempts {
+    Limited,
+    /// For a problem that can disappear by itself.
+    Unlimited,
+}
+
+/// The timers of the directory source.
 #[derive(Default)]
 pub struct Schedule {
     retries: AHashMap<Arc<Place>, Retry>,
@@ -57,7 +66,7 @@ impl Schedule {
         let retries = self
             .retries
             .iter()
-            .filter(|(_, it)| it.due.is_some_and(|due| due <= now));
+            .filter(|(_, retry)| retry.due.is_some_and(|due| due <= now));
         let gone = self
             .gone
             .iter()
@@ -83,9 +92,13 @@ impl Schedule {
         self.relist.is_some_and(|due| due <= now)
     }
 
-    /// Schedules a check of unreadable folders if `needed`, unless there is one.
-    pub fn relist(&mut self, needed: bool, now: Instant) {
-        self.relist = needed.then(|| self.relist.unwrap_or(now + RELIST));
+    /// Schedules a check of unreadable folders, unless there is one.
+    pub fn plan_relist(&mut self, now: Instant) {
+        self.relist.get_or_insert(now + RELIST);
+    }
+
+    pub fn cancel_relist(&mut self) {
+        self.relist = None;
     }
 
     pub fn is_invalid(&self, place: &Arc<Place>) -> bool {
@@ -97,15 +110,17 @@ impl Schedule {
         self.gone.contains_key(place)
     }
 
-    /// Schedules another attempt to read `place`. Returns whether it is the first. With `is_transient`, attempts are
-    /// not limited.
-    pub fn retry(&mut self, place: &Arc<Place>, is_transient: bool, now: Instant) -> bool {
+    /// Schedules another attempt to read `place`. Returns whether it is the first.
+    pub fn retry(&mut self, place: &Arc<Place>, attempts: Attempts, now: Instant) -> bool {
         let retry = self.retries.entry(place.clone()).or_insert(Retry {
             tries: 0,
             due: None,
         });
-        let last = RETRIES.last().filter(|_| is_transient);
-        retry.due = RETRIES.get(retry.tries).or(last).map(|delay| now + *delay);
+        let delay = match attempts {
+            Attempts::Limited => RETRIES.get(retry.tries),
+            Attempts::Unlimited => RETRIES.get(retry.tries).or(RETRIES.last()),
+        };
+        retry.due = delay.map(|delay| now + *delay);
         retry.tries += 1;
         retry.tries == 1
     }
@@ -118,7 +133,7 @@ impl Schedule {
     }
 
     /// `place` is valid.
-    pub fn solved(&mut self, place: &Arc<Place>) {
+    pub fn clear_problem(&mut self, place: &Arc<Place>) {
         self.retries.remove(place);
     }
 
@@ -136,7 +151,7 @@ impl Schedule {
     }
 
     /// It is unknown whether the files exist. They are checked when the folder is readable again.
-    pub fn unreadable(&mut self, place: &Arc<Place>) {
+    pub fn mark_unreadable(&mut self, place: &Arc<Place>) {
         self.gone.remove(place);
         if let Some(retry) = self.retries.get_mut(place) {
             retry.due = None;

@@ -7,7 +7,8 @@ use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 use super::diagnostics::file_error;
 use super::unit::Unit;
 
-/// For a file that is not a unit. Backups and disabled files, such as `app.yaml.bak`, are no mistake.
+/// Warns about a file that is no unit, but was probably meant as one. Backups and disabled files,
+/// such as `app.yaml.bak`, are no mistake.
 pub fn misnamed(file: &Path) -> Option<Diagnostic> {
     let (stem, extension) = file.file_name()?.to_str()?.rsplit_once('.')?;
     let meant = match &*extension.to_ascii_lowercase() {

@@ -33,10 +33,10 @@ use super::cache::ManifestCache;
 use super::claims::Claims;
 use super::content::{self, Content, SETTINGS_FILES};
 use super::diagnostics::{Reported, file_error};
-use super::folders::Folders;
+use super::folders::{Folders, Watches};
 use super::read::{self, Stamps, found};
 use super::roots::Roots;
-use super::schedule::Schedule;
+use super::schedule::{Attempts, Schedule};
 use super::strays::misnamed;
 use super::unit::{Place, Unit, is_hidden, is_volume};
 use super::unpaired_files::UnpairedFiles;
@@ -102,6 +102,7 @@ enum Check {
     Again,
 }
 
+/// All that was read below the roots, and the changes for the next batch.
 #[derive(Default)]
 pub struct Tree {
     roots: Arc<Roots>,
@@ -113,7 +114,7 @@ pub struct Tree {
     units: AHashMap<Arc<Place>, Box<Loaded>>,
     objects: Claims<ObjectId, Place>,
     unknown: Claims<Unknown, Place>,
-    /// Only units that have some.
+    /// The versions that are refused after a crash, for the units that have any.
     refusals: AHashMap<Arc<Place>, Vec<Refusal>>,
     /// The invalid units, with the Secrets that they have not defined again.
     stale: AHashMap<Arc<Place>, Vec<ObjectName>>,
@@ -157,7 +158,7 @@ impl Tree {
             Ok(watcher) => self.folders.watch_all(watcher),
             Err(error) => {
                 for root in self.roots.clone().paths() {
-                    self.folders.not_watched(root, &error);
+                    self.folders.mark_unwatched(root, &error);
                 }
             }
         }
@@ -189,28 +190,31 @@ impl Tree {
     /// The units of all roots, without reading them.
     pub fn list(&mut self) -> Vec<Arc<Place>> {
         (0..self.roots.paths().len())
-            .flat_map(|root| self.list_root(root, false))
+            .flat_map(|root| self.list_root(root, Watches::Keep))
             .collect()
     }
 
     /// Current and previous units of a root. Empty for an unreadable root, which keeps its objects.
-    fn list_root(&mut self, root: usize, touched: bool) -> Vec<Arc<Place>> {
+    fn list_root(&mut self, root: usize, watches: Watches) -> Vec<Arc<Place>> {
         let roots = self.roots.clone();
         let top = roots.path(root);
         let was_unreadable = self.folders.why_unreadable(top).is_some();
-        self.folders.hold(top, touched);
+        self.folders.watch_holders(top, watches);
+
         let mut places = match fs::metadata(top) {
-            Ok(metadata) if metadata.is_dir() => self.folders.scan(root, top, top, touched),
+            Ok(metadata) if metadata.is_dir() => self.folders.scan(root, top, top, watches),
             Ok(_) => {
-                self.folders.drop(top);
+                self.folders.remove_folder(top);
                 self.file_root(root, top).into_iter().collect()
             }
             Err(error) => {
-                self.folders.drop(top);
-                self.folders.unreadable(top, &error);
+                self.folders.remove_folder(top);
+                self.folders.mark_unreadable(top, &error);
                 Vec::new()
             }
         };
+
+        // Only a change between readable and unreadable is logged.
         match self.folders.why_unreadable(top) {
             Some(_) if was_unreadable => return Vec::new(),
             Some(problem) => {
@@ -222,9 +226,10 @@ impl Tree {
             }
             None => {}
         }
+
         let folders = &self.folders;
-        let was = |place: &&Arc<Place>| place.root == root && !folders.has(place);
-        places.extend(self.units.keys().filter(was).cloned());
+        let is_unlisted = |place: &&Arc<Place>| place.root == root && !folders.has(place);
+        places.extend(self.units.keys().filter(is_unlisted).cloned());
         places
     }
 
@@ -233,7 +238,7 @@ impl Tree {
         if unit.is_none() {
             let message = "the name is not that of a manifest (.yaml, .yml, .json) or a PEM pair";
             self.folders
-                .problem(path, file_error(Reason::NotAManifest, message.into()));
+                .set_problem(path, file_error(Reason::NotAManifest, message.into()));
         }
         unit.map(|unit| Arc::new(Place { root, unit }))
     }
@@ -242,31 +247,32 @@ impl Tree {
     pub fn touch(&mut self, path: &Path, now: Instant) {
         self.schedule.write_finished(path);
         let roots = self.roots.clone();
-        let over: Vec<_> = roots.over(path).collect();
-        for root in &over {
-            let places = self.list_root(*root, true);
+        let affected: Vec<_> = roots.affected_by(path).collect();
+        for root in &affected {
+            let places = self.list_root(*root, Watches::Replace);
             let is_folder = self.folders.contains(roots.path(*root));
-            self.check_all(
-                &places,
-                if is_folder {
-                    Check::IfChanged
-                } else {
-                    Check::Touched
-                },
-                now,
-            );
+            let check = if is_folder {
+                Check::IfChanged
+            } else {
+                Check::Touched
+            };
+            self.check_all(&places, check, now);
         }
-        if let Some(root) = roots.around(path).filter(|_| over.is_empty()) {
+
+        if affected.is_empty()
+            && let Some(root) = roots.containing(path)
+        {
             self.touch_within(root, roots.path(root), path, now);
         }
         self.finish_pass(now);
     }
 
+    /// Handles a change below a root. `path` can be a file or a folder, or have been one.
     fn touch_within(&mut self, root: usize, top: &Path, path: &Path, now: Instant) {
         if is_volume(path) {
             // A mounted volume was updated: all its links have new targets.
             if let Some(folder) = path.parent() {
-                let places = self.folders.scan(root, top, folder, true);
+                let places = self.folders.scan(root, top, folder, Watches::Replace);
                 self.check_all(&places, Check::IfChanged, now);
             }
             return;
@@ -274,6 +280,7 @@ impl Tree {
         if is_hidden(path) {
             return;
         }
+
         self.folders.note_if_link(path);
         let place = Unit::of(path).map(|unit| self.shared(Place { root, unit }));
         if let Some(place) = place.as_ref().filter(|place| self.is_read(place)) {
@@ -287,23 +294,30 @@ impl Tree {
                 return;
             }
         }
+
         match found(fs::metadata(path)) {
             Ok(Some(metadata)) if metadata.is_dir() => {
-                let places = self.folders.scan(root, top, path, true);
-                return self.check_all(&places, Check::IfChanged, now);
+                let places = self.folders.scan(root, top, path, Watches::Replace);
+                self.check_all(&places, Check::IfChanged, now);
+                return;
             }
             Err(error) if self.folders.contains(path) => {
-                return self.folders.unreadable(path, &error);
+                self.folders.mark_unreadable(path, &error);
+                return;
             }
             Err(_) => {}
+            // A folder is gone or has become a file, or a reported path has changed.
             Ok(_) if self.folders.contains(path) || self.folders.has_problem(path) => {
-                let places = self.folders.drop(path);
+                let places = self.folders.remove_folder(path);
                 self.check_all(&places, Check::IfChanged, now);
             }
             Ok(_) => {}
         }
-        if let Some(warning) = misnamed(path).filter(|_| path.is_file()) {
-            self.folders.problem(path, warning);
+
+        if let Some(warning) = misnamed(path)
+            && path.is_file()
+        {
+            self.folders.set_problem(path, warning);
         }
         self.check_all(place.as_slice(), Check::Touched, now);
     }
@@ -329,7 +343,7 @@ impl Tree {
             || is_volume(path)
             || self.folders.contains(path)
             || self.folders.has_problem(path)
-            || self.roots.over(path).next().is_some()
+            || self.roots.affected_by(path).next().is_some()
             || path.is_dir();
         if matters {
             self.touch(path, now)
@@ -362,7 +376,7 @@ impl Tree {
             self.touch(&path, now);
         }
         if self.schedule.is_relist_due(now) {
-            self.schedule.relist(false, now);
+            self.schedule.cancel_relist();
             for path in self.folders.all_unreadable().cloned().collect::<Vec<_>>() {
                 self.relist(&path, now);
             }
@@ -377,17 +391,22 @@ impl Tree {
         while let Some(path) = self.folders.next_freed() {
             self.relist(&path, now);
         }
-        self.schedule
-            .relist(self.folders.all_unreadable().next().is_some(), now);
+        if self.folders.all_unreadable().next().is_some() {
+            self.schedule.plan_relist(now);
+        } else {
+            self.schedule.cancel_relist();
+        }
     }
 
     /// Lists a root or folder that was unreadable.
     fn relist(&mut self, path: &Path, now: Instant) {
         let roots = self.roots.clone();
         let places = match roots.paths().iter().position(|root| root == path) {
-            Some(root) => self.list_root(root, false),
-            None => match roots.around(path) {
-                Some(root) => self.folders.scan(root, roots.path(root), path, true),
+            Some(root) => self.list_root(root, Watches::Keep),
+            None => match roots.containing(path) {
+                Some(root) => self
+                    .folders
+                    .scan(root, roots.path(root), path, Watches::Replace),
                 None => return,
             },
         };
@@ -418,28 +437,17 @@ impl Tree {
         }
     }
 
+    /// Brings one unit up to date. It compares the metadata, then the bytes, and only then decodes.
     fn check(&mut self, place: &Arc<Place>, check: Check, now: Instant) {
         let unit = &place.unit;
         if check == Check::IfChanged && self.schedule.is_being_written(unit) {
             return;
         }
-        // New and touched manifests are read without a `stat`, because there can be thousands.
-        let known = self
-            .units
-            .get(place)
-            .map(|known| known.stamps)
-            .filter(|_| check == Check::IfChanged);
-        let is_stray = !self.is_tracked(place);
-        let mut current = Stamps::default();
-        if known.is_some() || unit.key.is_some() || is_stray {
-            match read::stamps(unit) {
-                Ok([None, None]) => return self.missing(place, now),
-                Ok(_) if is_stray => return self.missing(place, now),
-                Ok(stamps) if known == Some(stamps) => return self.schedule.mark_present(place),
-                Ok(stamps) => current = stamps,
-                Err(error) => return self.not_read(place, &error, now),
-            }
-        }
+
+        let Some(current) = self.check_stamps(place, check, now) else {
+            return;
+        };
+
         self.folders.add(place);
         let (contents, stamps) = match self.read(place, current) {
             Ok((Read::Contents(contents), stamps)) => (contents, stamps),
@@ -449,38 +457,70 @@ impl Tree {
                     diagnostics: diagnostic.into_iter().collect(),
                     ..Content::default()
                 };
-                return self.take(place, content, stamps, 0, now);
+                self.apply(place, content, stamps, 0, now);
+                return;
             }
             // A folder with the name of a manifest is read as one.
-            Err(error) if error.is_absence() || unit.key.is_none() && error.is_folder() => {
-                return self.missing(place, now);
+            Err(error) if error.is_absence() || unit.is_manifest() && error.is_folder() => {
+                self.handle_missing(place, now);
+                return;
             }
-            Err(error) => return self.not_read(place, &error, now),
+            Err(error) => {
+                self.handle_read_error(place, &error, now);
+                return;
+            }
         };
+
         self.schedule.mark_present(place);
         let digest = content::digest(&contents, &self.hasher);
         if check != Check::Again
             && let Some(known) = self.units.get_mut(place)
-            && known.digest == Some(digest)
         {
-            known.stamps = stamps;
-            return;
+            if known.digest == Some(digest) {
+                known.stamps = stamps;
+                return;
+            }
+
+            // The same bytes are invalid again, unless a refusal was the reason: that can end.
+            let is_still_invalid = known.findings().invalid_digest == Some(digest)
+                && known.stamps == stamps
+                && !self.refusals.contains_key(place);
+            if is_still_invalid {
+                self.schedule.retry(place, Attempts::Limited, now);
+                return;
+            }
         }
-        if check != Check::Again
-            && !self.refusals.contains_key(place)
-            && self.units.get(place).is_some_and(|it| {
-                it.findings().invalid_digest == Some(digest) && it.stamps == stamps
-            })
-        {
-            self.schedule.retry(place, false, now);
-            return;
-        }
+
         let content = content::decode(unit, &contents, &self.namespace, &self.hasher);
-        self.take_read(place, content, stamps, digest, now);
+        self.apply_read(place, content, stamps, digest, now);
     }
 
-    /// Like [`take`](Self::take), for files that were just read from their folder.
-    fn take_read(
+    /// Returns the stamps of a unit that must be read. Otherwise it records that the unit is
+    /// unchanged, missing or unreadable.
+    fn check_stamps(&mut self, place: &Arc<Place>, check: Check, now: Instant) -> Option<Stamps> {
+        let known = match check {
+            Check::IfChanged => self.units.get(place).map(|known| known.stamps),
+            Check::Touched | Check::Again => None,
+        };
+        let is_tracked = self.is_tracked(place);
+
+        // New and touched manifests are read without a `stat`, because there can be thousands.
+        if known.is_none() && place.unit.is_manifest() && is_tracked {
+            return Some(Stamps::default());
+        }
+
+        match read::stamps(&place.unit) {
+            Ok([None, None]) => self.handle_missing(place, now),
+            Ok(_) if !is_tracked => self.handle_missing(place, now),
+            Ok(stamps) if known == Some(stamps) => self.schedule.mark_present(place),
+            Ok(stamps) => return Some(stamps),
+            Err(error) => self.handle_read_error(place, &error, now),
+        }
+        None
+    }
+
+    /// Like [`apply`](Self::apply), for files that were just read from their folder.
+    fn apply_read(
         &mut self,
         place: &Arc<Place>,
         mut content: Content,
@@ -491,28 +531,27 @@ impl Tree {
         if self.is_settings_file(&place.unit.path) {
             content.admit_settings();
         }
-        let is_valid = !content.broken && !content.empty && place.unit.key.is_none();
+
+        let is_valid = !content.broken && !content.empty && place.unit.is_manifest();
         let valid = is_valid.then(|| content.text.as_deref().map_or("", |text| &**text));
         self.restore_cached(place, valid, now);
-        if let Some(cache) = self.cache.as_ref().filter(|_| is_valid) {
+        if is_valid && let Some(cache) = &self.cache {
             cache.set(&place.unit.path, content.text.clone());
         }
+
         let refusals = std::mem::take(&mut content.refusals);
-        self.take(place, content, stamps, digest, now);
+        self.apply(place, content, stamps, digest, now);
         self.set_refusals(place, refusals, now);
     }
 
     /// Whether `place` is a root or in a known folder. Other folders have no watch, so a deletion would be missed.
     fn is_tracked(&self, place: &Place) -> bool {
-        place
-            .unit
+        let Place { root, unit } = place;
+        let is_in_known_folder = unit
             .path
             .parent()
-            .is_some_and(|folder| self.folders.contains(folder))
-            || place
-                .unit
-                .files()
-                .any(|file| file == self.roots.path(place.root))
+            .is_some_and(|folder| self.folders.contains(folder));
+        is_in_known_folder || unit.files().any(|file| file == self.roots.path(*root))
     }
 
     /// Whether `path` has the name of a settings file and is directly in a root.

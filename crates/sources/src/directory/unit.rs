@@ -11,6 +11,9 @@ pub use portcullis_store::manifest::files::is_hidden;
 use portcullis_store::manifest::has_manifest_extension;
 use portcullis_store::objects::PairFields;
 
+/// Maximum length of the name of a Kubernetes object.
+const MAX_NAME: usize = 253;
+
 /// Files that are read together.
 #[derive(Clone, Debug)]
 pub struct Unit {
@@ -71,6 +74,7 @@ impl Unit {
         if is_hidden(path) {
             return None;
         }
+
         let (stem, written) = name.rsplit_once('.')?;
         let extension = written.to_ascii_lowercase();
         // Both files have the same case of their extension.
@@ -88,6 +92,7 @@ impl Unit {
             })
         };
         let pem = |certificate: &str, key: &str| pair(named(certificate, "pem"), named(key, "pem"));
+
         match (stem, &*extension) {
             _ if has_manifest_extension(path) => Some(Self {
                 path: Arc::new(path.to_owned()),
@@ -110,6 +115,14 @@ impl Unit {
         }
     }
 
+    pub fn is_manifest(&self) -> bool {
+        self.key.is_none()
+    }
+
+    pub fn is_pair(&self) -> bool {
+        self.key.is_some()
+    }
+
     /// Name of the Secret for a certificate: the folder for `tls.crt`, `fullchain.pem` and `cert.pem`, otherwise the
     /// file name, converted to an RFC 1123 name. The prefix of a wildcard (`_.` or `*.`) becomes `wildcard.`.
     pub fn secret_name(&self) -> String {
@@ -128,18 +141,10 @@ impl Unit {
             "tls" | "fullchain" | "cert" => folder.unwrap_or(stem),
             _ => stem,
         };
-        let plain = |char: char| match char.to_ascii_lowercase() {
-            char if char.is_ascii_alphanumeric() || char == '-' || char == '.' => char,
-            _ => '-',
-        };
+
         let label = |(at, label): (usize, &str)| match label {
             "_" | "*" if at == 0 => "wildcard".to_owned(),
-            _ => label
-                .chars()
-                .map(plain)
-                .collect::<String>()
-                .trim_matches('-')
-                .to_owned(),
+            _ => to_dns_label(label),
         };
         let labels = name
             .split('.')
@@ -148,7 +153,7 @@ impl Unit {
             .filter(|label| !label.is_empty());
         match labels.collect::<Vec<_>>().join(".") {
             name if name.is_empty() => stem.to_owned(),
-            name => name.chars().take(253).collect(),
+            name => name.chars().take(MAX_NAME).collect(),
         }
     }
 
@@ -165,6 +170,10 @@ impl Unit {
     }
 }
 
+fn to_dns_label(text: &str) -> String {
+    let label = text.replace(|char: char| !char.is_ascii_alphanumeric(), "-");
+    label.trim_matches('-').to_ascii_lowercase()
+}
 /// Files whose certificates are never served as a leaf, but complete chains.
 pub fn is_ca_bundle(path: &Path) -> bool {
     let name = path

@@ -18,6 +18,7 @@ pub struct Half {
     pub contents: FileContents,
 }
 
+/// The halves of pairs, by unit and by folder and public key.
 #[derive(Default)]
 pub struct UnpairedFiles {
     by_unit: AHashMap<Arc<Place>, Half>,
@@ -37,6 +38,7 @@ impl UnpairedFiles {
         if self.by_unit.get(place) == half.as_ref() {
             return affected;
         }
+
         if let Some(group) = self.by_unit.remove(place).and_then(|old| old.group())
             && let Some(members) = self.by_key.get_mut(&group)
         {
@@ -46,6 +48,7 @@ impl UnpairedFiles {
                 self.by_key.remove(&group);
             }
         }
+
         if let Some(half) = half
             && let Some(group) = half.group()
         {
@@ -73,6 +76,7 @@ impl UnpairedFiles {
         else {
             return None;
         };
+
         let chains = self
             .with_same_key(half)
             .filter_map(|other| match other.contents {

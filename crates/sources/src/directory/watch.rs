@@ -31,6 +31,7 @@ pub struct Inbox {
     notify: Notify,
 }
 
+/// The events since the inbox was last emptied.
 #[derive(Default)]
 pub struct Touched {
     pub paths: HashMap<PathBuf, Touch>,
@@ -57,7 +58,7 @@ impl Inbox {
     }
 
     fn put(&self, event: notify::Result<Event>) {
-        let news = match event {
+        let changes = match event {
             Ok(event) if !event.need_rescan() => {
                 let Some(touch) = touch_of(event.kind) else {
                     return;
@@ -74,8 +75,9 @@ impl Inbox {
             // Events were lost, or there was an error.
             Ok(_) | Err(_) => None,
         };
+
         let mut touched = self.touched.lock().unwrap_or_else(PoisonError::into_inner);
-        match news {
+        match changes {
             Some(paths) => touched.paths.extend(paths),
             None => touched.lost = true,
         }
@@ -111,6 +113,7 @@ fn is_of_interest(path: &Path, kind: EventKind) -> bool {
     }
 }
 
+/// Why a folder cannot be watched.
 #[derive(Debug, thiserror::Error)]
 pub enum WatchError {
     #[error("the folder does not exist")]
@@ -135,6 +138,7 @@ impl From<notify::Error> for WatchError {
     }
 }
 
+/// The watches of single folders, on top of `notify`.
 pub struct Watcher(Box<dyn notify::Watcher + Send>);
 
 impl Watcher {
@@ -143,9 +147,8 @@ impl Watcher {
     /// # Errors
     /// The limit for inotify instances (sysctl `fs.inotify.max_user_instances`) or for open files is reached.
     pub fn new(inbox: Arc<Inbox>) -> Result<Self, WatchError> {
-        Ok(Self::from(Box::new(notify::recommended_watcher(
-            move |event| inbox.put(event),
-        )?)))
+        let watcher = notify::recommended_watcher(move |event| inbox.put(event))?;
+        Ok(Self::from(Box::new(watcher)))
     }
 
     pub fn from(watcher: Box<dyn notify::Watcher + Send>) -> Self {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::super::roots::Roots;
-use super::{Folder, Folders, Place, Subfolders, is_still};
+use super::{Folder, Folders, Place, Subfolders, Watches, is_still};
 
 /// Magic numbers of ext2 to ext4, XFS, Btrfs, tmpfs, OverlayFS, ZFS and F2FS, as in `statfs(2)`.
 const LOCAL_FILE_SYSTEMS: [u32; 7] = [
@@ -45,7 +45,7 @@ impl Folders {
                 .is_some_and(|known| is_still(path, known.identity))
     }
 
-    /// For a path with an event, which does not cause a listing of its folder.
+    /// Records a new symbolic link. The event for `path` does not cause a listing of its folder.
     pub fn note_if_link(&mut self, path: &Path) {
         if let Some(folder) = path.parent().and_then(|folder| self.known.get_mut(folder)) {
             folder.has_links = folder.has_links || path.is_symlink();
@@ -71,7 +71,7 @@ impl Folders {
         let mut places = Vec::new();
         loop {
             let share: Vec<_> = self.rest_of_folder().take(budget).cloned().collect();
-            if let Some((position, last)) = self.position.as_mut().zip(share.last()) {
+            if let (Some(position), Some(last)) = (&mut self.position, share.last()) {
                 position.last_checked = Some(last.clone());
             }
             budget -= share.len();
@@ -79,6 +79,8 @@ impl Folders {
             if budget == 0 {
                 return places;
             }
+
+            // This folder is done. After the last one, the next call starts from the first again.
             let previous = self.position.take();
             let after = previous
                 .as_ref()
@@ -88,6 +90,7 @@ impl Folders {
             else {
                 return places;
             };
+
             let folder = folder.clone();
             places.extend(
                 self.scan_one(roots, &folder)
@@ -103,19 +106,11 @@ impl Folders {
     }
 
     fn rest_of_folder(&self) -> impl Iterator<Item = &Arc<Place>> {
-        let rest = self.position.as_ref().and_then(
-            |Position {
-                 folder,
-                 last_checked,
-             }| {
-                let after = last_checked.as_ref().map_or(Unbounded, Excluded);
-                Some(
-                    self.readable(folder)?
-                        .units
-                        .range::<Arc<Place>, _>((after, Unbounded)),
-                )
-            },
-        );
+        let rest = self.position.as_ref().and_then(|position| {
+            let units = &self.readable(&position.folder)?.units;
+            let after = position.last_checked.as_ref().map_or(Unbounded, Excluded);
+            Some(units.range::<Arc<Place>, _>((after, Unbounded)))
+        });
         rest.into_iter().flatten()
     }
 
@@ -123,16 +118,16 @@ impl Folders {
         let Some(root) = self.readable(path).map(|folder| folder.root) else {
             return Vec::new();
         };
-        self.walk(root, roots.path(root), path, false, Subfolders::New)
+        self.walk(root, roots.path(root), path, Watches::Keep, Subfolders::New)
     }
 
     /// Unreadable folders keep their files, and have a schedule of their own.
     fn readable(&self, path: &Path) -> Option<&Folder> {
-        self.known.get(path).filter(|_| {
-            !path
-                .ancestors()
-                .any(|path| self.why_unreadable(path).is_some())
-        })
+        let folder = self.known.get(path)?;
+        let is_readable = path
+            .ancestors()
+            .all(|path| self.why_unreadable(path).is_none());
+        is_readable.then_some(folder)
     }
 
     fn has_events(&self, path: &Path, folder: &Folder) -> bool {
@@ -142,8 +137,8 @@ impl Folders {
 
     #[cfg(test)]
     pub fn assume_local(&mut self, is_local: impl Fn(&Path) -> bool) {
-        self.known
-            .iter_mut()
-            .for_each(|(path, folder)| folder.is_local = is_local(path));
+        for (path, folder) in &mut self.known {
+            folder.is_local = is_local(path);
+        }
     }
 }

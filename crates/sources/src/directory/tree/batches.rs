@@ -1,7 +1,7 @@
 //! Batches with the changes of a tree.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
@@ -17,7 +17,10 @@ use crate::{Batch, FileDiagnostics, Health, LastGood};
 impl Tree {
     /// Changes since the last call, if any.
     pub fn take_batch(&mut self) -> Option<Batch> {
-        let first = self.synced && !std::mem::replace(&mut self.announced, self.synced);
+        // The end of the first scan is announced even if there are no objects.
+        let completes_sync = self.synced && !self.announced;
+        self.announced |= self.synced;
+
         let batch = Batch {
             events: std::mem::take(&mut self.events),
             origins: std::mem::take(&mut self.origins),
@@ -28,32 +31,27 @@ impl Tree {
             synced: self.synced,
             ..Batch::default()
         };
-        let Batch {
-            events,
-            origins,
-            diagnostics,
-            health,
-            outdated,
-            unreadable,
-            ..
-        } = &batch;
-        let news = !events.is_empty()
-            || !origins.is_empty()
-            || !diagnostics.is_empty()
-            || health.is_some()
-            || outdated.is_some()
-            || unreadable.is_some();
-        (first || news).then_some(batch)
+
+        let has_changes = !batch.events.is_empty()
+            || !batch.origins.is_empty()
+            || !batch.diagnostics.is_empty()
+            || batch.health.is_some()
+            || batch.outdated.is_some()
+            || batch.unreadable.is_some();
+        (completes_sync || has_changes).then_some(batch)
     }
 
     fn take_unreadable(&mut self) -> Option<Unreadable> {
         let secrets = self.stale.values().flatten().cloned().collect();
         let current = Unreadable {
             secrets,
-            has_manifests: self.stale.keys().any(|place| place.unit.key.is_none()),
+            has_manifests: self.stale.keys().any(|place| place.unit.is_manifest()),
         };
-        (std::mem::replace(&mut self.unreadable, current) != self.unreadable)
-            .then(|| self.unreadable.clone())
+        if current == self.unreadable {
+            return None;
+        }
+        self.unreadable = current.clone();
+        Some(current)
     }
 
     /// Passes on the current texts of manifests that are about to be read again, in case the generation dies of their new
@@ -62,29 +60,13 @@ impl Tree {
         &mut self,
         paths: impl Iterator<Item = &'a PathBuf>,
     ) -> Option<Batch> {
-        let last_good = |path: &PathBuf| {
-            let root = self
-                .roots
-                .over(path)
-                .next()
-                .or_else(|| self.roots.around(path))?;
-            let known = self
-                .units
-                .get(&Place {
-                    root,
-                    unit: Unit::of(path)?,
-                })
-                .filter(|it| it.digest.is_some())?;
-            let text = known.text.clone()?;
-            (path.metadata().ok()?.len() >= MIN_REFUSED_TEXT as u64).then(|| LastGood {
-                path: path.clone(),
-                text,
-            })
-        };
-        let mut texts: Vec<_> = paths.filter_map(last_good).collect();
+        let mut texts: Vec<_> = paths.filter_map(|path| self.text_at_risk(path)).collect();
         if texts.is_empty() {
             return None;
         }
+
+        // The list replaces the previous one, so it must be complete. The flag is then set again
+        // for the next batch.
         self.outdated = true;
         texts.extend(self.take_outdated()?);
         self.outdated = true;
@@ -95,13 +77,33 @@ impl Tree {
         })
     }
 
+    /// Returns the text of a valid manifest, if its file is now long enough to be refused as a
+    /// text.
+    fn text_at_risk(&self, path: &Path) -> Option<LastGood> {
+        let place = Place {
+            root: self.roots.of_file(path)?,
+            unit: Unit::of(path)?,
+        };
+        let known = self
+            .units
+            .get(&place)
+            .filter(|known| known.digest.is_some())?;
+        let text = known.text.clone()?;
+
+        let may_be_refused = path.metadata().ok()?.len() >= MIN_REFUSED_TEXT as u64;
+        may_be_refused.then(|| LastGood {
+            path: path.to_owned(),
+            text,
+        })
+    }
+
     /// Diagnostics of the files for which they changed.
     fn take_diagnostics(&mut self) -> Vec<FileDiagnostics> {
         let mut files: BTreeMap<PathBuf, Vec<Diagnostic>> = BTreeMap::new();
         for path in self.folders.take_dirty() {
             // A root that is a file can have diagnostics of both the path and the content.
             if let Some(unit) = Unit::of(&path) {
-                self.dirty.extend(self.roots.over(&path).map(|root| {
+                self.dirty.extend(self.roots.affected_by(&path).map(|root| {
                     Arc::new(Place {
                         root,
                         unit: unit.clone(),
@@ -110,7 +112,9 @@ impl Tree {
             }
             files.insert(path.clone(), self.folders.diagnostics_about(&path));
         }
+
         for place in std::mem::take(&mut self.dirty) {
+            // A file without diagnostics gets an entry too, which clears its earlier ones.
             for file in place.unit.files() {
                 files
                     .entry(file.to_owned())
@@ -121,6 +125,7 @@ impl Tree {
                 files.entry(file).or_default().push(diagnostic);
             }
         }
+
         for root in self
             .roots
             .paths()
@@ -134,6 +139,7 @@ impl Tree {
                 found.push(no_manifests());
             }
         }
+
         files
             .into_iter()
             .filter_map(|(path, diagnostics)| self.reported.update(path, diagnostics))
@@ -150,10 +156,13 @@ impl Tree {
                 .all(|unit| !unit.findings().has_reports())
     }
 
+    /// The problems of the unit itself, and those that depend on other units: duplicate objects,
+    /// and unknown kinds, which only their first file reports.
     fn diagnostics_of(&self, place: &Arc<Place>) -> Vec<Diagnostic> {
         let Some(known) = self.units.get(place) else {
             return Vec::new();
         };
+
         let mut diagnostics = Capped::default();
         for (id, _) in &known.objects {
             let Some(first) = self.objects.first(id).filter(|first| *first != place) else {
@@ -177,12 +186,11 @@ impl Tree {
                 message,
             ));
         }
-        for unknown in known
-            .findings()
-            .unknown
-            .iter()
-            .filter(|it| self.unknown.first(it) == Some(place))
-        {
+
+        for unknown in &known.findings().unknown {
+            if self.unknown.first(unknown) != Some(place) {
+                continue;
+            }
             let kind = quoted(&unknown.kind);
             let api_version = quoted(&unknown.api_version);
             let message = format!(
@@ -193,6 +201,7 @@ impl Tree {
                 ..file_error(Reason::UnknownKind, message)
             });
         }
+
         let mut all = known.findings().diagnostics.clone();
         all.extend(diagnostics.into_list());
         all
@@ -203,6 +212,7 @@ impl Tree {
         if !std::mem::take(&mut self.outdated) {
             return None;
         }
+
         let unreadable: Vec<_> = self.folders.all_unreadable().collect();
         let outdated = self.units.iter().filter(|(place, known)| {
             known.digest.is_none()
@@ -221,15 +231,17 @@ impl Tree {
 
     /// The health, if it changed.
     fn take_health(&mut self) -> Option<Health> {
-        let ill = self.roots.paths().iter().find_map(|root| {
+        let unhealthy = self.roots.paths().iter().find_map(|root| {
             let problem = self.folders.why_unreadable(root)?;
             Some(Health::Unhealthy(format!("{}: {problem}", root.display())))
         });
-        let health = ill.unwrap_or_default();
-        (health != self.health).then(|| {
-            self.outdated = true;
-            self.health = health.clone();
-            health
-        })
+        let health = unhealthy.unwrap_or_default();
+        if health == self.health {
+            return None;
+        }
+
+        self.outdated = true;
+        self.health = health.clone();
+        Some(health)
     }
 }

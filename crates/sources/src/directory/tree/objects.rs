@@ -17,12 +17,14 @@ use portcullis_store::objects::{Kind, Object, ObjectName, Unknown};
 
 use super::super::content::{self, Content, Defined};
 use super::super::diagnostics::file_error;
+use super::super::folders::Watches;
 use super::super::read::{ReadError, Stamps};
+use super::super::schedule::Attempts;
 use super::{Findings, Loaded, ObjectId, Place, Tree, object_ref};
 
 impl Tree {
     /// Applies the decoded files of `place`.
-    pub(super) fn take(
+    pub(super) fn apply(
         &mut self,
         place: &Arc<Place>,
         mut content: Content,
@@ -32,48 +34,76 @@ impl Tree {
     ) {
         let known = self.units.get(place);
         let before = known.map(|known| known.objects.clone()).unwrap_or_default();
-        let last_good = known.and_then(|known| known.text.clone());
         let is_or_was_invalid = content.broken || known.is_some_and(|known| known.digest.is_none());
-        self.outdated |= is_or_was_invalid && place.unit.key.is_none();
+        self.outdated |= is_or_was_invalid && place.unit.is_manifest();
+
+        // A writer may only have truncated the file.
         if content.empty && !before.is_empty() {
             let message =
                 "the file is empty: its objects stay as they were; delete the file to remove them";
             let diagnostic = file_error(Reason::EmptyFile, message.into());
-            self.schedule.retry(place, false, now);
-            return self.keep(place, stamps, vec![diagnostic]);
+            self.schedule.retry(place, Attempts::Limited, now);
+            self.keep(place, stamps, vec![diagnostic]);
+            return;
         }
-        let first = self.synced && !self.schedule.is_invalid(place);
-        if content.broken && place.unit.key.is_some() && (first || !before.is_empty()) {
-            let first = self.schedule.retry(place, false, now);
-            return if self.is_between_halves(place, first) {
-                self.keep_silently(place, stamps)
+
+        // An invalid pair never replaces a Secret. A new one gets time for its second file.
+        let is_newly_invalid = self.synced && !self.schedule.is_invalid(place);
+        if content.broken && place.unit.is_pair() && (is_newly_invalid || !before.is_empty()) {
+            let is_first_attempt = self.schedule.retry(place, Attempts::Limited, now);
+            if self.is_between_halves(place, is_first_attempt) {
+                self.keep_silently(place, stamps);
             } else {
-                self.keep(place, stamps, content.diagnostics)
-            };
+                self.keep(place, stamps, content.diagnostics);
+            }
+            return;
         }
-        let stand_ins = stand_ins(place, &mut content, &before);
+
+        let objects = self.replace_objects(place, &mut content, &before);
+        self.note_unknown(place, &content.unknown);
+        if content.broken {
+            self.schedule.retry(place, Attempts::Limited, now);
+        } else {
+            self.schedule.clear_problem(place);
+        }
+        self.record_unit(place, content, objects, stamps, digest);
+    }
+
+    /// Creates the events that lead from the objects `before` to those of `content`. Returns the
+    /// objects that the unit has afterwards.
+    fn replace_objects(
+        &mut self,
+        place: &Arc<Place>,
+        content: &mut Content,
+        before: &[(ObjectId, u64)],
+    ) -> Vec<(ObjectId, u64)> {
+        let stand_ins = stand_ins(place, content, before);
         let defined: Vec<_> = content
             .objects
             .iter()
             .chain(&stand_ins)
             .map(|defined| (defined.id(), defined.digest))
             .collect();
-        let kept: AHashSet<_> = defined.iter().map(|(id, _)| id).collect();
         self.events
-            .extend(SharedFile::new(ids(&before), ids(&defined), content.bytes).map(Event::File));
-        // Missing objects may be in an invalid document.
-        let (mut objects, gone): (Vec<_>, Vec<_>) = before
+            .extend(SharedFile::new(ids(before), ids(&defined), content.bytes).map(Event::File));
+
+        let kept: AHashSet<_> = ids(&defined).collect();
+        let mut gone: Vec<_> = before
             .iter()
             .filter(|(id, _)| !kept.contains(id))
             .cloned()
-            .partition(|_| content.broken);
+            .collect();
+        let mut objects = Vec::new();
         if content.broken {
+            // Missing objects may be in an invalid document, so they stay.
+            objects = take(&mut gone);
             self.stale.insert(place.clone(), secrets(&objects));
         } else {
             self.stale.remove(place);
         }
         objects.extend(defined);
-        for defined in content.objects {
+
+        for defined in take(&mut content.objects) {
             self.define(place, defined, Event::Apply);
         }
         for stand_in in stand_ins {
@@ -82,33 +112,43 @@ impl Tree {
         for (id, _) in gone {
             self.withdraw(place, &id);
         }
-        self.note_unknown(place, &content.unknown);
+
+        objects
+    }
+
+    /// Stores what the next check of the unit compares with. An invalid one keeps its last good
+    /// text.
+    fn record_unit(
+        &mut self,
+        place: &Arc<Place>,
+        content: Content,
+        objects: Vec<(ObjectId, u64)>,
+        stamps: Stamps,
+        digest: u64,
+    ) {
+        let text = if content.broken {
+            self.units.get(place).and_then(|known| known.text.clone())
+        } else {
+            content.text
+        };
         let findings = Findings {
-            invalid_digest: (content.broken && place.unit.key.is_none()).then_some(digest),
+            invalid_digest: (content.broken && place.unit.is_manifest()).then_some(digest),
             unknown: content.unknown,
             diagnostics: content.diagnostics,
         };
         let loaded = Loaded {
             stamps,
             digest: (!content.broken).then_some(digest),
-            text: if content.broken {
-                last_good
-            } else {
-                content.text
-            },
+            text,
             objects: objects.into(),
             findings: (content.broken || findings.has_reports()).then(|| findings.into()),
         };
+
         let was_reported = place.unit.files().any(|file| self.reported.contains(file));
         if was_reported || loaded.findings().has_reports() {
             self.dirty.insert(place.clone());
         }
         self.units.insert(place.clone(), Box::new(loaded));
-        if content.broken {
-            _ = self.schedule.retry(place, false, now)
-        } else {
-            self.schedule.solved(place)
-        }
     }
 
     /// Ends the refusals of versions that `place` no longer has, and schedules the retry of the others.
@@ -118,17 +158,15 @@ impl Tree {
         refusals: Vec<Refusal>,
         now: Instant,
     ) {
-        let ended = self
-            .refusals
-            .remove(place)
-            .into_iter()
-            .flatten()
-            .filter(|it| !refusals.contains(it));
-        // The others end by themselves. Until then, they make a crash during the retry the second one.
-        ended
-            .filter(|it| it.retry_at.is_none())
-            .for_each(|it| crash_marks::lift(it.version));
-        if let Some(at) = refusals.iter().filter_map(|it| it.retry_at).min() {
+        for old in self.refusals.remove(place).unwrap_or_default() {
+            // A refusal with a retry ends by itself. Until then, it makes a crash during the retry
+            // the second one.
+            if !refusals.contains(&old) && old.retry_at.is_none() {
+                crash_marks::lift(old.version);
+            }
+        }
+
+        if let Some(at) = refusals.iter().filter_map(|refusal| refusal.retry_at).min() {
             let delay = Duration::from_secs(u64::try_from(at - clock::now()).unwrap_or(0));
             self.schedule.retry_at_last(place, now + delay);
         }
@@ -137,6 +175,7 @@ impl Tree {
         }
     }
 
+    /// Records that `place` defines an object, and sends that if this file wins and it has changed.
     fn define(&mut self, place: &Arc<Place>, defined: Defined, event: fn(Object) -> Event) {
         let id = defined.id();
         let before = self.objects.add(&id, place);
@@ -144,6 +183,7 @@ impl Tree {
             self.dirty.insert(place.clone());
             return;
         }
+
         if before.as_ref() != Some(place) {
             self.origins
                 .push((object_ref(&id), Some(place.unit.path.clone())));
@@ -156,6 +196,7 @@ impl Tree {
         }
     }
 
+    /// Records that `place` no longer defines an object. The next file with it takes over, if any.
     fn withdraw(&mut self, place: &Arc<Place>, id: &ObjectId) {
         let was_served = self.objects.first(id).is_some();
         match self.objects.withdraw(id, place).cloned() {
@@ -165,7 +206,8 @@ impl Tree {
                 self.update_duplicates(id);
                 // Forces decoding, even if the files are unchanged or only readable later.
                 if let Some(known) = self.units.get_mut(&other) {
-                    (known.stamps, known.digest) = (Stamps::default(), None);
+                    known.stamps = Stamps::default();
+                    known.digest = None;
                 }
                 self.again.push(other);
             }
@@ -200,13 +242,21 @@ impl Tree {
     }
 
     /// Keeps the objects of an unreadable unit. Its stamps are cleared, so that the next scan reads it again.
-    pub(super) fn not_read(&mut self, place: &Arc<Place>, error: &ReadError, now: Instant) {
+    pub(super) fn handle_read_error(
+        &mut self,
+        place: &Arc<Place>,
+        error: &ReadError,
+        now: Instant,
+    ) {
         self.restore_cached(place, None, now);
         self.schedule.mark_present(place);
-        let first = self
-            .schedule
-            .retry(place, error.problem.is_transient(), now);
-        if self.is_between_halves(place, first) {
+        let attempts = if error.problem.is_transient() {
+            Attempts::Unlimited
+        } else {
+            Attempts::Limited
+        };
+        let is_first_attempt = self.schedule.retry(place, attempts, now);
+        if self.is_between_halves(place, is_first_attempt) {
             self.keep_silently(place, Stamps::default())
         } else {
             let diagnostic = content::unread(&place.unit, error, &self.namespace);
@@ -215,23 +265,23 @@ impl Tree {
     }
 
     /// Certificate and key are replaced one after the other, so the first mismatch is not reported.
-    fn is_between_halves(&self, place: &Arc<Place>, first: bool) -> bool {
-        first && place.unit.key.is_some() && self.synced
+    fn is_between_halves(&self, place: &Arc<Place>, is_first_attempt: bool) -> bool {
+        is_first_attempt && place.unit.is_pair() && self.synced
     }
 
     /// Keeps the objects of an invalid unit.
     fn keep(&mut self, place: &Arc<Place>, stamps: Stamps, diagnostics: Vec<Diagnostic>) {
         self.keep_silently(place, stamps);
         if let Some(known) = self.units.get_mut(place) {
-            let of_pair = place
-                .unit
-                .key
-                .as_ref()
-                .map(|_| ObjectName::new(self.namespace.clone(), place.unit.secret_name()));
-            self.stale.insert(
-                place.clone(),
-                of_pair.map_or_else(|| secrets(&known.objects), |name| vec![name]),
-            );
+            let stale = if place.unit.is_pair() {
+                vec![ObjectName::new(
+                    self.namespace.clone(),
+                    place.unit.secret_name(),
+                )]
+            } else {
+                secrets(&known.objects)
+            };
+            self.stale.insert(place.clone(), stale);
             known.findings.get_or_insert_default().diagnostics = diagnostics;
             self.dirty.insert(place.clone());
         }
@@ -241,28 +291,31 @@ impl Tree {
         let known = self.units.entry(place.clone()).or_default();
         known.stamps = stamps;
         known.digest = None;
-        known
-            .findings
-            .iter_mut()
-            .for_each(|it| it.invalid_digest = None);
+        if let Some(findings) = &mut known.findings {
+            findings.invalid_digest = None;
+        }
         // A pair has no text to pass on, and the pause after a batch would delay its second file.
-        self.outdated |= place.unit.key.is_none();
+        self.outdated |= place.unit.is_manifest();
     }
 
-    pub(super) fn missing(&mut self, place: &Arc<Place>, now: Instant) {
+    /// Deletes the objects of a unit once its files have been missing for long enough.
+    pub(super) fn handle_missing(&mut self, place: &Arc<Place>, now: Instant) {
         if !self.units.contains_key(place) {
             self.folders.remove(place);
             return;
         }
+
         // A missing root keeps its objects.
         let roots = self.roots.clone();
         let top = roots.path(place.root);
         if self.folders.why_unreadable(top).is_none() && fs::metadata(top).is_err() {
-            self.list_root(place.root, true);
+            self.list_root(place.root, Watches::Replace);
         }
         if self.folders.why_unreadable(top).is_some() {
-            return self.schedule.unreadable(place);
+            self.schedule.mark_unreadable(place);
+            return;
         }
+
         if self.schedule.is_gone(place, now) {
             self.set_refusals(place, Vec::new(), now);
             self.forget(place);
@@ -275,11 +328,12 @@ impl Tree {
         self.again.extend(self.unpaired.set(place, None));
         self.folders.remove(place);
         self.note_unknown(place, &[]);
+
         if let Some(known) = self.units.remove(place) {
             self.outdated |= known.digest.is_none();
-            self.cache
-                .iter()
-                .for_each(|cache| cache.set(&place.unit.path, None));
+            if let Some(cache) = &self.cache {
+                cache.set(&place.unit.path, None);
+            }
             self.events
                 .extend(SharedFile::new(ids(&known.objects), ids(&[]), 0).map(Event::File));
             for (id, _) in &known.objects {
@@ -305,6 +359,7 @@ fn stand_ins(place: &Place, content: &mut Content, before: &[(ObjectId, u64)]) -
     if all.is_empty() && unnamed.is_empty() {
         return all;
     }
+
     let named: AHashSet<_> = content
         .objects
         .iter()
@@ -315,8 +370,9 @@ fn stand_ins(place: &Place, content: &mut Content, before: &[(ObjectId, u64)]) -
     for (kind, name) in ids(before).filter(|id| !named.contains(id)) {
         missing.entry(*kind).or_default().push_back(name);
     }
+
     for (number, (stand_in, digest)) in unnamed.into_iter().enumerate() {
-        // It is most likely an object that the file has lost.
+        // A stand-in without a name is most likely an object that the file has lost.
         let object = match missing
             .get_mut(&stand_in.kind)
             .and_then(VecDeque::pop_front)
@@ -329,15 +385,15 @@ fn stand_ins(place: &Place, content: &mut Content, before: &[(ObjectId, u64)]) -
         };
         all.extend(object.map(|object| Defined { object, digest }));
     }
+
     let known: AHashSet<_> = ids(before).collect();
     let mut seen: AHashSet<_> = content.objects.iter().map(Defined::id).collect();
     all.retain(|stand_in| {
-        let is_needed = match &stand_in.object {
-            _ if known.contains(&stand_in.id()) => {
-                is_compared_with_last_good(stand_in.object.kind())
-            }
+        let is_needed = if known.contains(&stand_in.id()) {
+            is_compared_with_last_good(stand_in.object.kind())
+        } else {
             // A patch would otherwise take the place of the object in another file.
-            object => !has_unknown_hosts(object),
+            !has_unknown_hosts(&stand_in.object)
         };
         is_needed && seen.insert(stand_in.id())
     });

@@ -27,24 +27,27 @@ impl Tree {
         stamps: Stamps,
     ) -> Result<(Read, Stamps), ReadError> {
         let unit = &place.unit;
-        let file = match (&unit.key, stamps) {
+        let only_file = match (&unit.key, stamps) {
             (Some(key), [None, Some(_)]) => Some(key),
             (Some(key), [Some(_), stamp]) if stamp.is_none() || *key == *unit.path => {
                 Some(&*unit.path)
             }
             _ => None,
         };
-        if let Some(file) = file {
+        if let Some(file) = only_file {
             return Ok((self.read_single(place, file)?, stamps));
         }
+
         self.again.extend(self.unpaired.set(place, None));
         read::read(unit).map(|(contents, stamps)| (Read::Contents(contents), stamps))
     }
 
+    /// Reads a file that no name pairs. It can have both halves, one half of which another file in
+    /// the folder has the other, or intermediates.
     fn read_single(&mut self, place: &Arc<Place>, file: &Path) -> Result<Read, ReadError> {
         let (bytes, _) = read::read_file(file)?;
         let authorities = CaCertificate::all_of(&bytes);
-        let intermediates = authorities.iter().filter(|it| !it.is_root).count();
+        let intermediates = authorities.iter().filter(|ca| !ca.is_root).count();
         if intermediates > 0 {
             self.events.push(Event::Intermediates(
                 self.namespace.clone(),
@@ -54,28 +57,31 @@ impl Tree {
         if is_ca_bundle(file) {
             return Ok(Read::NoSecret(None));
         }
+
         let half = Half {
             file: file.to_owned(),
             contents: FileContents::of(&bytes),
         };
         self.again
             .extend(self.unpaired.set(place, Some(half.clone())));
+
         let had_pair = self
             .units
             .get(place)
             .is_some_and(|known| !known.objects.is_empty());
         // Other extensions are also common for CA bundles and DH parameters.
-        let expects_pair = had_pair
-            || file
-                .extension()
-                .is_some_and(|extension| extension.eq_ignore_ascii_case("crt"))
-            || file != *place.unit.path;
+        let is_crt = file
+            .extension()
+            .is_some_and(|extension| extension.eq_ignore_ascii_case("crt"));
+        let is_key_file = file != *place.unit.path;
+        let expects_pair = had_pair || is_crt || is_key_file;
         let failed = |problem| {
             Err(ReadError {
                 file: file.to_owned(),
                 problem,
             })
         };
+
         match (half.contents, self.unpaired.counterpart(&half)) {
             (FileContents::Both, _) => Ok(Read::Contents([bytes.clone(), bytes])),
             (FileContents::Pkcs12, _) if !expects_pair => {
@@ -86,8 +92,13 @@ impl Tree {
                     ..diagnostic
                 })))
             }
+            // Decoding reports how to convert it.
+            (FileContents::Pkcs12, _) => Ok(Read::Contents([bytes.clone(), bytes])),
+
+            // The unit of the certificate defines the Secret.
             (FileContents::Key(_), Some(_)) => Ok(Read::NoSecret(None)),
             (FileContents::Key(_), None) => failed(FileProblem::CertificateMissing),
+
             (FileContents::Certificates { .. }, Some(key)) => {
                 match self.unpaired.superseding(&half) {
                     Some(other) => Ok(unused(&format!(
@@ -100,24 +111,22 @@ impl Tree {
                     },
                 }
             }
-            (FileContents::Certificates { count, .. }, None)
-                if intermediates > 0 && count == authorities.len() && !had_pair =>
-            {
-                Ok(Read::NoSecret(None))
+            (FileContents::Certificates { count, .. }, None) => {
+                let only_completes_chains =
+                    intermediates > 0 && count == authorities.len() && !had_pair;
+                // certbot's copy of the leaf is no Secret, even if it had the key for the moment in
+                // which `fullchain.pem` was replaced.
+                if only_completes_chains || is_part_of_full_chain(file) {
+                    Ok(Read::NoSecret(None))
+                } else if expects_pair {
+                    failed(FileProblem::KeyMissing)
+                } else {
+                    Ok(unused(&FileProblem::KeyMissing.to_string()))
+                }
             }
-            // Even if it had the key for the moment in which `fullchain.pem` was replaced.
-            (FileContents::Certificates { .. }, None) if is_part_of_full_chain(file) => {
-                Ok(Read::NoSecret(None))
-            }
-            (FileContents::Certificates { .. }, None) if expects_pair => {
-                failed(FileProblem::KeyMissing)
-            }
-            (FileContents::Certificates { .. }, None) => {
-                Ok(unused(&FileProblem::KeyMissing.to_string()))
-            }
-            (FileContents::Pkcs12, _) => Ok(Read::Contents([bytes.clone(), bytes])),
+
             // Decoding reports why the key is invalid, and in which line.
-            (FileContents::Other, _) if file == *place.unit.path && has_key_block(&bytes) => {
+            (FileContents::Other, _) if !is_key_file && has_key_block(&bytes) => {
                 Ok(Read::Contents([bytes.clone(), bytes]))
             }
             (FileContents::Other, _) if expects_pair => failed(FileProblem::Unrecognized),
@@ -139,7 +148,7 @@ fn is_part_of_full_chain(file: &Path) -> bool {
     file.ends_with("cert.pem")
         && ["fullchain.pem", "privkey.pem"]
             .iter()
-            .any(|it| file.with_file_name(it).exists())
+            .any(|name| file.with_file_name(name).exists())
 }
 
 fn has_key_block(bytes: &[u8]) -> bool {

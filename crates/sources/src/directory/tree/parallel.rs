@@ -29,20 +29,22 @@ impl Tree {
             let content = content::decode(&place.unit, &contents, &self.namespace, &self.hasher);
             Some((content, stamps, content::digest(&contents, &self.hasher)))
         });
+
         for (place, decoded) in new.into_iter().zip(decoded) {
             let Some((content, stamps, digest)) = decoded else {
+                // The regular check reads the file again, and reports the error.
                 others.push(place);
                 continue;
             };
             self.folders.add(&place);
             self.schedule.mark_present(&place);
-            self.take_read(&place, content, stamps, digest, now);
+            self.apply_read(&place, content, stamps, digest, now);
         }
         others
     }
 
     fn is_new_manifest(&self, place: &Arc<Place>) -> bool {
-        place.unit.key.is_none()
+        place.unit.is_manifest()
             && !self.units.contains_key(place)
             && !self.schedule.is_being_written(&place.unit)
             && self.is_tracked(place)
@@ -55,11 +57,13 @@ fn map<T: Sync, R: Send>(items: &[T], convert: impl Fn(&T) -> R + Sync) -> Vec<R
     if items.len() < 2 * MIN_FILES {
         return convert_all(items);
     }
+
     let threads = thread::available_parallelism()
         .map_or(1, usize::from)
         .min(MAX_THREADS);
     let length = items.len().div_ceil(threads).max(MIN_FILES);
     let (first, rest) = items.split_at(length);
+
     thread::scope(|scope| {
         let spawn = |share| {
             (
@@ -68,6 +72,7 @@ fn map<T: Sync, R: Send>(items: &[T], convert: impl Fn(&T) -> R + Sync) -> Vec<R
             )
         };
         let started: Vec<_> = rest.chunks(length).map(spawn).collect();
+
         let mut results = convert_all(first);
         for (share, thread) in started {
             results.extend(match thread {

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use super::super::folders::Watches;
 use super::{Check, Tree};
 
 /// Units and folders with reliable events that one check covers.
@@ -14,17 +15,20 @@ impl Tree {
 
     fn rescan_within(&mut self, budget: usize, now: Instant) {
         if self.units.len() + self.folders.count() <= budget {
-            return self.scan(now);
+            self.scan(now);
+            return;
         }
+
         let roots = self.roots.clone();
         let mut places = Vec::new();
         for (root, top) in roots.paths().iter().enumerate() {
             if self.folders.is_unchanged(top) {
-                self.folders.hold(top, false);
+                self.folders.watch_holders(top, Watches::Keep);
             } else {
-                places.extend(self.list_root(root, false));
+                places.extend(self.list_root(root, Watches::Keep));
             }
         }
+
         places.extend(self.folders.scan_without_events(&roots));
         places.extend(self.folders.next_share(&roots, budget));
         self.check_all(&places, Check::IfChanged, now);

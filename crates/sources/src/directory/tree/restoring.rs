@@ -22,12 +22,7 @@ impl Tree {
     /// Restores last good manifests. Those of the previous generation must come before the first scan.
     pub fn restore(&mut self, manifests: &[LastGood], now: Instant) {
         for LastGood { path, text } in manifests {
-            let root = self
-                .roots
-                .over(path)
-                .next()
-                .or_else(|| self.roots.around(path));
-            let Some((root, unit)) = root.zip(Unit::of(path)) else {
+            let (Some(root), Some(unit)) = (self.roots.of_file(path), Unit::of(path)) else {
                 continue;
             };
             let place = Arc::new(Place { root, unit });
@@ -40,19 +35,24 @@ impl Tree {
     /// Restores the cached version of a manifest before its first version of this run is applied. `valid` is the
     /// text of that, if it can be used.
     pub(super) fn restore_cached(&mut self, place: &Arc<Place>, valid: Option<&str>, now: Instant) {
-        let Some(cache) = self.cache.as_mut().filter(|_| place.unit.key.is_none()) else {
+        if place.unit.is_pair() {
+            return;
+        }
+        let Some(cache) = &mut self.cache else { return };
+        let Some(mut text) = cache.claim(&place.unit.path, valid) else {
             return;
         };
-        let cached = cache
-            .claim(&place.unit.path, valid)
-            .filter(|_| !self.units.contains_key(place));
-        let Some(mut text) = cached else { return };
+        // A version from the previous generation takes precedence.
+        if self.units.contains_key(place) {
+            return;
+        }
+
         if valid.is_some() {
             // The store only needs the objects that can have guards, to compare them with the new versions.
             let may_guard = |line: &&str| {
                 [r#""annotations":"#, r#""filters":"#, r#""frontend":"#]
                     .iter()
-                    .any(|it| line.contains(it))
+                    .any(|field| line.contains(field))
             };
             text = text
                 .lines()
@@ -66,19 +66,18 @@ impl Tree {
     /// After the first scan: a manifest that it has not found is deleted, unless its folder is unreadable.
     pub(super) fn restore_unlisted(&mut self, now: Instant) {
         let unreadable: Vec<_> = self.folders.all_unreadable().collect();
-        let kept = self
-            .cache
-            .as_mut()
-            .map(|cache| cache.claim_rest(&unreadable));
-        self.restore(&kept.unwrap_or_default(), now);
+        if let Some(cache) = &mut self.cache {
+            let kept = cache.claim_rest(&unreadable);
+            self.restore(&kept, now);
+        }
     }
 
     fn restore_text(&mut self, place: &Arc<Place>, text: &str, now: Instant) {
         let contents = [text.as_bytes().to_vec().into(), Zeroizing::default()];
         let mut content = content::decode(&place.unit, &contents, &self.namespace, &self.hasher);
-        // They would have the line numbers of another text.
+        // Its diagnostics would have the line numbers of another text.
         content.diagnostics.clear();
-        self.take(place, content, Stamps::default(), 0, now);
+        self.apply(place, content, Stamps::default(), 0, now);
         if let Some(known) = self.units.get_mut(place) {
             known.digest = None;
         }

@@ -21,7 +21,7 @@ fn a_deletion_in_a_replaced_folder_is_detected() {
     let folder = tempfile::tempdir().unwrap();
     let mut tree = tree(folder.path());
     let now = Instant::now();
-    let places = tree.folders.drop(&folder.path().join("sub"));
+    let places = tree.folders.remove_folder(&folder.path().join("sub"));
     tree.check_all(&places, Check::IfChanged, now);
     fs::remove_file(folder.path().join("sub/a.yaml")).unwrap();
     tree.touch(&folder.path().join("sub"), now);
@@ -63,7 +63,7 @@ fn files_of_a_restored_folder_stay() {
     let folder = tempfile::tempdir().unwrap();
     let mut tree = tree(folder.path());
     let now = Instant::now();
-    let places = tree.folders.drop(&folder.path().join("sub"));
+    let places = tree.folders.remove_folder(&folder.path().join("sub"));
     tree.check_all(&places, Check::IfChanged, now);
     tree.touch(&folder.path().join("sub"), now);
     tree.tick(now + Duration::from_secs(1));
