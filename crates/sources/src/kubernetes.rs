@@ -100,6 +100,7 @@ impl Resource {
             mesh: true,
             ..optional
         };
+
         match kind {
             Kind::Service | Kind::EndpointSlice => required,
             Kind::Ingress => Self {
@@ -188,23 +189,23 @@ impl Kubernetes {
             .cache_options
             .as_ref()
             .map(|cache_options| CacheHandle::start(cache_options, self.api.server()));
+
         let mut watches = JoinSet::new();
         let targets = targets(&self.settings.borrow());
         for target in targets {
-            watches.spawn_local(
-                TargetWatch::new(
-                    self.api.clone(),
-                    target,
-                    aggregator.clone(),
-                    cache_handle.as_ref(),
-                )
-                .run(),
+            let watch = TargetWatch::new(
+                self.api.clone(),
+                target,
+                aggregator.clone(),
+                cache_handle.as_ref(),
             );
+            watches.spawn_local(watch.run());
         }
+
         if self.settings.borrow().accept_service_account_tokens {
             let cache = cache_handle
                 .as_ref()
-                .map(|it| it.of(cluster_issuer::PARTITION.into()));
+                .map(|handle| handle.of(cluster_issuer::PARTITION.into()));
             let id = aggregator.register();
             watches.spawn_local(cluster_issuer::follow(
                 self.api.clone(),
@@ -213,6 +214,7 @@ impl Kubernetes {
                 cache,
             ));
         }
+
         tokio::select! {
             () = aggregator.closed() => {}
             () = named::follow(&self.api, &aggregator, self.settings, cache_handle.as_ref()) => {}

@@ -17,6 +17,7 @@ use crate::{Batch, ObjectDiagnostics, WatchState};
 
 pub(super) type WatchId = usize;
 
+/// The state that all watches share, and their way to the control loop.
 pub(super) struct Aggregator {
     batches: Sender<Batch>,
     /// Watches that have not listed yet.
@@ -70,7 +71,7 @@ impl Aggregator {
     }
 
     /// Stops waiting for a watch because it has listed, is optional or was dropped.
-    pub fn listed(&self, id: WatchId) {
+    pub fn mark_listed(&self, id: WatchId) {
         let mut unlisted = self.unlisted.borrow_mut();
         // Each notification costs a pass over all references. Only the last two watches change what it does.
         if unlisted.remove(&id) && unlisted.len() <= 1 {
@@ -79,9 +80,9 @@ impl Aggregator {
     }
 
     /// Records that a kind was restored from the on-disk cache, which counts as listed.
-    pub fn restored(&self, id: WatchId) {
+    pub fn mark_restored(&self, id: WatchId) {
         self.restored.set(true);
-        self.listed(id);
+        self.mark_listed(id);
     }
 
     pub fn is_restored(&self) -> bool {
@@ -118,6 +119,7 @@ impl Aggregator {
         if self.references.borrow_mut().observe(&delta.events) {
             self.referenced.notify_one();
         }
+
         // Clears the diagnostics of single-object watches that this watch has taken over.
         let to_clear = self.references.borrow_mut().take_to_clear();
         delta.diagnostics.splice(
@@ -141,12 +143,14 @@ impl Aggregator {
             delta.events.clear();
             delta.diagnostics.clear();
         }
+
         let exists = delta
             .events
             .last()
             .map(|event| matches!(event, Event::Apply(_)));
         self.forward(delta, state).await;
-        // After the send, which may be cancelled.
+
+        // This is only recorded after the send, which may be cancelled.
         if let Some(exists) = exists
             && self.references.borrow_mut().set_found(reference, exists)
         {

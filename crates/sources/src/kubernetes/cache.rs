@@ -163,9 +163,10 @@ impl Partition {
     /// Deletes all objects except `names`.
     pub fn retain(&self, names: &HashSet<ObjectName>) -> io::Result<()> {
         let wanted: HashSet<_> = names.iter().map(|name| self.path_of(name)).collect();
-        self.files()
-            .filter(|path| !wanted.contains(path))
-            .try_for_each(|path| remove(&path))
+        for path in self.files().filter(|path| !wanted.contains(path)) {
+            remove(&path)?;
+        }
+        Ok(())
     }
 
     /// Names were checked when the object was decoded: none has a slash, a dot in front or more than 253 bytes.
@@ -184,7 +185,7 @@ impl Partition {
                 .into_iter()
                 .flatten()
                 .flatten()
-                .map(|it| it.path())
+                .map(|entry| entry.path())
         };
         let folders = entries(&self.path).filter(|path| !is_hidden(path));
         folders.flat_map(move |folder| entries(&folder).collect::<Vec<_>>())
@@ -261,6 +262,7 @@ impl Serialize for Metadata<'_> {
             "labels",
             "annotations",
         ];
+
         let read = self.0.iter().filter(|(key, _)| READ.contains(&&**key));
         let mut map = serializer.serialize_map(None)?;
         for (key, value) in read {

@@ -84,29 +84,29 @@ impl TargetCache {
         self.cache_handle.of(partition)
     }
 
-    pub async fn objects(&self, objects: Vec<(ObjectName, Option<ObjectJson>)>) {
+    pub async fn write_objects(&self, objects: Vec<(ObjectName, Option<ObjectJson>)>) {
         for (name, text) in objects {
             self.update(CacheUpdate::Object(name, text)).await;
         }
     }
 
     /// Removes all objects except `names`.
-    pub async fn only(&self, names: HashSet<ObjectName>) {
+    pub async fn retain(&self, names: HashSet<ObjectName>) {
         self.update(CacheUpdate::Only(names)).await;
     }
 
     /// Marks the cache as complete at `version`.
-    pub async fn confirmed(&self, version: &str) {
+    pub async fn confirm(&self, version: &str) {
         self.update(CacheUpdate::Confirmed(version.to_owned()))
             .await;
     }
 
     /// The resource version of the cache, if it may be served.
     pub fn restorable(&self) -> Option<String> {
-        let cache = self
-            .cache_handle
-            .restore
-            .then_some(&self.cache_handle.cache)?;
+        if !self.cache_handle.restore {
+            return None;
+        }
+        let cache = &self.cache_handle.cache;
         cache
             .label(&cache.partition(&self.partition))
             .map(|label| label.version)
@@ -152,16 +152,18 @@ async fn write_updates(cache: ObjectCache, mut updates: mpsc::Receiver<(Arc<str>
         prepared: HashSet::new(),
         incomplete: HashSet::new(),
     };
+
     while let Some(first) = updates.recv().await {
         let until = Instant::now() + PAUSE;
-        let mut waiting = size(&first.1);
+        let mut bytes = size(&first.1);
         let mut batch = vec![first];
-        while waiting < MAX_BATCH_SIZE
+        while bytes < MAX_BATCH_SIZE
             && let Ok(Some(next)) = timeout_at(until, updates.recv()).await
         {
-            waiting += size(&next.1);
+            bytes += size(&next.1);
             batch.push(next);
         }
+
         let written = spawn_blocking(move || {
             writer.write(batch);
             writer
@@ -200,6 +202,7 @@ impl Writer {
             .iter()
             .map(|(partition, update)| key(partition, update));
         let last: HashMap<_, _> = keys.zip(0..).collect();
+
         for (at, (partition, update)) in batch.into_iter().enumerate() {
             let key = key(&partition, &update);
             if key.is_some() && last.get(&key) != Some(&at) {
@@ -223,6 +226,7 @@ impl Writer {
             self.cache.prepare(&partition)?;
             self.prepared.insert(name.clone());
         }
+
         match update {
             CacheUpdate::Object(name, Some(text)) => partition.put(&name, &text),
             CacheUpdate::Object(name, None) => partition.remove(&name),

@@ -36,7 +36,7 @@ const USUAL_AUDIENCES: [&str; 6] = [
     "https://kubernetes.default.svc.cluster.local",
 ];
 
-/// Also the entry of the on-disk cache.
+/// The issuer and the keys that the API server publishes. The on-disk cache has them in this form.
 #[derive(PartialEq, Serialize, Deserialize)]
 struct Published {
     issuer: Box<str>,
@@ -44,7 +44,7 @@ struct Published {
     keys: String,
 }
 
-/// The last keys stay in use while the API server is unavailable.
+/// Polls the keys. The last ones stay in use while the API server is unavailable.
 pub(super) async fn follow(
     api: Api,
     aggregator: Rc<Aggregator>,
@@ -60,18 +60,10 @@ pub(super) async fn follow(
             .unwrap_or_else(|_| Err("no response".into()));
         let pause = if fetched.is_ok() { INTERVAL } else { RETRY };
         let last_error = fetched.as_ref().err().cloned();
-        let state =
-            (std::mem::replace(&mut failure, last_error.clone()) != last_error).then(|| {
-                WatchState {
-                    name: "the keys for ServiceAccount tokens".into(),
-                    synced: true,
-                    absent: false,
-                    is_requested: true,
-                    last_error,
-                    since: portcullis_base::clock::now(),
-                    stale_since: None,
-                }
-            });
+        let state = (failure != last_error).then(|| watch_state(last_error.clone()));
+        failure = last_error;
+
+        // The cache and the error only matter as long as there are no keys.
         let fetched = match (fetched, &cache) {
             (Err(error), Some(cache)) if known.is_none() => {
                 restore(cache, &name).await.ok_or(error)
@@ -80,32 +72,37 @@ pub(super) async fn follow(
         };
         let change = match fetched {
             Ok(published) if known.as_ref() != Some(&published) => {
-                if let Some((cache, json)) = cache.as_ref().zip(serde_json::to_vec(&published).ok())
-                {
-                    cache
-                        .objects(vec![(name.clone(), Some(ObjectJson::new(json)))])
-                        .await;
-                    cache.confirmed("0").await;
+                if let Some(cache) = &cache {
+                    save(cache, &name, &published).await;
                 }
                 Some(known.insert(published).to_issuer(&api))
             }
             Err(error) if known.is_none() => Some(Err(error)),
             Ok(_) | Err(_) => None,
         };
+
         if change.is_some() || state.is_some() {
-            aggregator.listed(id);
+            aggregator.mark_listed(id);
             let events = change.map(Event::ClusterIssuer).into_iter().collect();
-            aggregator
-                .send(
-                    Delta {
-                        events,
-                        ..Delta::default()
-                    },
-                    state,
-                )
-                .await;
+            let delta = Delta {
+                events,
+                ..Delta::default()
+            };
+            aggregator.send(delta, state).await;
         }
         sleep(pause).await;
+    }
+}
+
+fn watch_state(last_error: Option<String>) -> WatchState {
+    WatchState {
+        name: "the keys for ServiceAccount tokens".into(),
+        synced: true,
+        absent: false,
+        is_requested: true,
+        last_error,
+        since: portcullis_base::clock::now(),
+        stale_since: None,
     }
 }
 
@@ -125,6 +122,15 @@ async fn fetch(api: &Api) -> Result<Published, String> {
     })
 }
 
+async fn save(cache: &TargetCache, name: &ObjectName, published: &Published) {
+    let Ok(json) = serde_json::to_vec(published) else {
+        return;
+    };
+    cache
+        .write_objects(vec![(name.clone(), Some(ObjectJson::new(json)))])
+        .await;
+    cache.confirm("0").await;
+}
 async fn restore(cache: &TargetCache, name: &ObjectName) -> Option<Published> {
     serde_json::from_slice(&cache.last_good(name.clone()).await?).ok()
 }

@@ -14,6 +14,7 @@ use super::statuses::object_status;
 use crate::ObjectDiagnostics;
 use crate::refusals::{self, Salvaged};
 
+/// Turns the API objects of one target into events, diagnostics and cache updates.
 pub(super) struct Decoder {
     pub kind: Kind,
     pub api_version: &'static str,
@@ -41,9 +42,10 @@ impl Decoder {
             &mut diagnostics,
         );
         let has_status = self.has_status && matches!(decoded, Ok(Decoded::Object(_)) | Err(_));
+
         let name = match decoded {
             Ok(Decoded::Object(decoded)) => {
-                // Shares its allocation with the object.
+                // This name shares its allocation with the object.
                 let name = decoded.metadata().name.clone();
                 if self.is_cached {
                     delta
@@ -55,31 +57,21 @@ impl Decoder {
             }
             // An unusable object is not deleted: its last good version may stay in use.
             Ok(Decoded::Unusable(..) | Decoded::Unknown(_)) => {
-                for stand_in in refusals::salvage(
-                    &object.document,
-                    Some((self.api_version, self.kind.as_str())),
-                ) {
-                    if let Salvaged::Named(stand_in) = stand_in
-                        && (stand_in.kind(), &stand_in.metadata().name) == (self.kind, &object.name)
-                    {
-                        delta.events.push(Event::Close(stand_in));
-                    }
-                }
+                self.close_unusable(delta, object);
                 delta.unusable.push(object.name.clone());
                 object.name.clone()
             }
             Err(refused) => {
-                self.retries.extend(
-                    refused
-                        .refusal
-                        .and_then(|it| Some((object.name.clone(), it.retry_at?))),
-                );
+                if let Some(at) = refused.refusal.and_then(|refusal| refusal.retry_at) {
+                    self.retries.insert(object.name.clone(), at);
+                }
                 diagnostics.extend(vec![refused.diagnostic]);
                 delta.events.extend(refused.stand_in.map(Event::Close));
                 delta.unusable.push(object.name.clone());
                 object.name.clone()
             }
         };
+
         if has_status {
             delta.statuses.push(object_status(
                 object,
@@ -88,20 +80,43 @@ impl Decoder {
                 self.api_version,
             ));
         }
-        let mut diagnostics = diagnostics.into_list();
+        self.add_diagnostics(delta, &name, diagnostics.into_list());
+        name
+    }
+
+    /// Adds the stand-in of an object that cannot be decoded.
+    fn close_unusable(&self, delta: &mut Delta, object: &ApiObject<'_>) {
+        let implied_type = (self.api_version, self.kind.as_str());
+        for salvaged in refusals::salvage(&object.document, Some(implied_type)) {
+            if let Salvaged::Named(stand_in) = salvaged
+                && stand_in.kind() == self.kind
+                && stand_in.metadata().name == object.name
+            {
+                delta.events.push(Event::Close(stand_in));
+            }
+        }
+    }
+
+    fn add_diagnostics(
+        &mut self,
+        delta: &mut Delta,
+        name: &ObjectName,
+        mut diagnostics: Vec<Diagnostic>,
+    ) {
         if self.is_polled {
-            diagnostics.push(polling_warning(ObjectRef::new(self.kind, &name)));
+            diagnostics.push(polling_warning(ObjectRef::new(self.kind, name)));
         }
         if !diagnostics.is_empty() {
             self.with_problems.insert(name.clone());
         }
-        if self.with_problems.contains(&name) {
+
+        // An empty list is only sent to clear an earlier one.
+        if self.with_problems.contains(name) {
             delta.diagnostics.push(ObjectDiagnostics {
-                about: ObjectRef::new(self.kind, &name),
+                about: ObjectRef::new(self.kind, name),
                 diagnostics,
             });
         }
-        name
     }
 
     pub fn delete(&self, delta: &mut Delta, name: ObjectName) {

@@ -24,6 +24,7 @@ use crate::WatchState;
 /// Maximum number of changes in one batch.
 const BURST: usize = 500;
 
+/// The receiver of one watch's events, which knows what the store has of its target.
 pub(super) struct Feed {
     pub target: WatchTarget,
     aggregator: Rc<Aggregator>,
@@ -31,7 +32,8 @@ pub(super) struct Feed {
     /// The namespaces that match `watch-namespace-selector`.
     pub selection: Receiver<Option<BTreeSet<Arc<str>>>>,
     decoder: Decoder,
-    /// Resource versions of the objects that were sent.
+    /// Resource versions of the objects that were sent. With an empty one, the next list decodes
+    /// the object again.
     known: HashMap<ObjectName, Box<str>>,
     /// The list that is being read.
     listing: Listing,
@@ -82,6 +84,7 @@ impl Feed {
             with_problems: HashSet::new(),
             retries: HashMap::new(),
         };
+
         Self {
             id,
             selection: aggregator.selection(),
@@ -122,7 +125,7 @@ impl Feed {
 
     /// Lets the initial sync complete without this target.
     pub fn release_sync(&self) {
-        self.aggregator.listed(self.id);
+        self.aggregator.mark_listed(self.id);
     }
 
     /// When the next refused object is tried again, in Unix seconds.
@@ -138,21 +141,22 @@ impl Feed {
             .extract_if(|_, at| *at <= now())
             .collect();
         for (name, _) in &due {
-            self.known
-                .get_mut(name)
-                .into_iter()
-                .for_each(|version| *version = Box::default());
+            if let Some(version) = self.known.get_mut(name) {
+                *version = Box::default();
+            }
         }
         !due.is_empty()
     }
 
-    pub async fn take(&mut self, event: WatchEvent<'_>) {
+    pub async fn handle(&mut self, event: WatchEvent<'_>) {
+        // Consecutive changes are collected. Any other event, or a full burst, sends them.
         let is_change = matches!(event, WatchEvent::Applied(_) | WatchEvent::Deleted(_));
         if !self.changes.is_empty() && (!is_change || self.changes.events.len() >= BURST) {
             let changes = std::mem::take(&mut self.changes);
-            self.select();
-            self.send(changes, false).await;
+            self.publish_namespaces();
+            self.send(changes, None).await;
         }
+
         match event {
             WatchEvent::Page(page) => self.take_page(page).await,
             WatchEvent::Opened => self.recovered().await,
@@ -176,16 +180,18 @@ impl Feed {
             self.listing = Listing::default();
         }
         if page.is_rewound {
-            self.known
-                .values_mut()
-                .for_each(|version| *version = Box::default());
+            for version in self.known.values_mut() {
+                *version = Box::default();
+            }
         }
+
         self.decoder.api_version = page.api_version;
         // By value, so that each object is dropped and wiped right after use.
-        page.objects
-            .into_iter()
-            .for_each(|object| self.take_listed(&object));
+        for object in page.objects {
+            self.take_listed(&object);
+        }
         self.restore_unusable().await;
+
         // Written per page, to avoid a second copy of the whole list in memory.
         let cache_updates = std::mem::take(&mut self.listing.delta.cache_updates);
         self.write_cache(cache_updates).await;
@@ -198,6 +204,7 @@ impl Feed {
         if !self.is_wanted(&object.name) {
             return;
         }
+
         let version = object.version();
         if self
             .known
@@ -212,25 +219,25 @@ impl Feed {
         self.listing.seen.insert(name);
     }
 
+    /// Completes a list: deletes the known objects that it lacks, and sends all differences.
     async fn finish(&mut self, version: &str) {
         let Listing {
             mut delta,
             seen,
             versions,
         } = std::mem::take(&mut self.listing);
+
         // Objects that appeared only in a cancelled list were never reported.
         self.decoder
             .with_problems
             .retain(|name| seen.contains(name) || self.known.contains_key(name));
-        for name in self
-            .known
-            .extract_if(|name, _| !seen.contains(name))
-            .map(|(name, _)| name)
-        {
+        for (name, _) in self.known.extract_if(|name, _| !seen.contains(name)) {
             self.decoder.delete(&mut delta, name);
         }
         self.known.extend(versions);
-        if !std::mem::replace(&mut self.state.synced, true) {
+
+        if !self.state.synced {
+            self.state.synced = true;
             self.state.since = now();
         }
         self.state.stale_since = None;
@@ -240,9 +247,10 @@ impl Feed {
         } else {
             tracing::info!(what = %self.target.name, objects = self.known.len(), "listed");
         }
-        self.select();
-        self.aggregator.listed(self.id);
-        self.send(delta, true).await;
+
+        self.publish_namespaces();
+        self.aggregator.mark_listed(self.id);
+        self.send_with_state(delta).await;
         self.confirm(version).await;
     }
 
@@ -252,11 +260,11 @@ impl Feed {
         !self.target.in_selected
             || selected
                 .as_ref()
-                .is_some_and(|it| it.contains(&name.namespace))
+                .is_some_and(|selected| selected.contains(&name.namespace))
     }
 
     /// Publishes the selected namespaces, if this target lists them.
-    fn select(&self) {
+    fn publish_namespaces(&self) {
         if self.target.selects {
             self.aggregator.select(
                 self.known
@@ -267,13 +275,19 @@ impl Feed {
         }
     }
 
-    async fn send(&mut self, mut delta: Delta, state: bool) {
+    async fn send_with_state(&mut self, delta: Delta) {
+        // Watches of single Secrets have no state: there can be many, and missing Secrets are
+        // reported elsewhere.
+        let is_single_secret =
+            self.target.object.is_some() && self.target.resource.kind == Kind::Secret;
+        let state = (!is_single_secret).then(|| self.state.clone());
+        self.send(delta, state).await;
+    }
+
+    async fn send(&mut self, mut delta: Delta, state: Option<WatchState>) {
         self.decoder.reported(&delta.diagnostics);
         let cache_updates = std::mem::take(&mut delta.cache_updates);
         let kind = self.target.resource.kind;
-        // Watches of single Secrets have no state: there can be many, and missing Secrets are reported elsewhere.
-        let state = state && !(self.target.object.is_some() && kind == Kind::Secret);
-        let state = state.then(|| self.state.clone());
         match &self.target.object {
             Some(name) => {
                 self.aggregator
@@ -289,6 +303,6 @@ impl Feed {
 /// The initial sync must not wait for a dropped watch.
 impl Drop for Feed {
     fn drop(&mut self) {
-        self.aggregator.listed(self.id);
+        self.aggregator.mark_listed(self.id);
     }
 }

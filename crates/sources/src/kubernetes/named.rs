@@ -36,7 +36,8 @@ pub(super) async fn follow(
     mut settings: Receiver<Arc<Settings>>,
     cache_handle: Option<&CacheHandle>,
 ) {
-    let first = aggregator.register();
+    // This holds back the initial sync until the watches of the missing objects are registered.
+    let sync_hold = aggregator.register();
     let mut named = Named {
         api,
         aggregator,
@@ -45,6 +46,7 @@ pub(super) async fn follow(
         watches: HashMap::new(),
         poller: Poller::new(),
     };
+
     let mut listed = false;
     let mut announced = false;
     loop {
@@ -53,19 +55,23 @@ pub(super) async fn follow(
             aggregator.set_named_by_settings(named_by(&settings));
             named.restricting = restricting(&settings);
         }
+
         // Missing Secrets are only known after all TLS Secrets were listed.
-        let newly = !listed && aggregator.all_listed_except(first);
-        listed |= newly;
+        let is_newly_listed = !listed && aggregator.all_listed_except(sync_hold);
+        listed |= is_newly_listed;
         let started = Instant::now();
         named.reconcile(listed).await;
-        if newly {
+        if is_newly_listed {
             named.prune_cache().await;
-            aggregator.listed(first);
+            aggregator.mark_listed(sync_hold);
         }
-        if aggregator.is_synced() && !std::mem::replace(&mut announced, true) {
+
+        if !announced && aggregator.is_synced() {
+            announced = true;
             named.poller.synced();
             aggregator.announce().await;
         }
+
         // With many references, this loop must leave most of the time to others.
         let pause = (announced || !named.poller.is_empty())
             .then(|| PAUSE.max(started.elapsed() * 4).min(MAX_PAUSE));
@@ -79,6 +85,8 @@ pub(super) async fn follow(
             }
             alive
         });
+
+        // Objects are polled until the references or the settings change.
         loop {
             tokio::select! {
                 alive = &mut changed => if alive { break } else { return },
@@ -88,6 +96,13 @@ pub(super) async fn follow(
     }
 }
 
+/// How the missing objects are read.
+struct Assignment {
+    watched: BTreeSet<NamedObject>,
+    polled: BTreeSet<NamedObject>,
+}
+
+/// The running watches of single objects, and the poller.
 struct Named<'a> {
     api: &'a Api,
     aggregator: &'a Rc<Aggregator>,
@@ -99,13 +114,14 @@ struct Named<'a> {
 }
 
 impl Named<'_> {
-    /// Starts and stops watches. Secrets are only watched if `listed`.
-    async fn reconcile(&mut self, listed: bool) {
+    /// Gives the most important missing objects a watch, and has the next ones polled.
+    fn assign(&self, listed: bool) -> Assignment {
         let mut watched = self.aggregator.missing();
         watched.retain(|(kind, _)| listed || *kind != Kind::Secret);
         let rest = watched.split_off(MAX_WATCHED.min(watched.len()));
         let mut excess = in_turns(rest, |(_, name)| name.namespace.clone());
         let rest: BTreeSet<_> = excess.by_ref().take(MAX_POLLED).collect();
+
         if let Some((kind, name)) = excess.next() {
             tracing::warn!(
                 %kind,
@@ -114,57 +130,44 @@ impl Named<'_> {
                 "not read: more than {MAX_POLLED} referenced objects would be polled; remove references to missing objects"
             );
         }
-        let watched: BTreeSet<_> = watched.into_iter().collect();
         if !rest.is_empty() && self.poller.is_empty() {
             tracing::warn!(
                 rest = rest.len(),
                 "too many referenced objects: {MAX_WATCHED} are watched, the others are polled"
             );
         }
+
+        Assignment {
+            watched: watched.into_iter().collect(),
+            polled: rest,
+        }
+    }
+
+    /// Starts and stops watches. Secrets are only watched if `listed`.
+    async fn reconcile(&mut self, listed: bool) {
+        let assignment = self.assign(listed);
+        // The state of these objects is outdated, so they get a new watch if they are missing
+        // again.
         let taken_over = self.aggregator.take_taken_over();
-        let stays = |wanted: &BTreeSet<NamedObject>, reference: &NamedObject| {
-            wanted.contains(reference) && !taken_over.contains(reference)
-        };
+
+        // New watches must register before others stop: otherwise the source could count as synced
+        // too early.
         let already_polled = self.poller.references();
-        let is_new =
-            |known: bool, reference: &NamedObject| !known || taken_over.contains(reference);
-        // New watches must start before others stop: otherwise the source could count as synced too early.
-        let to_watch = watched
+        let to_watch: Vec<_> = assignment
+            .watched
             .iter()
-            .filter(|it| is_new(self.watches.contains_key(*it), it));
-        let to_watch: Vec<_> = to_watch
-            .filter_map(|reference| self.new_watch(reference))
+            .filter(|object| !self.watches.contains_key(object) || taken_over.contains(object))
+            .filter_map(|object| self.new_watch(object))
             .collect();
-        let to_poll = rest
+        let to_poll: Vec<_> = assignment
+            .polled
             .iter()
-            .filter(|it| is_new(already_polled.contains(*it), it));
-        let to_poll: Vec<_> = to_poll
-            .filter_map(|reference| self.new_watch(reference))
+            .filter(|object| !already_polled.contains(object) || taken_over.contains(object))
+            .filter_map(|object| self.new_watch(object))
             .collect();
-        let stale = self
-            .watches
-            .keys()
-            .filter(|reference| !stays(&watched, reference))
-            .cloned();
-        let mut ended: HashSet<_> = stale.collect();
-        for reference in &ended {
-            if let Some(mut task) = self.watches.remove(reference) {
-                // Ensures that a pending batch is sent before those below, or never.
-                task.shutdown().await;
-            }
-        }
-        ended.extend(
-            self.poller
-                .retain(|reference| stays(&rest, reference))
-                .await,
-        );
-        for reference in ended {
-            if taken_over.contains(&reference)
-                || !(watched.contains(&reference) || rest.contains(&reference))
-            {
-                self.end(&reference).await;
-            }
-        }
+
+        self.stop_others(&assignment, &taken_over).await;
+
         for (reference, mut watch) in to_watch {
             watch.feed.assume(self.aggregator.is_found(&reference));
             let mut task = JoinSet::new();
@@ -178,20 +181,48 @@ impl Named<'_> {
         }
     }
 
+    /// Stops the watches and the polls that `assignment` does not continue.
+    async fn stop_others(&mut self, assignment: &Assignment, taken_over: &HashSet<NamedObject>) {
+        let Assignment { watched, polled } = assignment;
+        let stays_watched =
+            |object: &NamedObject| watched.contains(object) && !taken_over.contains(object);
+        let stays_polled =
+            |object: &NamedObject| polled.contains(object) && !taken_over.contains(object);
+
+        let mut stopped: HashSet<_> = self
+            .watches
+            .keys()
+            .filter(|object| !stays_watched(object))
+            .cloned()
+            .collect();
+        for object in &stopped {
+            if let Some(mut task) = self.watches.remove(object) {
+                // A pending batch must be sent before those below, or never.
+                task.shutdown().await;
+            }
+        }
+        stopped.extend(self.poller.retain(stays_polled).await);
+
+        // An object that only moves between a watch and the poller stays in the store.
+        for object in stopped {
+            if !stays_watched(&object) && !stays_polled(&object) {
+                self.end(&object).await;
+            }
+        }
+    }
+
     fn new_watch(&self, reference: &NamedObject) -> Option<(NamedObject, TargetWatch)> {
         let mut target = WatchTarget::one(Resource::of(reference.0)?, &reference.1);
         if self.restricting.contains(reference) {
             target.requirement = Requirement::Required;
         }
-        Some((
-            reference.clone(),
-            TargetWatch::new(
-                self.api.clone(),
-                target,
-                self.aggregator.clone(),
-                self.cache_handle,
-            ),
-        ))
+        let watch = TargetWatch::new(
+            self.api.clone(),
+            target,
+            self.aggregator.clone(),
+            self.cache_handle,
+        );
+        Some((reference.clone(), watch))
     }
 
     /// Deletes cached objects that nothing refers to any more.
@@ -206,7 +237,10 @@ impl Named<'_> {
         {
             let names = named.iter().filter(|(kind, _)| *kind == resource.kind);
             let names = names.map(|(_, name)| name.clone()).collect();
-            cache_handle.of(named_partition(resource)).only(names).await;
+            cache_handle
+                .of(named_partition(resource))
+                .retain(names)
+                .await;
         }
     }
 
@@ -218,7 +252,7 @@ impl Named<'_> {
         if let Some(cache_handle) = self.cache_handle {
             cache_handle
                 .of(named_partition(resource))
-                .objects(vec![(reference.1.clone(), None)])
+                .write_objects(vec![(reference.1.clone(), None)])
                 .await;
         }
         self.aggregator

@@ -14,8 +14,10 @@ use tokio::time::{Instant, sleep_until};
 use super::references::NamedObject;
 use super::watch::TargetWatch;
 
-/// Minimum duration of a round, and minimum pause between two requests.
-const ROUND: (Duration, Duration) = (Duration::from_secs(30), Duration::from_millis(50));
+/// Minimum duration of a round over all objects.
+const MIN_ROUND: Duration = Duration::from_secs(30);
+/// Minimum pause between two requests.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
 /// The initial sync waits for a namespace until this many of its objects were read, or did not exist.
 const AWAITED_READS: usize = 1024;
 pub(super) const AWAITED_MISSES: usize = 32;
@@ -23,6 +25,7 @@ pub(super) const AWAITED_MISSES: usize = 32;
 /// The caller limits the number of objects.
 type Queue = FairQueue<Arc<str>, Entry>;
 
+/// Reads its objects in rounds, one request at a time.
 pub(super) struct Poller {
     /// Objects without an attempt.
     untried: Queue,
@@ -100,13 +103,14 @@ impl Poller {
     /// Polls a new object soon.
     pub fn add(&mut self, reference: NamedObject, watch: TargetWatch) {
         let namespace = reference.1.namespace.clone();
-        if self
-            .awaited
-            .as_ref()
-            .is_none_or(|it| it.get(&namespace).is_some_and(FirstReads::is_exhausted))
-        {
+        let delays_sync = match &self.awaited {
+            Some(reads) => !reads.get(&namespace).is_some_and(FirstReads::is_exhausted),
+            None => false,
+        };
+        if !delays_sync {
             watch.feed.release_sync();
         }
+
         self.untried.push(
             namespace,
             Entry {
@@ -124,14 +128,12 @@ impl Poller {
 
     /// Removes objects that are not `wanted`, and returns them.
     pub async fn retain(&mut self, wanted: impl Fn(&NamedObject) -> bool) -> Vec<NamedObject> {
-        let mut dropped: Vec<_> = self
-            .current
-            .take_if(|reference| !wanted(reference))
-            .into_iter()
-            .collect();
-        if !dropped.is_empty() {
+        let mut dropped = Vec::new();
+        if let Some(current) = self.current.take_if(|reference| !wanted(reference)) {
+            dropped.push(current);
             self.in_flight.shutdown().await;
         }
+
         for queue in [&mut self.untried, &mut self.failed, &mut self.listed] {
             queue.retain(|entry| {
                 let stays = wanted(&entry.reference);
@@ -150,11 +152,14 @@ impl Poller {
             if self.waiting() == 0 {
                 pending().await
             }
+            // Objects that were never read do not wait for the round, except for a retry while the
+            // API server is unavailable.
             if self.untried.is_empty() && (self.is_unavailable || self.failed.is_empty()) {
                 sleep_until(self.due).await;
             }
             self.begin();
         }
+
         if let Some(Ok((entry, result))) = self.in_flight.join_next().await {
             self.current = None;
             self.end(entry, &result);
@@ -170,13 +175,15 @@ impl Poller {
         } else {
             self.untried.pop().or_else(|| self.failed.pop())
         };
+
         if unread.is_none() {
-            let share = ROUND.0 / u32::try_from(self.waiting().max(1)).unwrap_or(u32::MAX);
-            self.due = Instant::now() + share.max(ROUND.1);
+            let share = MIN_ROUND / u32::try_from(self.waiting().max(1)).unwrap_or(u32::MAX);
+            self.due = Instant::now() + share.max(MIN_PAUSE);
         }
         let Some((_, mut entry)) = unread.or_else(|| self.listed.pop()) else {
             return;
         };
+
         self.current = Some(entry.reference.clone());
         self.in_flight.spawn_local(async move {
             let result = if cache_only {
@@ -197,12 +204,14 @@ impl Poller {
             }
             Err(error) => {
                 self.is_unavailable = true;
-                self.due = Instant::now() + self.backoff.next(error).max(ROUND.1);
+                self.due = Instant::now() + self.backoff.next(error).max(MIN_PAUSE);
             }
         }
+
         let namespace = entry.reference.1.namespace.clone();
         if entry.watch.feed.is_listed() {
-            if !std::mem::replace(&mut entry.is_counted, true) {
+            if !entry.is_counted {
+                entry.is_counted = true;
                 self.count_read(&namespace, entry.watch.feed.is_empty());
             }
             self.listed.push(namespace, entry);
@@ -220,13 +229,14 @@ impl Poller {
         if reads.is_exhausted() {
             return;
         }
+
         reads.all += 1;
         reads.misses += usize::from(is_miss);
         if reads.is_exhausted() {
             let unread = self.untried.iter().chain(self.failed.iter());
-            unread
-                .filter(|it| it.reference.1.namespace == *namespace)
-                .for_each(|it| it.watch.feed.release_sync());
+            for entry in unread.filter(|entry| entry.reference.1.namespace == *namespace) {
+                entry.watch.feed.release_sync();
+            }
         }
     }
 }

@@ -16,12 +16,23 @@ use super::follows_mesh;
 /// Limit for watches of single objects, each of which needs a connection.
 pub(super) const MAX_WATCHED: usize = 256;
 
+/// An object that is read by its name.
 pub type NamedObject = (Kind, ObjectName);
 
+/// The order in which missing objects get a watch.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Priority {
+    Setting,
+    Found,
+    NotFound,
+}
+
+/// Counts the references to single objects. One is *missing* if no watch of a whole kind covers it.
 #[derive(Default)]
 pub(super) struct References {
     by_settings: BTreeSet<NamedObject>,
-    /// Sorted. A set would take ten times the memory for the usual single reference.
+    /// The sorted references of each object. A set would take ten times the memory for the usual
+    /// single reference.
     by_object: HashMap<NamedObject, Box<[NamedObject]>>,
     annotation_options: AnnotationOptions,
     /// Number of references to each object.
@@ -33,7 +44,7 @@ pub(super) struct References {
     found: HashSet<NamedObject>,
     /// Formerly missing objects that a watch of a whole kind covers now.
     taken_over: HashSet<NamedObject>,
-    /// The same, with diagnostics that must still be removed.
+    /// Objects that were taken over, and whose diagnostics must still be removed.
     to_clear: Vec<NamedObject>,
 }
 
@@ -47,8 +58,12 @@ impl References {
 
     pub fn set_named_by_settings(&mut self, named: BTreeSet<NamedObject>) {
         let before = std::mem::replace(&mut self.by_settings, named.clone());
-        named.into_iter().for_each(|reference| self.add(reference));
-        before.iter().for_each(|reference| self.drop_use(reference));
+        for reference in named {
+            self.add(reference);
+        }
+        for reference in &before {
+            self.drop_use(reference);
+        }
     }
 
     /// Returns whether the missing objects may have changed.
@@ -63,19 +78,15 @@ impl References {
 
     fn observe_one(&mut self, event: &Event) -> bool {
         match event {
-            // The last good version may stay in use.
-            Event::Close(object)
-                if self
-                    .by_object
-                    .contains_key(&(object.kind(), object.metadata().name.clone())) =>
-            {
-                false
-            }
+            // The last good version may stay in use, and needs its references.
+            Event::Close(object) if self.by_object.contains_key(&id_of(object)) => false,
             Event::Apply(Object::Ingress(ingress)) | Event::Close(Object::Ingress(ingress)) => {
                 let _mark = mark(Kind::Ingress, &ingress.metadata.name, Blame::Full);
                 let named = named_objects(ingress, &self.annotation_options);
                 self.set((Kind::Ingress, ingress.metadata.name.clone()), named)
             }
+
+            // These events come from the watch of all TLS Secrets.
             Event::Apply(Object::Secret(secret)) => {
                 let name = secret.metadata.name.clone();
                 let reference = (Kind::Secret, name.clone());
@@ -93,14 +104,17 @@ impl References {
                 }
                 true
             }
-            Event::Apply(object) => gateways::named_objects(object).is_some_and(|named| {
-                self.set((object.kind(), object.metadata().name.clone()), named)
-            }),
+
+            Event::Apply(object) => match gateways::named_objects(object) {
+                Some(named) => self.set(id_of(object), named),
+                None => false,
+            },
             Event::Delete(kind, name) => self.set((*kind, name.clone()), BTreeSet::new()),
             _ => false,
         }
     }
 
+    /// Replaces the references of `referrer`. Returns whether they changed.
     fn set(&mut self, referrer: NamedObject, named: BTreeSet<NamedObject>) -> bool {
         let old = if named.is_empty() {
             self.by_object.remove(&referrer)
@@ -112,8 +126,13 @@ impl References {
         if old.iter().eq(&named) {
             return false;
         }
-        named.into_iter().for_each(|reference| self.add(reference));
-        old.iter().for_each(|reference| self.drop_use(reference));
+
+        for reference in named {
+            self.add(reference);
+        }
+        for reference in &old {
+            self.drop_use(reference);
+        }
         true
     }
 
@@ -138,22 +157,21 @@ impl References {
     /// Missing objects by priority: those from settings, then those that exist, then the rest. Within each group,
     /// namespaces alternate, so that a namespace with many references does not displace others.
     pub fn missing(&self) -> Vec<NamedObject> {
-        let mut before = HashMap::<_, usize>::new();
-        let rank = |reference: &NamedObject| {
-            let minor = !self.by_settings.contains(reference);
-            let class = (minor, minor && !self.found.contains(reference));
-            let before = before
-                .entry((class, reference.1.namespace.clone()))
-                .or_default();
-            *before += 1;
-            (class, *before)
-        };
-        let mut ranked: Vec<_> = self
-            .missing
-            .iter()
-            .map(rank)
-            .zip(self.missing.iter().cloned())
-            .collect();
+        let mut turns = HashMap::<_, usize>::new();
+        let mut ranked = Vec::with_capacity(self.missing.len());
+        for reference @ (_, name) in &self.missing {
+            let priority = if self.by_settings.contains(reference) {
+                Priority::Setting
+            } else if self.found.contains(reference) {
+                Priority::Found
+            } else {
+                Priority::NotFound
+            };
+            let turn = turns.entry((priority, &name.namespace)).or_default();
+            *turn += 1;
+            ranked.push(((priority, *turn), reference.clone()));
+        }
+
         ranked.sort_by_key(|(rank, _)| *rank);
         ranked.into_iter().map(|(_, reference)| reference).collect()
     }
@@ -189,13 +207,18 @@ impl References {
     }
 }
 
+fn id_of(object: &Object) -> NamedObject {
+    (object.kind(), object.metadata().name.clone())
+}
+
 /// The ConfigMaps without which more would be allowed: settings, header rules that remove or add protective fields, and
 /// revocation lists. The initial sync waits for them. The absence of any other object closes what depends on it.
 pub fn restricting(settings: &Settings) -> BTreeSet<NamedObject> {
-    let lists = settings
-        .mesh_trust_bundle
-        .lists()
-        .filter(|_| follows_mesh(settings));
+    let lists = if follows_mesh(settings) {
+        settings.mesh_trust_bundle.lists()
+    } else {
+        None
+    };
     let names = [
         &settings.configmap,
         &settings.add_headers,
@@ -222,9 +245,11 @@ pub(super) fn named_by(settings: &Settings) -> BTreeSet<NamedObject> {
     add(Kind::Secret, settings.default_ssl_certificate.as_ref());
     add(Kind::Secret, settings.ssl_session_ticket_secret.as_ref());
     add(Kind::Secret, settings.rate_limit_server_secret.as_ref());
+
     if let Some(KeyPairLocation::Secret(name)) = &settings.hbone_certificate {
         add(Kind::Secret, Some(name));
     }
+
     match &settings.mesh_trust_bundle {
         _ if !follows_mesh(settings) => {}
         place @ TrustLocation::ConfigMap(name) => {

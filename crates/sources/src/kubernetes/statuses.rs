@@ -1,4 +1,4 @@
-//! Extracts the current status of objects for the `status` module.
+//! Extracts the current status of the objects whose status the gateway writes.
 
 use portcullis_base::document::Element;
 use portcullis_kube::{ApiObject, ObjectStatus};
@@ -16,6 +16,7 @@ pub(super) fn object_status(
         _ => 0,
     };
     let status = document.get("status").unwrap_or(&Element::Null);
+
     ObjectStatus {
         kind,
         name,

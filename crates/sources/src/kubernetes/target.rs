@@ -8,6 +8,7 @@ use portcullis_store::objects::{Kind, ObjectName};
 
 use super::{Follow, Requirement, Resource};
 
+/// The objects that one watch covers.
 pub(super) struct WatchTarget {
     pub resource: &'static Resource,
     pub collection: Collection,
@@ -37,20 +38,27 @@ impl WatchTarget {
             Follow::Selected(fields) => resource.collection().with_fields(fields),
             Follow::Named => return None,
         };
-        let namespace = namespace.filter(|_| !resource.kind.is_cluster_scoped());
+
+        let namespace = if resource.kind.is_cluster_scoped() {
+            None
+        } else {
+            namespace
+        };
         if let Some(namespace) = namespace {
             collection = collection.in_namespace(namespace);
         }
+
         let selector = settings.watch_namespace_selector.as_ref();
         let selects = selector.is_some() && resource.kind == Kind::Namespace;
-        if let Some(labels) = selector.filter(|_| selects) {
+        if selects && let Some(labels) = selector {
             collection = collection.with_labels(labels);
         }
-        let name = match namespace
-            .filter(|namespace| settings.watch_namespace.as_deref() != Some(namespace))
-        {
-            Some(namespace) => format!("{plural} of {namespace}").into(),
-            None => plural.into(),
+
+        let name = match namespace {
+            Some(namespace) if settings.watch_namespace.as_deref() != Some(namespace) => {
+                format!("{plural} of {namespace}").into()
+            }
+            _ => plural.into(),
         };
         Some(Self {
             resource,
@@ -91,11 +99,10 @@ impl WatchTarget {
 
     /// The [`receipt_partition`] of a required single object.
     pub fn receipt(&self) -> Option<String> {
-        let name = self
-            .object
-            .as_ref()
-            .filter(|_| self.requirement == Requirement::Required)?;
-        Some(receipt_partition(self.resource, name))
+        if self.requirement != Requirement::Required {
+            return None;
+        }
+        Some(receipt_partition(self.resource, self.object.as_ref()?))
     }
 }
 

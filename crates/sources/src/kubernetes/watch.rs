@@ -14,6 +14,7 @@ use super::target::WatchTarget;
 /// Timeout for the first list if there are cached objects.
 const FIRST_LIST_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The requests for one target, and the feed that gets their results.
 pub(super) struct TargetWatch {
     list: List,
     pub feed: Feed,
@@ -45,6 +46,7 @@ impl TargetWatch {
         if in_selected && feed.selection.wait_for(Option::is_some).await.is_err() {
             return;
         }
+
         let mut watch = portcullis_kube::Watch::new(list);
         loop {
             let retry = feed
@@ -52,7 +54,7 @@ impl TargetWatch {
                 .map(|at| Duration::from_secs(u64::try_from(at - now()).unwrap_or(0)));
             let reason = tokio::select! {
                 event = watch.next() => {
-                    feed.take(event).await;
+                    feed.handle(event).await;
                     None
                 }
                 Ok(()) = feed.selection.changed(), if in_selected => Some("the selected namespaces changed"),
@@ -60,9 +62,11 @@ impl TargetWatch {
                     feed.prepare_retries().then_some("a refused object is tried again")
                 }
             };
+
             if let Some(reason) = reason {
                 tracing::info!(what = %feed.target.name, "{reason}: listing again");
-                feed.take(WatchEvent::Idle).await;
+                // This sends the changes that the feed has collected.
+                feed.handle(WatchEvent::Idle).await;
                 watch.restart();
             }
         }

@@ -7,6 +7,7 @@ use portcullis_store::objects::ObjectName;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 
+/// Why the zone of a pod is unknown.
 #[derive(Debug, thiserror::Error)]
 pub enum ZoneError {
     #[error("cannot read pod {0}: {1}")]
@@ -33,6 +34,7 @@ pub async fn read_zone(api: &Api, name: &ObjectName) -> Result<Arc<str>, ZoneErr
     if let Some(zone) = pod.and_then(zone_of) {
         return Ok(zone);
     }
+
     let node = pod.and_then(|pod| pod.document.text_at(["spec", "nodeName"]));
     let node = node.ok_or_else(|| ZoneError::NoNode(name.clone()))?;
     let text = api

@@ -19,7 +19,7 @@ impl Feed {
                 tracing::info!(what = %self.target.name, "the watch works again")
             }
             self.state.since = now();
-            self.send(Delta::default(), true).await;
+            self.send_with_state(Delta::default()).await;
         }
     }
 
@@ -38,10 +38,12 @@ impl Feed {
                 return;
             }
             ApiError::Absent if self.target.requirement != Requirement::Required => {
-                return self.absent().await;
+                self.absent().await;
+                return;
             }
             error => error.to_string(),
         };
+
         self.forbidden = match error {
             ApiError::Refused { code: 403, .. } => self.forbidden.saturating_add(1),
             _ => 0,
@@ -53,6 +55,24 @@ impl Feed {
             tracing::debug!(what = %self.target.name, "{message}");
             return;
         }
+        self.log_error(error, &message);
+
+        if self.state.last_error.is_none() {
+            self.state.since = now();
+        }
+        self.state.last_error = Some(message);
+        self.state.absent = false;
+        if gives_up {
+            self.state.synced = true;
+            if self.known.is_empty() {
+                self.state.stale_since = None;
+            }
+            self.aggregator.mark_listed(self.id);
+        }
+        self.send_with_state(Delta::default()).await;
+    }
+
+    fn log_error(&self, error: &ApiError, message: &str) {
         match error {
             // There can be many of these watches.
             _ if self.decoder.is_polled => tracing::debug!(what = %self.target.name, "{message}"),
@@ -68,18 +88,6 @@ impl Feed {
                 tracing::info!(what = %self.target.name, "{message}: the last known objects stay in use")
             }
         }
-        if self.state.last_error.is_none() {
-            self.state.since = now();
-        }
-        (self.state.last_error, self.state.absent) = (Some(message), false);
-        if gives_up {
-            self.state.synced = true;
-            if self.known.is_empty() {
-                self.state.stale_since = None;
-            }
-            self.aggregator.listed(self.id);
-        }
-        self.send(Delta::default(), true).await;
     }
 
     /// The API server does not support the kind, so there are no objects.
@@ -87,16 +95,20 @@ impl Feed {
         if self.state.absent {
             return;
         }
+
         tracing::info!(what = %self.target.name, "the API server does not support this kind: checking again later");
         let mut delta = Delta::default();
         for (name, _) in self.known.drain() {
             self.decoder.delete(&mut delta, name);
         }
-        (self.state.synced, self.state.absent, self.state.last_error) = (true, true, None);
+
+        self.state.synced = true;
+        self.state.absent = true;
+        self.state.last_error = None;
         self.state.stale_since = None;
         self.state.since = now();
-        self.aggregator.listed(self.id);
-        self.send(delta, true).await;
+        self.aggregator.mark_listed(self.id);
+        self.send_with_state(delta).await;
         // Confirms the empty list, so that a restart without the API server does not wait for this kind.
         self.confirm("").await;
     }

@@ -9,7 +9,7 @@ use crate::kubernetes::cache::{Loaded, ObjectJson};
 impl Feed {
     pub(super) async fn write_cache(&self, objects: Vec<(ObjectName, Option<ObjectJson>)>) {
         if let Some(cache_handle) = &self.cache_handle {
-            cache_handle.objects(objects).await;
+            cache_handle.write_objects(objects).await;
         }
     }
 
@@ -18,23 +18,25 @@ impl Feed {
         let Some(cache_handle) = &self.cache_handle else {
             return;
         };
-        match &self.target.object {
-            _ if self.pruned => {}
-            None => {
-                cache_handle
-                    .only(self.known.keys().cloned().collect())
-                    .await
+
+        if !self.pruned {
+            match &self.target.object {
+                None => {
+                    cache_handle
+                        .retain(self.known.keys().cloned().collect())
+                        .await
+                }
+                Some(name) if !self.known.contains_key(name) => {
+                    cache_handle.write_objects(vec![(name.clone(), None)]).await
+                }
+                Some(_) => {}
             }
-            Some(name) if !self.known.contains_key(name) => {
-                cache_handle.objects(vec![(name.clone(), None)]).await
+            if let Some(receipt) = self.target.receipt() {
+                cache_handle.sibling(receipt).confirm(version).await;
             }
-            Some(_) => {}
+            self.pruned = true;
         }
-        if let Some(receipt) = self.target.receipt().filter(|_| !self.pruned) {
-            cache_handle.sibling(receipt).confirmed(version).await;
-        }
-        self.pruned = true;
-        cache_handle.confirmed(version).await;
+        cache_handle.confirm(version).await;
     }
 
     /// Restores the last good version of invalid objects from the cache, as the previous generation served it.
@@ -43,6 +45,7 @@ impl Feed {
         let Some(cache_handle) = &self.cache_handle else {
             return;
         };
+
         let mut restored = Vec::new();
         for name in unusable
             .into_iter()
@@ -56,7 +59,8 @@ impl Feed {
                 restored.append(&mut last_good.events);
             }
         }
-        // Before their stand-ins.
+
+        // The store must get the last good versions before their stand-ins.
         self.listing.delta.events.splice(..0, restored);
     }
 
@@ -76,6 +80,9 @@ impl Feed {
             }
             return;
         };
+
+        // A required object that the cache lacks may exist, unless a receipt shows that it was
+        // read.
         if self.target.object.is_some() && loaded.objects.is_empty() {
             let is_absent = |receipt| {
                 loaded.unreadable == 0 && cache_handle.sibling(receipt).restorable().is_some()
@@ -84,13 +91,20 @@ impl Feed {
                 return;
             }
         }
-        let Loaded {
-            label,
-            objects,
-            mut unreadable,
-        } = loaded;
+
+        let delta = self.decode_cached(&loaded);
+        tracing::warn!(
+            what = %self.target.name,
+            objects = self.known.len(),
+            "the API server is unavailable: serving objects from the on-disk cache"
+        );
+        self.forward(delta, Some(loaded.label.confirmed)).await;
+    }
+
+    fn decode_cached(&mut self, loaded: &Loaded) -> Delta {
+        let mut unreadable = loaded.unreadable;
         let mut delta = Delta::default();
-        for text in &objects {
+        for text in &loaded.objects {
             let Ok(object) = ApiObject::parse(text) else {
                 unreadable += 1;
                 continue;
@@ -101,26 +115,22 @@ impl Feed {
                 self.known.insert(name, object.version().into());
             }
         }
+
         // These objects are already in the cache.
         delta.cache_updates.clear();
         if unreadable > 0 {
             tracing::warn!(what = %self.target.name, files = unreadable, "unreadable files in the on-disk cache are ignored");
         }
-        tracing::warn!(
-            what = %self.target.name,
-            objects = self.known.len(),
-            "the API server is unavailable: serving objects from the on-disk cache"
-        );
-        self.forward(delta, Some(label.confirmed)).await;
+        delta
     }
 
     async fn forward(&mut self, delta: Delta, confirmed: Option<i64>) {
         self.state.stale_since = confirmed.or(Some(now()));
-        self.select();
+        self.publish_namespaces();
         match self.target.object {
-            Some(_) => self.aggregator.listed(self.id),
-            None => self.aggregator.restored(self.id),
+            Some(_) => self.aggregator.mark_listed(self.id),
+            None => self.aggregator.mark_restored(self.id),
         }
-        self.send(delta, true).await;
+        self.send_with_state(delta).await;
     }
 }
