@@ -27,6 +27,7 @@ pub fn unenforced(api_version: &str, kind: &str, object: &Element<'_>) -> Option
         .at(["spec", "targetRef"])
         .into_iter()
         .chain(listed.into_iter().flatten());
+
     let describe = |reference: &Element<'_>| {
         let target = reference
             .get_str("kind")
@@ -40,6 +41,7 @@ pub fn unenforced(api_version: &str, kind: &str, object: &Element<'_>) -> Option
     if targets.is_empty() || HARMLESS.contains(&kind) {
         return None;
     }
+
     let [namespace, name] = ["namespace", "name"].map(|key| object.text_at(["metadata", key]));
     let policy = format!(
         "{kind} {}/{}",

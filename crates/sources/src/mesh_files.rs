@@ -33,6 +33,7 @@ const CREDENTIAL_BUNDLE: &str = "credentialbundle.pem";
 /// The link through which the kubelet replaces all files of a volume at once.
 const VOLUME_LINK: &str = "..data";
 
+/// The paths of the trust bundle and of the gateway's own certificate, if they are files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MeshPaths(BTreeSet<PathBuf>);
 
@@ -78,6 +79,7 @@ impl MeshFiles {
                 diagnostics: Vec::new(),
             });
         }
+
         for path in &paths.0 {
             let (found, secret) = match Content::read(path) {
                 Ok(content) => (PathState::Content(content.digest()), Some(content)),
@@ -86,6 +88,7 @@ impl MeshFiles {
             if self.0.get(path) == Some(&found) {
                 continue;
             }
+
             batch.events.push(match secret {
                 Some(content) => Event::Apply(Object::Secret(content.into_secret(path))),
                 None => Event::Delete(Kind::Secret, object_of(path)),
@@ -103,13 +106,14 @@ impl MeshFiles {
         batches: mpsc::Sender<Batch>,
     ) {
         loop {
-            let now = paths.borrow_and_update().clone();
-            let batch = self.scan(&now);
+            let current = paths.borrow_and_update().clone();
+            let batch = self.scan(&current);
             if !batch.events.is_empty() && batches.send(batch).await.is_err() {
                 return;
             }
+
             // Without paths, wait for new settings.
-            let changed = if now.0.is_empty() {
+            let changed = if current.0.is_empty() {
                 paths.changed().await
             } else {
                 tokio::time::timeout(INTERVAL, paths.changed())
@@ -152,6 +156,7 @@ struct Content {
 impl Content {
     fn read(path: &Path) -> io::Result<Self> {
         if !fs::metadata(path)?.is_dir() {
+            // A single file has the roots. With a private key, it is also the key pair.
             let file = read(path)?;
             let has_key = |text: &Bytes| String::from_utf8_lossy(text).contains("PRIVATE KEY-----");
             let bundle = file.clone().filter(has_key);
@@ -162,6 +167,7 @@ impl Content {
                 revocations: None,
             });
         }
+
         // Files of two versions of a volume must not be combined, such as new roots with old revocation lists.
         let version = || fs::read_link(path.join(VOLUME_LINK)).ok();
         let before = version();
@@ -174,10 +180,12 @@ impl Content {
     }
 
     fn read_folder(path: &Path) -> io::Result<Self> {
+        // Each file can have its name in a Kubernetes Secret, or its name in Istio.
         let first = |[name, other]: [&str; 2]| match read(&path.join(name))? {
             None => read(&path.join(other)),
             found => Ok(found),
         };
+
         let (certificates, key) = match read(&path.join(CREDENTIAL_BUNDLE))? {
             Some(bundle) => (Some(bundle.clone()), Some(bundle)),
             None => (
@@ -191,6 +199,7 @@ impl Content {
             roots: first(["root-cert.pem", "ca.crt"])?,
             revocations: first(["ca-crl.pem", "ca.crl"])?,
         };
+
         let empty = content.files().all(Option::is_none);
         if empty {
             Err(io::Error::new(
@@ -223,7 +232,7 @@ impl Content {
     }
 
     fn into_secret(self, path: &Path) -> Secret {
-        let half = self.certificates.is_some() || self.key.is_some();
+        let has_pair = self.certificates.is_some() || self.key.is_some();
         let certificates = self.certificates.unwrap_or_default();
         let key = self.key.unwrap_or_default();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into();
@@ -234,6 +243,7 @@ impl Content {
                 revocations,
             })
         });
+
         let secret = Secret::from_pem(Metadata::named(object_of(path)), &certificates, &key);
         let fields = PairFields {
             certificate: "certificate",
@@ -241,7 +251,7 @@ impl Content {
         };
         Secret {
             origin: SecretOrigin::Object,
-            pair: secret.pair.filter(|_| half),
+            pair: if has_pair { secret.pair } else { None },
             fields,
             authorities,
             ..secret

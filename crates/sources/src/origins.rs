@@ -11,15 +11,16 @@ use portcullis_store::objects::PairFields;
 
 use super::directory::unit::Unit;
 
+/// The file that defines each object.
 #[derive(Debug, Default)]
 pub struct Origins(HashMap<ObjectRef, Arc<PathBuf>>);
 
 impl Origins {
     pub fn apply(&mut self, (object, file): ObjectOrigin) {
         match file {
-            Some(file) => drop(self.0.insert(object, file)),
-            None => drop(self.0.remove(&object)),
-        }
+            Some(file) => self.0.insert(object, file),
+            None => self.0.remove(&object),
+        };
     }
 
     pub fn file_of(&self, object: &ObjectRef) -> Option<&Arc<PathBuf>> {
@@ -33,10 +34,10 @@ impl Origins {
             && let Some(file) = self.0.get(object)
         {
             let is_about_key = diagnostic.field == PairFields::default().of(Part::Key);
-            let key = Unit::of(file)
-                .and_then(|unit| unit.key)
-                .filter(|_| is_about_key);
-            diagnostic.file = Some(key.map_or_else(|| file.clone(), Arc::new));
+            diagnostic.file = match Unit::of(file).and_then(|unit| unit.key) {
+                Some(key) if is_about_key => Some(Arc::new(key)),
+                _ => Some(file.clone()),
+            };
         }
         diagnostic
     }

@@ -1,5 +1,9 @@
 //! Decoding under a [crash mark](portcullis_base::crash_marks), and the stand-ins for objects that are refused or
 //! unreadable.
+//!
+//! `stand_in` reduces a parsed object. For a text that cannot be parsed, `lenient` reads what
+//! structure it has; then `salvage` finds the objects of a damaged text, and `outline` and
+//! `unexpanded` those of one that is too complex.
 
 mod lenient;
 mod outline;
@@ -18,6 +22,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
+/// An object that is not decoded.
 pub(crate) struct Refused {
     /// `None` if the object is too large to be decoded.
     pub refusal: Option<Refusal>,
@@ -39,52 +44,58 @@ pub(crate) fn decode(
     let Some((known, name)) = identify(api_version, kind, element) else {
         return Ok(Object::decode(api_version, kind, element, diagnostics));
     };
+
+    // If the process dies while the mark exists, the next generation refuses this version.
     let content = content_of(known, &name, element);
-    match crash_marks::admit(content) {
-        Ok(_mark) => match entries::excess(known, element) {
-            None => Ok(Object::decode(api_version, kind, element, diagnostics)),
-            Some(problem) => {
-                let message = format!(
-                    "{problem}; the last good version stays in use, and without one its requests get 503"
-                );
-                let diagnostic = Diagnostic::new(
-                    Severity::Error,
-                    ObjectRef::new(known, &name),
-                    "spec",
-                    Reason::OverBudget,
-                    message,
-                );
-                Err(Box::new(Refused {
-                    refusal: None,
-                    diagnostic,
-                    stand_in: stand_in(known, element),
-                }))
-            }
-        },
+    let _mark = match crash_marks::admit(content) {
+        Ok(mark) => mark,
         Err(refusal) => {
-            // After a certain crash of the stand-in too, the object is left out.
-            let admitted = crash_marks::admit(content.reduced());
-            let is_usable = admitted
-                .as_ref()
-                .err()
-                .is_none_or(|refusal| refusal.retry_at.is_some());
-            let stand_in = is_usable.then(|| stand_in(known, element)).flatten();
-            let diagnostic = Diagnostic {
-                object: Some(ObjectRef::new(known, &name)),
-                ..diagnostic(&refusal)
-            };
-            Err(Box::new(Refused {
+            return Err(Box::new(Refused {
+                stand_in: stand_in_after_crash(known, element, content),
+                diagnostic: Diagnostic {
+                    object: Some(ObjectRef::new(known, &name)),
+                    ..diagnostic(&refusal)
+                },
                 refusal: Some(refusal),
-                diagnostic,
-                stand_in,
-            }))
+            }));
         }
+    };
+
+    if let Some(problem) = entries::excess(known, element) {
+        let message = format!(
+            "{problem}; the last good version stays in use, and without one its requests get 503"
+        );
+        let object = ObjectRef::new(known, &name);
+        return Err(Box::new(Refused {
+            refusal: None,
+            diagnostic: Diagnostic::new(
+                Severity::Error,
+                object,
+                "spec",
+                Reason::OverBudget,
+                message,
+            ),
+            stand_in: stand_in(known, element),
+        }));
     }
+    Ok(Object::decode(api_version, kind, element, diagnostics))
+}
+
+/// Builds the stand-in under a mark of its own. If that has certainly caused a crash too, the
+/// object is left out.
+fn stand_in_after_crash(kind: Kind, element: &Element<'_>, content: Content) -> Option<Object> {
+    let mark = crash_marks::admit(content.reduced());
+    if let Err(refusal) = &mark
+        && refusal.retry_at.is_none()
+    {
+        return None;
+    }
+    stand_in(kind, element)
 }
 
 fn identify(api_version: &str, kind: &str, element: &Element<'_>) -> Option<(Kind, ObjectName)> {
     let kind = Kind::with_api()
-        .find(|it| it.as_str() == kind && it.api_versions().contains(&api_version))?;
+        .find(|known| known.as_str() == kind && known.api_versions().contains(&api_version))?;
     let namespace = match element.text_at(["metadata", "namespace"]) {
         _ if kind.is_cluster_scoped() => "",
         None | Some("") => "default",
@@ -96,23 +107,22 @@ fn identify(api_version: &str, kind: &str, element: &Element<'_>) -> Option<(Kin
     ))
 }
 
+/// Identifies a version of an object for crash marks.
+///
 /// Leaves out what changes without an edit, and what differs between lists, watches and the on-disk cache.
 fn content_of(kind: Kind, name: &ObjectName, element: &Element<'_>) -> Content {
     let reads_status = matches!(kind, Kind::Pod | Kind::Service);
     Content::of((kind, name), |digest| {
-        (
-            element.at(["metadata", "uid"]),
-            element.at(["metadata", "labels"]),
-        )
-            .hash(digest);
+        element.at(["metadata", "uid"]).hash(digest);
+        element.at(["metadata", "labels"]).hash(digest);
         if let Some(Element::Map(annotations)) = element.at(["metadata", "annotations"]) {
             let is_read =
                 |key: &str| kind != Kind::Secret && !key.ends_with("/last-applied-configuration");
-            annotations
-                .iter()
-                .filter(|(key, _)| is_read(key))
-                .for_each(|entry| entry.hash(digest));
+            for annotation in annotations.iter().filter(|(key, _)| is_read(key)) {
+                annotation.hash(digest);
+            }
         }
+
         let Element::Map(entries) = element else {
             return;
         };
@@ -136,33 +146,44 @@ pub(crate) fn stand_ins_of_text(text: &str) -> Vec<Object> {
     if !Kind::with_api().any(|kind| stand_in::exists_for(kind) && text.contains(kind.as_str())) {
         return Vec::new();
     }
+
     let nodes = lenient::nodes(text);
     let outline = outline::Outline::new(&nodes);
     let graph = unexpanded::Graph::new(&nodes, text);
     let mut documents = outline.policies();
     documents.extend(unexpanded::routes(&graph));
-    let of_document =
-        |kind, document: &Value| stand_in(kind, &Element::deserialize(document).ok()?);
-    let ingress = outline.ingress().and_then(|(mut document, hosts)| {
-        for (key, value) in unexpanded::annotations(&graph) {
-            // The outline's own annotation stays.
-            let entry = &mut document["metadata"]["annotations"][key];
-            if entry.is_null() {
-                *entry = value;
-            }
-        }
-        let object = of_document(Kind::Ingress, &document)?;
-        if hosts.is_empty() {
-            Some(object)
-        } else {
-            stand_in::with_hosts(object, hosts)
-        }
-    });
+    let ingress = ingress_of_text(&outline, &graph);
+
     documents
         .into_iter()
-        .filter_map(|(kind, document)| of_document(kind, &document))
+        .filter_map(|(kind, document)| stand_in_of_json(kind, &document))
         .chain(ingress)
         .collect()
+}
+
+fn ingress_of_text(
+    outline: &outline::Outline<'_>,
+    graph: &unexpanded::Graph<'_>,
+) -> Option<Object> {
+    let (mut document, hosts) = outline.ingress()?;
+    for (key, value) in unexpanded::annotations(graph) {
+        // The outline's own annotation stays.
+        let entry = &mut document["metadata"]["annotations"][key];
+        if entry.is_null() {
+            *entry = value;
+        }
+    }
+
+    let object = stand_in_of_json(Kind::Ingress, &document)?;
+    if hosts.is_empty() {
+        Some(object)
+    } else {
+        stand_in::with_hosts(object, hosts)
+    }
+}
+
+fn stand_in_of_json(kind: Kind, document: &Value) -> Option<Object> {
+    stand_in(kind, &Element::deserialize(document).ok()?)
 }
 
 /// The stand-in for an unreadable object.
@@ -183,7 +204,7 @@ impl Unnamed {
         let metadata = self.document.get_mut("metadata")?.as_object_mut()?;
         metadata.insert("name".into(), name.into());
         metadata.extend(namespace.map(|namespace| ("namespace".into(), namespace.into())));
-        stand_in(self.kind, &Element::deserialize(&self.document).ok()?)
+        stand_in_of_json(self.kind, &self.document)
     }
 }
 
@@ -193,8 +214,8 @@ pub(crate) fn salvage_text(text: &str) -> Vec<Salvaged> {
     let is_complete = salvage::objects(text, &mut |kind, document| {
         if document["metadata"]["name"].is_null() {
             all.push(Salvaged::Unnamed(Unnamed { kind, document }));
-        } else if let Ok(element) = Element::deserialize(&document) {
-            all.extend(stand_in(kind, &element).map(Salvaged::Named));
+        } else if let Some(object) = stand_in_of_json(kind, &document) {
+            all.push(Salvaged::Named(object));
         }
     });
     if !is_complete {
@@ -205,17 +226,20 @@ pub(crate) fn salvage_text(text: &str) -> Vec<Salvaged> {
 
 /// The stand-ins for a document that is parsed, but cannot be used. `implied` is its type if it has none.
 pub(crate) fn salvage(element: &Element<'_>, implied: Option<(&str, &str)>) -> Vec<Salvaged> {
-    let api_version = element.get_str("apiVersion").or(implied.map(|it| it.0));
+    let (implied_version, implied_kind) = implied.unzip();
+    let api_version = element.get_str("apiVersion").or(implied_version);
     let kind = element
         .get_str("kind")
-        .or(implied.map(|it| it.1))
+        .or(implied_kind)
         .filter(|kind| !kind.is_empty());
     if kind.is_some_and(|kind| salvage::intended(api_version.unwrap_or_default(), kind).is_none()) {
         return Vec::new();
     }
-    // It may be a Secret without its kind.
+
+    // The text is wiped, because it may be a Secret without its kind.
     let text = Zeroizing::new(serde_json::to_string(element).unwrap_or_default());
     match (element.get("kind"), kind, text.strip_prefix('{')) {
+        // An implied kind is inserted as the first field.
         (None, Some(kind), Some(rest)) => {
             salvage_text(&format!("{{\"kind\":{},{rest}", Value::from(kind)))
         }
@@ -244,7 +268,7 @@ fn stand_in(kind: Kind, element: &Element<'_>) -> Option<Object> {
     }
 }
 
-/// Without an object.
+/// Describes a refusal. The caller adds the object.
 pub(crate) fn diagnostic(refusal: &Refusal) -> Diagnostic {
     let end = match refusal.retry_at {
         Some(_) => {

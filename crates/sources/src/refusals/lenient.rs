@@ -13,7 +13,7 @@ const BLANKS: [char; 2] = [' ', '\t'];
 const BREAKS: [char; 2] = ['\n', '\r'];
 const FLOW_INDICATORS: [char; 5] = [',', '[', ']', '{', '}'];
 
-/// Children are positions among all nodes.
+/// A value of the text. Children are positions among all nodes.
 pub(super) enum Node<'a> {
     Null,
     Text(Cow<'a, str>),
@@ -40,12 +40,11 @@ pub(super) fn roots(nodes: &[Node<'_>]) -> Vec<usize> {
         let (Node::List(children) | Node::Map(children)) = node else {
             continue;
         };
-        children.iter().for_each(|child| {
-            is_root
-                .get_mut(*child)
-                .into_iter()
-                .for_each(|it| *it = false)
-        });
+        for &child in children {
+            if let Some(is_root) = is_root.get_mut(child) {
+                *is_root = false;
+            }
+        }
     }
     (0..)
         .zip(is_root)
@@ -100,7 +99,8 @@ impl<'a> Reader<'a> {
                 self.take(1);
                 self.start_line();
             }
-            '#' => _ = self.take_until(|it| BREAKS.contains(&it)),
+            '#' => _ = self.take_until(|char| BREAKS.contains(&char)),
+
             '[' | '{' => {
                 self.take(1);
                 let node = if first == '[' {
@@ -108,7 +108,9 @@ impl<'a> Reader<'a> {
                 } else {
                     Node::Map(Vec::new())
                 };
-                self.too_deep += usize::from(!self.begin(node, None));
+                if !self.begin(node, None) {
+                    self.too_deep += 1;
+                }
             }
             ']' | '}' => {
                 self.take(1);
@@ -122,6 +124,8 @@ impl<'a> Reader<'a> {
                 self.continue_block(Node::List(Vec::new()), column);
                 self.has_dash = true;
             }
+
+            // Tags are ignored. An alias refers to the node of its anchor, without a copy.
             '!' => _ = self.word(),
             '&' => self.anchor = self.word().get(1..),
             '*' => {
@@ -131,6 +135,7 @@ impl<'a> Reader<'a> {
                     None => _ = self.add(Node::Text(alias.into())),
                 }
             }
+
             '|' | '>' if !self.is_in_flow() => {
                 let lines = self.take_continuation(|_| true);
                 self.add(Node::Text(lines.trim().into()));
@@ -141,49 +146,60 @@ impl<'a> Reader<'a> {
                     self.add(Node::Text(text));
                 }
             }
-            _ => {
-                let start = self.rest;
-                let is_first = !self.is_line_begun;
-                let text = self.plain();
-                if self.unless_key(text.into(), column).is_none() {
-                    return;
-                }
-                if self.is_in_flow() {
-                    self.add(Node::plain(text.into()));
-                } else if is_first && self.lacks_colon(column) {
-                    let key = text.split([':', ' ', '=']).next().unwrap_or(text);
-                    self.rest = start
-                        .get(key.len()..)
-                        .unwrap_or_default()
-                        .trim_start_matches([':', '=']);
-                    self.add_key(key.into(), column);
-                } else {
-                    let more = self
-                        .take_continuation(|line| {
-                            !is_entry(line) && !line.trim_start().starts_with('#')
-                        })
-                        .trim();
-                    self.add(Node::plain(if more.is_empty() {
-                        text.into()
-                    } else {
-                        format!("{text} {more}").into()
-                    }));
-                }
-            }
+            _ => self.plain_scalar(column),
         }
+    }
+
+    /// Reads a key or a value without quotes.
+    fn plain_scalar(&mut self, column: usize) {
+        let start = self.rest;
+        let starts_line = !self.is_line_begun;
+        let text = self.plain();
+        if self.unless_key(text.into(), column).is_none() {
+            return;
+        }
+        if self.is_in_flow() {
+            self.add(Node::plain(text.into()));
+            return;
+        }
+
+        // In `key value`, `key=value` and `key:value`, reading continues after the first word.
+        if starts_line && self.lacks_colon(column) {
+            let key = text.split([':', ' ', '=']).next().unwrap_or(text);
+            self.rest = start
+                .get(key.len()..)
+                .unwrap_or_default()
+                .trim_start_matches([':', '=']);
+            self.add_key(key.into(), column);
+            return;
+        }
+
+        let more = self
+            .take_continuation(|line| !is_entry(line) && !line.trim_start().starts_with('#'))
+            .trim();
+        let text = if more.is_empty() {
+            text.into()
+        } else {
+            format!("{text} {more}").into()
+        };
+        self.add(Node::plain(text));
     }
 
     /// A line that continues a block collection also closes the brackets within that.
     fn start_line(&mut self) {
         let line = self.rest.split(BREAKS).next().unwrap_or_default();
-        (self.line, self.indent, self.is_line_begun) = (self.rest.len(), indentation(line), false);
+        self.line = self.rest.len();
+        self.indent = indentation(line);
+        self.is_line_begun = false;
+
         let block = self
             .open
             .iter()
             .enumerate()
             .rev()
             .find_map(|(at, (_, indent))| Some((at, (*indent)?)));
-        if let Some((at, indent)) = block.filter(|_| self.is_in_flow())
+        if self.is_in_flow()
+            && let Some((at, indent)) = block
             && self.indent <= indent
             && (is_entry(line) || line.trim_start().starts_with("- "))
         {
@@ -222,6 +238,7 @@ impl<'a> Reader<'a> {
         } else if self.too_deep == 0 && matches!(self.parent(), Some(Node::List(_))) {
             self.begin(Node::Map(Vec::new()), None);
         }
+
         self.is_line_begun = true;
         let key = self.nodes.len();
         if let Some(Node::Map(children)) = self.parent() {
@@ -233,25 +250,25 @@ impl<'a> Reader<'a> {
     /// Returns to the collection of this type at `column`, or begins `empty`.
     fn continue_block(&mut self, empty: Node<'a>, column: usize) {
         let is_list = matches!(empty, Node::List(_));
-        while let Some(&(_, Some(indent))) = self
-            .open
-            .last()
-            .filter(|(_, indent)| *indent >= Some(column))
+        while let Some(&(_, Some(indent))) = self.open.last()
+            && indent >= column
         {
-            match (
-                indent == column,
-                matches!(self.parent(), Some(Node::List(_))),
-                is_list,
-            ) {
-                (true, true, true) | (true, false, false) => return,
+            if indent == column {
+                let is_in_list = matches!(self.parent(), Some(Node::List(_)));
+                if is_in_list == is_list {
+                    return;
+                }
                 // A list may have the indentation of its key.
-                (true, false, true) => break,
-                _ => _ = self.open.pop(),
+                if is_list {
+                    break;
+                }
             }
+            self.open.pop();
         }
         self.begin(empty, Some(column));
     }
 
+    /// Opens a collection. Returns `false` if it would be too deep.
     fn begin(&mut self, collection: Node<'a>, indent: Option<usize>) -> bool {
         let has_room = self.open.len() < MAX_DEPTH;
         if has_room {
@@ -265,24 +282,34 @@ impl<'a> Reader<'a> {
         let position = self.nodes.len();
         self.is_line_begun |= matches!(node, Node::Text(_));
         self.nodes.push(node);
-        self.anchors
-            .extend(self.anchor.take().map(|name| (name, position)));
+        if let Some(name) = self.anchor.take() {
+            self.anchors.insert(name, position);
+        }
         self.attach(position);
         position
     }
 
+    /// Makes `node` the next item or value of the innermost open collection.
     fn attach(&mut self, node: usize) {
         let is_item = std::mem::take(&mut self.has_dash) || self.is_in_flow();
         // Without a dash, it is a part of the last item that is not indented enough.
-        if let Some(Node::List(items)) = self.parent()
-            && let Some(&last) = items.last().filter(|_| !is_item)
+        if !is_item
+            && let Some(Node::List(items)) = self.parent()
+            && let Some(&last) = items.last()
         {
             match self.nodes.get_mut(last) {
-                Some(Node::Map(children)) => return children.extend([MISSING, node]),
-                Some(Node::List(items)) => return items.push(node),
+                Some(Node::Map(children)) => {
+                    children.extend([MISSING, node]);
+                    return;
+                }
+                Some(Node::List(items)) => {
+                    items.push(node);
+                    return;
+                }
                 _ => {}
             }
         }
+
         match self.parent() {
             Some(Node::List(items)) => items.push(node),
             Some(Node::Map(children)) => match children.last_mut() {
@@ -304,8 +331,8 @@ impl<'a> Reader<'a> {
     /// Whether an indicator that ends at this offset stands alone.
     fn is_boundary(&self, offset: usize) -> bool {
         let next = self.rest.get(offset..).and_then(|rest| rest.chars().next());
-        next.is_none_or(|it| {
-            it.is_ascii_whitespace() || self.is_in_flow() && FLOW_INDICATORS.contains(&it)
+        next.is_none_or(|char| {
+            char.is_ascii_whitespace() || self.is_in_flow() && FLOW_INDICATORS.contains(&char)
         })
     }
 
@@ -325,10 +352,10 @@ impl<'a> Reader<'a> {
     /// Skips the rest of the line. Returns the following lines that are indented more than their collection, and
     /// `is_part` of the scalar.
     fn take_continuation(&mut self, is_part: fn(&str) -> bool) -> &'a str {
-        self.take_until(|it| BREAKS.contains(&it));
+        self.take_until(|char| BREAKS.contains(&char));
         let indent = self.open.last().and_then(|(_, indent)| *indent);
         let continues = |line: &&str| {
-            line.find(|it| it != ' ')
+            line.find(|char| char != ' ')
                 .is_none_or(|column| Some(column) > indent && is_part(line))
         };
         let length: usize = self
@@ -341,17 +368,17 @@ impl<'a> Reader<'a> {
     }
 
     fn word(&mut self) -> &'a str {
-        self.take_until(|it| it.is_ascii_whitespace() || FLOW_INDICATORS.contains(&it))
+        self.take_until(|char| char.is_ascii_whitespace() || FLOW_INDICATORS.contains(&char))
     }
 
     fn plain(&mut self) -> &'a str {
-        let is_end = |&(at, it): &(usize, char)| match it {
+        let is_end = |&(at, char): &(usize, char)| match char {
             ':' => self.is_boundary(at + 1),
             '#' => self
                 .rest
                 .get(..at)
                 .is_some_and(|before| before.ends_with(BLANKS)),
-            _ => BREAKS.contains(&it) || self.is_in_flow() && FLOW_INDICATORS.contains(&it),
+            _ => BREAKS.contains(&char) || self.is_in_flow() && FLOW_INDICATORS.contains(&char),
         };
         let end = self
             .rest
@@ -366,28 +393,25 @@ impl<'a> Reader<'a> {
         self.take(1);
         let mut text = Cow::Borrowed("");
         loop {
-            text += self
-                .take_until(|it| it == quote || it == '\\' && quote == '"' || BREAKS.contains(&it));
+            text += self.take_until(|char| {
+                char == quote || char == '\\' && quote == '"' || BREAKS.contains(&char)
+            });
             if self.rest.starts_with(BREAKS) {
-                let next = self
-                    .rest
-                    .trim_start_matches(|it: char| it.is_ascii_whitespace());
-                let gap = self
-                    .rest
-                    .get(..self.rest.len() - next.len())
-                    .unwrap_or_default();
-                let indent = gap.rsplit(BREAKS).next().map_or(0, str::len);
-                let block = self.open.iter().rev().find_map(|(_, indent)| *indent);
-                if indent <= self.indent.max(block.unwrap_or(0)) {
+                let Some(gap) = self.gap_before_continuation() else {
                     return text;
-                }
-                text += self.take(gap.len());
+                };
+                text += self.take(gap);
                 continue;
             }
+
             let is_escape = self.rest.starts_with('\\');
             let is_doubled = self.rest.starts_with("''");
             self.take(1);
-            match self.rest.chars().next().filter(|_| is_escape || is_doubled) {
+            if !is_escape && !is_doubled {
+                return text;
+            }
+
+            match self.rest.chars().next() {
                 Some('n' | 'r' | 't') if is_escape => {
                     self.take(1);
                     text += " ";
@@ -399,6 +423,17 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// The length of the white space before the next line, if that continues a quoted scalar.
+    fn gap_before_continuation(&self) -> Option<usize> {
+        let next = self.rest.trim_ascii_start();
+        let gap = self
+            .rest
+            .get(..self.rest.len() - next.len())
+            .unwrap_or_default();
+        let indent = gap.rsplit(BREAKS).next().map_or(0, str::len);
+        let block = self.open.iter().rev().find_map(|(_, indent)| *indent);
+        (indent > self.indent.max(block.unwrap_or(0))).then_some(gap.len())
+    }
     fn take_code_point(&mut self) -> Option<char> {
         let number = u32::from_str_radix(self.rest.get(1..5)?, 16).ok()?;
         self.take(5);

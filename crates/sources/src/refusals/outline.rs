@@ -14,6 +14,10 @@ use super::stand_in::MAX_PATHS;
 
 const MAX_NAMESPACES: usize = 100_000;
 
+/// The paths of consecutive entries with the same host.
+type Rule<'a> = (Option<&'a str>, BTreeSet<&'a str>);
+
+/// A text as a sequence of words.
 pub(super) struct Outline<'a> {
     /// Each word with the next one. A missing quote or colon joins several in one scalar.
     pairs: Vec<(&'a str, &'a str)>,
@@ -32,6 +36,7 @@ impl<'a> Outline<'a> {
                 ""
             }
         };
+
         let mut scalars = Vec::new();
         let mut has_aliases = false;
         let mut created = None;
@@ -41,12 +46,14 @@ impl<'a> Outline<'a> {
                 Node::Map(children) => {
                     let entries = children.as_chunks().0;
                     let named = |name| entries.iter().filter(move |[key, _]| text(*key) == name);
+                    // A value that precedes its key can only be an alias.
                     has_aliases |= entries
                         .iter()
                         .any(|[key, value]| *key < nodes.len() && value < key);
                     created = created.or(named("creationTimestamp")
                         .map(|[_, value]| text(*value))
-                        .find(|it| !it.is_empty()));
+                        .find(|time| !time.is_empty()));
+
                     // A host can follow its paths. With several, a dash is missing, and only the order tells.
                     if let (Some(host), 1) = (named("host").next(), named("host").count()) {
                         scalars.extend(host.map(text));
@@ -58,14 +65,10 @@ impl<'a> Outline<'a> {
                 Node::Text(_) | Node::Null => {}
             }
         }
-        let is_separator = |it: char| it.is_whitespace() || "{}[],:\"'".contains(it);
-        let words = scalars
-            .into_iter()
-            .flat_map(|it| it.split(is_separator))
-            .filter(|it| !it.is_empty());
-        let pairs: Vec<_> = words
-            .scan("", |previous, word| Some((replace(previous, word), word)))
-            .collect();
+
+        let pairs = word_pairs(scalars);
+
+        // An alias without its anchor is still a word. `*.` starts a wildcard host.
         has_aliases |= pairs
             .iter()
             .any(|(_, word)| word.starts_with('*') && !word.starts_with("*."));
@@ -76,12 +79,12 @@ impl<'a> Outline<'a> {
         }
     }
 
-    /// Each for its whole namespace.
+    /// The policies that the text mentions. Each applies to its whole namespace.
     pub fn policies(&self) -> Vec<(Kind, Value)> {
         let mut objects = Vec::new();
         for kind in [Kind::AuthorizationPolicy, Kind::PeerAuthentication]
             .into_iter()
-            .filter(|it| self.has(*it))
+            .filter(|kind| self.has(*kind))
         {
             objects.extend(
                 self.metadata()
@@ -96,6 +99,7 @@ impl<'a> Outline<'a> {
         if !self.has(Kind::Ingress) {
             return None;
         }
+
         let mut hosts = BTreeSet::new();
         let mut rules = vec![(None, BTreeSet::new())];
         let mut host = None;
@@ -103,6 +107,7 @@ impl<'a> Outline<'a> {
         let mut class = None;
         for &(key, value) in &self.pairs {
             match key {
+                // The text is a list of several objects.
                 "items" => return None,
                 "ingressClassName" => class = class.or(Some(value)),
                 "host" => host = Some(value),
@@ -121,38 +126,37 @@ impl<'a> Outline<'a> {
                 hosts.insert(host);
             }
         }
+
         let mut metadata = self.metadata().next()?;
         metadata["creationTimestamp"] = self.created.into();
-        let rule = |(host, paths): &(Option<&str>, BTreeSet<&str>)| {
-            let paths = paths
-                .iter()
-                .map(|path| json!({ "path": path, "pathType": "Prefix" }));
-            json!({ "host": host, "http": { "paths": paths.collect::<Vec<_>>() } })
-        };
         let rules: Vec<_> = if self.has_aliases || paths > MAX_PATHS {
+            // The paths are not known, so all paths of the namespace on these hosts are closed.
             metadata["annotations"] = json!({ CLOSES_NAMESPACE: "true" });
-            hosts
-                .first()
-                .map(|_| json!({ "host": UNKNOWN_HOST }))
-                .into_iter()
-                .collect()
+            if hosts.is_empty() {
+                return None;
+            }
+            vec![json!({ "host": UNKNOWN_HOST })]
         } else {
             hosts.clear();
             rules
                 .iter()
                 .filter(|(_, paths)| !paths.is_empty())
-                .map(rule)
+                .map(rule_to_json)
                 .collect()
         };
-        let document = || json!({ "metadata": metadata, "spec": { "ingressClassName": class, "rules": rules } });
-        (!rules.is_empty()).then(|| (document(), hosts))
+        if rules.is_empty() {
+            return None;
+        }
+
+        let spec = json!({ "ingressClassName": class, "rules": rules });
+        Some((json!({ "metadata": metadata, "spec": spec }), hosts))
     }
 
     fn values(&self, key: &str) -> impl Iterator<Item = &'a str> {
         self.pairs
             .iter()
-            .filter(move |it| it.0 == key)
-            .map(|it| it.1)
+            .filter(move |(word, _)| *word == key)
+            .map(|(_, value)| *value)
     }
 
     fn has(&self, kind: Kind) -> bool {
@@ -164,9 +168,9 @@ impl<'a> Outline<'a> {
         let name = self
             .pairs
             .iter()
-            .skip_while(|it| it.0 != "metadata")
-            .find(|it| it.0 == "name")
-            .map(|it| it.1);
+            .skip_while(|(key, _)| *key != "metadata")
+            .find(|(key, _)| *key == "name")
+            .map(|(_, name)| *name);
         let mut namespaces: BTreeSet<_> = self.values("namespace").take(MAX_NAMESPACES).collect();
         if namespaces.is_empty() {
             namespaces.insert("default");
@@ -175,4 +179,23 @@ impl<'a> Outline<'a> {
             .into_iter()
             .map(move |namespace| json!({ "name": name, "namespace": namespace }))
     }
+}
+
+/// Splits the scalars into words, and pairs each word with the one before it.
+fn word_pairs(scalars: Vec<&str>) -> Vec<(&str, &str)> {
+    let is_separator = |char: char| char.is_whitespace() || "{}[],:\"'".contains(char);
+    scalars
+        .into_iter()
+        .flat_map(|scalar| scalar.split(is_separator))
+        .filter(|word| !word.is_empty())
+        .scan("", |previous, word| Some((replace(previous, word), word)))
+        .collect()
+}
+
+fn rule_to_json((host, paths): &Rule<'_>) -> Value {
+    let paths: Vec<_> = paths
+        .iter()
+        .map(|path| json!({ "path": path, "pathType": "Prefix" }))
+        .collect();
+    json!({ "host": host, "http": { "paths": paths } })
 }

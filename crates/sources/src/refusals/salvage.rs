@@ -15,7 +15,7 @@ use self::tokens::{Token, field, items, position, split_at_all, text, value};
 use super::lenient;
 use super::stand_in::{self, MAX_ANNOTATIONS};
 
-/// Of one object, because each takes much more memory in a document.
+/// The limit for one object, because each token takes much more memory in a document.
 const MAX_TOKENS: usize = 200_000;
 /// The fields of a `spec` whose names occur nowhere below it.
 const SECTIONS: [&str; 10] = [
@@ -41,96 +41,99 @@ pub(super) fn objects(text: &str, visit: &mut dyn FnMut(Kind, Value)) -> bool {
     let Some(all) = tokens::flatten(&nodes) else {
         return false;
     };
-    let list = position(&all, "items")
-        .and_then(|at| all.get(at..))
-        .filter(|list| list.first().is_some_and(|it| it.depth == 1));
-    let top: Vec<_> = all
-        .iter()
-        .filter(|token| list.is_some() && token.depth == 1)
-        .copied()
-        .collect();
-    let implied = tokens::text(&top, "kind")
-        .and_then(|kind| kind.strip_suffix("List"))
-        .filter(|it| !it.is_empty());
+
+    let (objects, implied) = unwrap_list(&all);
     let mut is_complete = true;
-    for object in list
-        .map_or_else(|| vec![&all[..]], |list| items(list, "items"))
-        .into_iter()
-        .flat_map(separate)
-    {
-        is_complete &= object.len() <= MAX_TOKENS;
-        if let Some((kind, document)) = (object.len() <= MAX_TOKENS)
-            .then(|| read(object, implied))
-            .flatten()
-        {
+    for object in objects.into_iter().flat_map(separate) {
+        if object.len() > MAX_TOKENS {
+            is_complete = false;
+        } else if let Some((kind, document)) = read(object, implied) {
             visit(kind, document);
         }
     }
     is_complete
 }
 
-/// Splits objects that lack the `---` between them.
-fn separate<'t, 'a>(tokens: &'t [Token<'a>]) -> Vec<&'t [Token<'a>]> {
-    let top = tokens
+/// Returns the items of a `List` with the kind that it implies for them, or else the whole text.
+fn unwrap_list<'t, 'a>(all: &'t [Token<'a>]) -> (Vec<&'t [Token<'a>]>, Option<&'a str>) {
+    let list = starting_at(all, "items");
+    if list.first().is_none_or(|token| token.depth != 1) {
+        return (vec![all], None);
+    }
+
+    let top: Vec<_> = all
+        .iter()
+        .filter(|token| token.depth == 1)
+        .copied()
+        .collect();
+    let implied = text(&top, "kind")
+        .and_then(|kind| kind.strip_suffix("List"))
+        .filter(|kind| !kind.is_empty());
+    (items(list, "items"), implied)
+}
+
+/// The field `key` and all tokens after it; empty if there is none.
+fn starting_at<'t, 'a>(tokens: &'t [Token<'a>], key: &str) -> &'t [Token<'a>] {
+    position(tokens, key)
+        .and_then(|at| tokens.get(at..))
+        .unwrap_or_default()
+}
+
+/// The depth of the first key, which is taken as the depth of the object's own fields.
+fn top_depth(tokens: &[Token<'_>]) -> usize {
+    tokens
         .iter()
         .find(|token| token.key.is_some())
-        .map_or(0, |token| token.depth);
+        .map_or(0, |token| token.depth)
+}
+
+/// Splits objects that lack the `---` between them.
+fn separate<'t, 'a>(tokens: &'t [Token<'a>]) -> Vec<&'t [Token<'a>]> {
+    #[derive(Default)]
+    struct Seen {
+        api_version: bool,
+        kind: bool,
+        metadata: bool,
+    }
+
+    let top = top_depth(tokens);
     let mut starts = vec![0];
-    let mut seen = [false; 3];
-    for (at, token) in tokens
-        .iter()
-        .enumerate()
-        .filter(|(_, token)| token.depth <= top)
-    {
-        let keys = ["apiVersion", "kind", "metadata"].map(|key| token.is(key));
-        if seen[2] && (keys[0] && seen[0] || keys[1] && seen[1]) {
-            starts.push(at);
-            seen = [false; 3];
+    let mut seen = Seen::default();
+    for (at, token) in tokens.iter().enumerate() {
+        if token.depth > top {
+            continue;
         }
-        seen.iter_mut()
-            .zip(keys)
-            .for_each(|(seen, is_key)| *seen |= is_key);
+
+        // A second type after the metadata starts the next object.
+        let repeats_type =
+            (seen.api_version && token.is("apiVersion")) || (seen.kind && token.is("kind"));
+        if seen.metadata && repeats_type {
+            starts.push(at);
+            seen = Seen::default();
+        }
+        seen.api_version |= token.is("apiVersion");
+        seen.kind |= token.is("kind");
+        seen.metadata |= token.is("metadata");
     }
     split_at_all(tokens, &starts)
 }
 
+/// Rebuilds one object as a valid document, with the fields that its stand-in needs.
 fn read(object: &[Token<'_>], implied: Option<&str>) -> Option<(Kind, Value)> {
     let (head, spec) = head_and_spec(object);
     let kind = kind(&head, &spec, implied)?;
-    let copy = |keys: &[&str]| -> Map<_, _> {
-        keys.iter()
-            .map(|key| ((*key).into(), value(field(&spec, key))))
-            .collect()
-    };
     let spec = match kind {
         Kind::Ingress => ingress(&spec),
-        Kind::Gateway | Kind::ListenerSet => {
-            let mut fields = copy(&[
-                "addresses",
-                "allowedListeners",
-                "gatewayClassName",
-                "parentRef",
-            ]);
-            fields.insert(
-                "tls".into(),
-                json!({ "frontend": value(field(&spec, "frontend")) }),
-            );
-            fields.insert(
-                "listeners".into(),
-                items(section(&spec, "listeners"), "listeners")
-                    .into_iter()
-                    .map(listener)
-                    .collect(),
-            );
-            fields.into()
-        }
+        Kind::Gateway | Kind::ListenerSet => gateway(&spec),
         _ if kind.is_route() => route(kind, &spec),
-        _ => copy(&["action", "selector", "targetRef", "targetRefs"]).into(),
+        _ => copy_fields(&spec, &["action", "selector", "targetRef", "targetRefs"]).into(),
     };
-    let namespace = text(&head, "namespace").filter(|it| is_label(it));
+
+    // With an unreadable namespace, the name could be that of another object.
+    let namespace = text(&head, "namespace").filter(|namespace| is_label(namespace));
     let has_namespace = namespace.is_some() || position(&head, "namespace").is_none();
     let metadata = json!({
-        "name": text(&head, "name").filter(|it| is_subdomain(it) && has_namespace),
+        "name": text(&head, "name").filter(|name| is_subdomain(name) && has_namespace),
         "namespace": namespace,
         "creationTimestamp": text(&head, "creationTimestamp"),
         "annotations": annotations(&head),
@@ -138,15 +141,40 @@ fn read(object: &[Token<'_>], implied: Option<&str>) -> Option<(Kind, Value)> {
     Some((kind, json!({ "metadata": metadata, "spec": spec })))
 }
 
-/// Leaves out the status.
+fn copy_fields(spec: &[Token<'_>], keys: &[&str]) -> Map<String, Value> {
+    keys.iter()
+        .map(|key| ((*key).into(), value(field(spec, key))))
+        .collect()
+}
+
+fn gateway(spec: &[Token<'_>]) -> Value {
+    let mut fields = copy_fields(
+        spec,
+        &[
+            "addresses",
+            "allowedListeners",
+            "gatewayClassName",
+            "parentRef",
+        ],
+    );
+    let tls = json!({ "frontend": value(field(spec, "frontend")) });
+    fields.insert("tls".into(), tls);
+
+    let listeners = items(section(spec, "listeners"), "listeners");
+    fields.insert(
+        "listeners".into(),
+        listeners.into_iter().map(listener).collect(),
+    );
+    fields.into()
+}
+
+/// Splits an object into its type with the metadata, and its `spec`. The status is left out.
 fn head_and_spec<'a>(object: &[Token<'a>]) -> (Vec<Token<'a>>, Vec<Token<'a>>) {
-    let top = object
-        .iter()
-        .find(|token| token.key.is_some())
-        .map_or(0, |token| token.depth);
+    let top = top_depth(object);
     let mut head = Vec::new();
     let mut spec = Vec::new();
     let mut status = Vec::new();
+
     let mut part = &mut head;
     for token in object {
         if token.depth <= top && token.is_any(&["apiVersion", "kind", "metadata"]) {
@@ -164,20 +192,7 @@ fn head_and_spec<'a>(object: &[Token<'a>]) -> (Vec<Token<'a>>, Vec<Token<'a>>) {
 }
 
 fn kind(head: &[Token<'_>], spec: &[Token<'_>], implied: Option<&str>) -> Option<Kind> {
-    let has = |keys: &[&str]| keys.iter().all(|key| position(spec, key).is_some());
-    let by_fields = || match () {
-        () if has(&["spec", "paths", "backend"]) => Some(Kind::Ingress),
-        () if has(&["spec", "parentRefs", "backendRefs"]) => Some(if has(&["method", "service"]) {
-            Kind::GrpcRoute
-        } else {
-            Kind::HttpRoute
-        }),
-        () => None,
-    };
-    let top = head
-        .iter()
-        .find(|token| token.key.is_some())
-        .map_or(0, |token| token.depth);
+    let top = top_depth(head);
     let written = head
         .iter()
         .find(|token| token.is("kind") && token.depth <= top)
@@ -186,9 +201,23 @@ fn kind(head: &[Token<'_>], spec: &[Token<'_>], implied: Option<&str>) -> Option
         .filter(|name| !name.is_empty() && name.chars().all(char::is_alphanumeric))
         .or(implied)
     else {
-        return by_fields();
+        return kind_by_fields(spec);
     };
     intended(text(head, "apiVersion").unwrap_or_default(), name)
+}
+
+/// Recognizes an object whose kind is unreadable.
+fn kind_by_fields(spec: &[Token<'_>]) -> Option<Kind> {
+    let has = |keys: &[&str]| keys.iter().all(|key| position(spec, key).is_some());
+    if has(&["spec", "paths", "backend"]) {
+        Some(Kind::Ingress)
+    } else if !has(&["spec", "parentRefs", "backendRefs"]) {
+        None
+    } else if has(&["method", "service"]) {
+        Some(Kind::GrpcRoute)
+    } else {
+        Some(Kind::HttpRoute)
+    }
 }
 
 /// The kind with a stand-in that a document probably means.
@@ -203,15 +232,15 @@ pub(super) fn intended(api_version: &str, name: &str) -> Option<Kind> {
     is_ours.then_some(kind)
 }
 
-/// Wherever they are in the metadata, except among the labels.
+/// Collects the keys with a `/`, wherever they are in the metadata, except among the labels.
 fn annotations(head: &[Token<'_>]) -> Map<String, Value> {
     let labels = position(head, "labels").map_or(0..0, |at| at..at + field(head, "labels").len());
     let mut all = Map::new();
-    for (at, token) in head
-        .iter()
-        .enumerate()
-        .filter(|(at, token)| !(token.is_data && labels.contains(at)))
-    {
+    for (at, token) in head.iter().enumerate() {
+        if token.is_data && labels.contains(&at) {
+            continue;
+        }
+
         // A missing colon or space joins the key and its value.
         let joined = match (token.key, token.text) {
             (Some("annotations") | None, text) => text,
@@ -225,14 +254,14 @@ fn annotations(head: &[Token<'_>]) -> Map<String, Value> {
                 let is_nested = head
                     .get(at + 1)
                     .is_some_and(|next| next.depth > token.depth);
+                let without_text = if is_nested { stand_in::INVALID } else { "" };
                 (
                     token.key.unwrap_or_default(),
-                    token
-                        .text
-                        .unwrap_or(if is_nested { stand_in::INVALID } else { "" }),
+                    token.text.unwrap_or(without_text),
                 )
             }
         };
+
         if key.contains('/') && all.len() < MAX_ANNOTATIONS {
             all.insert(key.into(), text.into());
         }
@@ -242,9 +271,7 @@ fn annotations(head: &[Token<'_>]) -> Map<String, Value> {
 
 /// A field of the `spec`, with all that follows it until the next one.
 fn section<'t, 'a>(spec: &'t [Token<'a>], key: &str) -> &'t [Token<'a>] {
-    let from = position(spec, key)
-        .and_then(|at| spec.get(at..))
-        .unwrap_or_default();
+    let from = starting_at(spec, key);
     let Some((first, rest)) = from.split_first() else {
         return &[];
     };
@@ -257,7 +284,7 @@ fn section<'t, 'a>(spec: &'t [Token<'a>], key: &str) -> &'t [Token<'a>] {
         .unwrap_or_default()
 }
 
-/// Without what a missing quote or comma has joined to it.
+/// Returns a value without what a missing quote or comma has joined to it.
 fn word(text: &str) -> &str {
     let text = text.trim_start_matches(['"', '\'', ' ']);
     match text.split_once([' ', '"', '\'', '\n']) {
@@ -266,7 +293,7 @@ fn word(text: &str) -> &str {
     }
 }
 
-/// Also reads the host of a URL, and one with a port.
+/// Reads a valid host, also from a URL or with a port.
 fn host(text: &str) -> Option<&str> {
     let text = word(text);
     let host = text
@@ -284,122 +311,160 @@ fn hosts<'a>(tokens: &[Token<'a>]) -> Vec<&'a str> {
         .filter_map(|token| token.text)
         .flat_map(str::split_whitespace)
         .filter_map(host)
-        .filter(|it| *it != "-")
+        .filter(|host| *host != "-")
         .collect()
 }
 
 fn ingress(spec: &[Token<'_>]) -> Value {
-    let path = |item: &[Token<'_>]| {
-        let written = position(item, "path").map(|_| text(item, "path").map(word));
-        let path = written.unwrap_or(position(item, "backend").map(|_| "/"))?;
-        let kind = text(item, "pathType")
-            .filter(|it| ["Exact", "Prefix", "ImplementationSpecific"].contains(it));
-        Some(json!({ "path": path, "pathType": kind }))
-    };
-    let rule = |item: &[Token<'_>]| {
-        let host = match position(item, "host") {
-            Some(_) => Some(host(text(item, "host")?)?),
-            None => None,
-        };
-        let list = item.get(position(item, "paths").unwrap_or(0)..)?;
-        let paths: Vec<_> = items(list, "path").into_iter().filter_map(path).collect();
-        (host.is_some() || !paths.is_empty())
-            .then(|| json!({ "host": host, "http": { "paths": paths } }))
-    };
-    let listed = if position(spec, "rules").is_some() {
-        section(spec, "rules")
-    } else {
-        &[]
-    };
-    let mut rules: Vec<_> = items(listed, "host").into_iter().filter_map(rule).collect();
+    let listed = section(spec, "rules");
+    let mut rules: Vec<_> = items(listed, "host")
+        .into_iter()
+        .filter_map(ingress_rule)
+        .collect();
     let has_default = position(spec, "defaultBackend").is_some();
     // Without rules, it would cover all hosts.
     if rules.is_empty() && !(has_default && listed.is_empty()) {
         rules.push(json!({ "host": UNKNOWN_HOST }));
     }
-    let tls = |item: &[Token<'_>]| json!({ "hosts": hosts(field(item, "hosts")), "secretName": text(item, "secretName").map(word) });
+
+    let class = text(spec, "ingressClassName")
+        .map(word)
+        .filter(|class| is_subdomain(class));
+    let tls: Value = items(section(spec, "tls"), "secretName")
+        .into_iter()
+        .map(ingress_tls)
+        .collect();
     json!({
-        "ingressClassName": text(spec, "ingressClassName").map(word).filter(|it| is_subdomain(it)),
+        "ingressClassName": class,
         "defaultBackend": has_default.then(|| json!({})),
-        "tls": items(section(spec, "tls"), "secretName").into_iter().map(tls).collect::<Value>(),
+        "tls": tls,
         "rules": rules,
     })
 }
 
-fn route(kind: Kind, spec: &[Token<'_>]) -> Value {
-    let parent = |item: &[Token<'_>]| {
-        let mut parent: Map<_, _> = ["group", "kind", "namespace", "name", "sectionName"]
-            .into_iter()
-            .filter_map(|key| Some((key.into(), word(text(item, key)?).into())))
-            .collect();
-        parent.insert("port".into(), value(field(item, "port")));
-        parent.contains_key("name").then_some(parent)
+fn ingress_tls(item: &[Token<'_>]) -> Value {
+    let secret = text(item, "secretName").map(word);
+    json!({ "hosts": hosts(field(item, "hosts")), "secretName": secret })
+}
+
+/// A rule whose host is unreadable is left out: without a host, it would cover all hosts.
+fn ingress_rule(item: &[Token<'_>]) -> Option<Value> {
+    let host = match position(item, "host") {
+        Some(_) => Some(host(text(item, "host")?)?),
+        None => None,
     };
+
+    let list = item.get(position(item, "paths").unwrap_or(0)..)?;
+    let paths: Vec<_> = items(list, "path")
+        .into_iter()
+        .filter_map(ingress_path)
+        .collect();
+    if host.is_none() && paths.is_empty() {
+        return None;
+    }
+    Some(json!({ "host": host, "http": { "paths": paths } }))
+}
+
+fn ingress_path(item: &[Token<'_>]) -> Option<Value> {
+    let path = if position(item, "path").is_some() {
+        word(text(item, "path")?)
+    } else if position(item, "backend").is_some() {
+        "/"
+    } else {
+        return None;
+    };
+    let kind = text(item, "pathType")
+        .filter(|kind| ["Exact", "Prefix", "ImplementationSpecific"].contains(kind));
+    Some(json!({ "path": path, "pathType": kind }))
+}
+
+fn route(kind: Kind, spec: &[Token<'_>]) -> Value {
+    // If no hostname is readable, an empty list would cover all hosts of the listeners.
     let listed = section(spec, "hostnames");
     let mut hostnames = hosts(listed);
     if hostnames.is_empty() && listed.iter().any(|token| token.text.is_some()) {
         hostnames.push(UNKNOWN_HOST);
     }
-    let rule = |item: &[Token<'_>]| {
-        let from = item
-            .get(position(item, "matches").unwrap_or(item.len())..)
-            .unwrap_or_default();
-        let length = from
-            .iter()
-            .take_while(|token| !token.is_any(&["backendRefs", "filters"]))
-            .count();
-        let single = if kind == Kind::GrpcRoute {
-            "service"
-        } else {
-            "path"
-        };
-        let matches = items(from.get(..length).unwrap_or_default(), single)
-            .into_iter()
-            .map(|it| route_match(kind, it));
-        json!({ "matches": matches.collect::<Value>(), "filters": filters(item) })
+
+    let parents: Value = items(section(spec, "parentRefs"), "name")
+        .into_iter()
+        .filter_map(parent_ref)
+        .collect();
+    let rules: Value = items(section(spec, "rules"), "matches")
+        .into_iter()
+        .map(|rule| route_rule(kind, rule))
+        .collect();
+    json!({ "parentRefs": parents, "hostnames": hostnames, "rules": rules })
+}
+
+fn parent_ref(item: &[Token<'_>]) -> Option<Map<String, Value>> {
+    let mut parent: Map<_, _> = ["group", "kind", "namespace", "name", "sectionName"]
+        .into_iter()
+        .filter_map(|key| Some((key.into(), word(text(item, key)?).into())))
+        .collect();
+    parent.insert("port".into(), value(field(item, "port")));
+    parent.contains_key("name").then_some(parent)
+}
+
+fn route_rule(kind: Kind, item: &[Token<'_>]) -> Value {
+    let from = starting_at(item, "matches");
+    let length = from
+        .iter()
+        .take_while(|token| !token.is_any(&["backendRefs", "filters"]))
+        .count();
+    let list = from.get(..length).unwrap_or_default();
+
+    let matches: Value = if kind == Kind::GrpcRoute {
+        items(list, "service").into_iter().map(grpc_match).collect()
+    } else {
+        items(list, "path").into_iter().map(http_match).collect()
     };
+    json!({ "matches": matches, "filters": filters(item) })
+}
+
+fn grpc_match(item: &[Token<'_>]) -> Value {
+    // The first token is skipped, because `method` has a field of the same name.
+    let call = match_field(item, "method").get(1..).unwrap_or_default();
+    let [kind, service, method] =
+        ["type", "service", "method"].map(|key| text(call, key).map(word));
     json!({
-        "parentRefs": items(section(spec, "parentRefs"), "name").into_iter().filter_map(parent).collect::<Value>(),
-        "hostnames": hostnames,
-        "rules": items(section(spec, "rules"), "matches").into_iter().map(rule).collect::<Value>(),
+        "method": { "type": kind, "service": service, "method": method },
+        "headers": conditions(item, "headers"),
     })
 }
 
-fn route_match(kind: Kind, item: &[Token<'_>]) -> Value {
-    let until_next = |key| {
-        let from = position(item, key)
-            .and_then(|at| item.get(at..))
-            .unwrap_or_default();
-        let is_own = |token: &&Token<'_>| {
-            token.is(key) || !token.is_any(&["headers", "method", "path", "queryParams"])
-        };
-        from.get(..from.iter().take_while(is_own).count())
-            .unwrap_or_default()
-    };
-    let conditions = |key| -> Value {
-        let condition = |it| {
-            Some(
-                json!({ "name": text(it, "name")?, "type": text(it, "type"), "value": text(it, "value") }),
-            )
-        };
-        items(until_next(key), "name")
-            .into_iter()
-            .filter_map(condition)
-            .collect()
-    };
-    if kind == Kind::GrpcRoute {
-        let call = until_next("method").get(1..).unwrap_or_default();
-        let [kind, service, method] =
-            ["type", "service", "method"].map(|key| text(call, key).map(word));
-        return json!({ "method": { "type": kind, "service": service, "method": method }, "headers": conditions("headers") });
-    }
-    let path = until_next("path");
+fn http_match(item: &[Token<'_>]) -> Value {
+    let path = match_field(item, "path");
     let kind = text(path, "type").map(word);
     let value = text(path, "value").or(text(path, "path")).map(word);
     json!({
-        "path": { "type": kind, "value": value }, "method": text(item, "method").map(word),
-        "headers": conditions("headers"), "queryParams": conditions("queryParams"),
+        "path": { "type": kind, "value": value },
+        "method": text(item, "method").map(word),
+        "headers": conditions(item, "headers"),
+        "queryParams": conditions(item, "queryParams"),
     })
+}
+
+/// A field of a match, with all that follows it until the next one.
+fn match_field<'t, 'a>(item: &'t [Token<'a>], key: &str) -> &'t [Token<'a>] {
+    let from = starting_at(item, key);
+    let is_own = |token: &&Token<'_>| {
+        token.is(key) || !token.is_any(&["headers", "method", "path", "queryParams"])
+    };
+    from.get(..from.iter().take_while(is_own).count())
+        .unwrap_or_default()
+}
+
+/// The conditions of a match on `headers` or on `queryParams`.
+fn conditions(item: &[Token<'_>], key: &str) -> Value {
+    let condition = |tokens| {
+        let name = text(tokens, "name")?;
+        Some(json!({ "name": name, "type": text(tokens, "type"), "value": text(tokens, "value") }))
+    };
+    items(match_field(item, key), "name")
+        .into_iter()
+        .filter_map(condition)
+        .collect()
 }
 
 /// A valid filter with the same Service for each one that may restrict access.
@@ -407,21 +472,27 @@ fn filters(item: &[Token<'_>]) -> Vec<Value> {
     let starts: Vec<_> = item
         .iter()
         .enumerate()
-        .filter(|(_, it)| it.is("externalAuth"))
+        .filter(|(_, token)| token.is("externalAuth"))
         .map(|(at, _)| at)
         .collect();
     let service = |filter| {
-        position(filter, "backendRef")
-            .and_then(|at| filter.get(at..)?.iter().find(|it| it.is("name"))?.text)
+        position(filter, "backendRef").and_then(|at| {
+            filter
+                .get(at..)?
+                .iter()
+                .find(|token| token.is("name"))?
+                .text
+        })
     };
     let mut services: Vec<_> = split_at_all(item, &starts)
         .into_iter()
         .map(|filter: &[Token<'_>]| service(filter).map(word))
         .collect();
+
     if services.is_empty()
-        && item
-            .iter()
-            .any(|it| it.is("type") && matches!(it.text, Some("ExternalAuth" | "ExtensionRef")))
+        && item.iter().any(|token| {
+            token.is("type") && matches!(token.text, Some("ExternalAuth" | "ExtensionRef"))
+        })
     {
         services.push(None);
     }
@@ -430,10 +501,7 @@ fn filters(item: &[Token<'_>]) -> Vec<Value> {
 
 fn listener(item: &[Token<'_>]) -> Value {
     // Its filters and certificates have fields with the same names.
-    let top = item
-        .iter()
-        .find(|token| token.key.is_some())
-        .map_or(0, |token| token.depth);
+    let top = top_depth(item);
     let own = |key| {
         item.iter()
             .find(|token| token.is(key) && token.depth <= top)?

@@ -18,7 +18,7 @@ pub(super) const MAX_PATHS: usize = 10_000;
 pub(super) const MAX_ANNOTATIONS: usize = 1000;
 /// The Gateway API allows 64.
 const MAX_LISTENERS: usize = 1000;
-/// Of one rule, as in the Gateway API.
+/// The limit for one rule, as in the Gateway API.
 const MAX_FILTERS: usize = 16;
 /// Limits for what is copied, in bytes.
 const MAX_TEXT: usize = 512;
@@ -33,14 +33,14 @@ pub(super) fn exists_for(kind: Kind) -> bool {
 
 /// A valid filter, with the Service by which it is compared with those of the last good version.
 pub(super) fn auth_filter(service: Option<&str>) -> Value {
-    let backend =
-        json!({ "name": service.filter(|it| is_subdomain(it)).unwrap_or("refused"), "port": 80 });
+    let backend = json!({ "name": service.filter(|name| is_subdomain(name)).unwrap_or("refused"), "port": 80 });
     json!({ "type": "ExternalAuth", "externalAuth": { "protocol": "HTTP", "backendRef": backend } })
 }
 
+/// Builds the document of the stand-in for `object`. `None` for kinds without one.
 pub(super) fn document(kind: Kind, object: &Element<'_>) -> Option<Value> {
     let field = |key| copy(object.at(["spec", key]));
-    // `refused` is an unknown field.
+    // `refused` is an unknown field, which makes a policy deny.
     let spec = match kind {
         Kind::Ingress => ingress(object),
         Kind::AuthorizationPolicy => json!({
@@ -66,6 +66,7 @@ pub(super) fn document(kind: Kind, object: &Element<'_>) -> Option<Value> {
         }),
         _ => return None,
     };
+
     let mut metadata = json!({ "annotations": annotations(object) });
     if (kind == Kind::Ingress || kind.is_route()) && !has_few_paths(object) {
         metadata["annotations"][CLOSES_NAMESPACE] = json!("true");
@@ -73,6 +74,7 @@ pub(super) fn document(kind: Kind, object: &Element<'_>) -> Option<Value> {
     for key in ["name", "namespace", "creationTimestamp", "generation"] {
         metadata[key] = copy(object.at(["metadata", key]));
     }
+
     let mut document = json!({ "metadata": metadata, "spec": spec });
     remove_nulls(&mut document);
     Some(document)
@@ -88,14 +90,20 @@ fn remove_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|_, value| !value.is_null());
-            fields.values_mut().for_each(remove_nulls);
+            for field in fields.values_mut() {
+                remove_nulls(field);
+            }
         }
-        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        Value::Array(items) => {
+            for item in items {
+                remove_nulls(item);
+            }
+        }
         _ => {}
     }
 }
 
-/// They stay, because some restrict other objects of the host. Long values become invalid.
+/// Annotations stay, because some restrict other objects of the host. Long values become invalid.
 fn annotations(object: &Element<'_>) -> Value {
     let Some(Element::Map(entries)) = object.at(["metadata", "annotations"]) else {
         return json!({});
@@ -115,7 +123,7 @@ fn annotations(object: &Element<'_>) -> Value {
         .collect()
 }
 
-/// Of an Ingress or a route, whether each can be closed with its own precedence.
+/// Whether each path of an Ingress or a route can be closed with its own precedence.
 pub(super) fn has_few_paths(object: &Element<'_>) -> bool {
     let of_rule = |rule: &Element<'_>| {
         rule.items_at(["http", "paths"])
@@ -133,33 +141,43 @@ pub(super) fn has_few_paths(object: &Element<'_>) -> bool {
 
 fn ingress(object: &Element<'_>) -> Value {
     let rules = object.items_at(["spec", "rules"]);
-    let closed =
-        |path: &str, kind: Option<&str>| json!({ "path": path, "pathType": kind, "backend": {} });
-    let path = |it: &Element<'_>| match it.get_str("path").unwrap_or("/") {
-        path if path.len() <= MAX_PATH => closed(path, it.get_str("pathType")),
-        path => closed(&literal_folder(path), Some("Prefix")),
-    };
-    let rule = |host: Option<&str>, paths: &[Element<'_>]| match paths {
-        [] => json!({ "host": host }),
-        paths => {
-            json!({ "host": host, "http": { "paths": paths.iter().map(path).collect::<Vec<_>>() } })
-        }
-    };
     let rules: Vec<_> = if has_few_paths(object) {
-        rules
-            .iter()
-            .map(|it| rule(it.get_str("host"), it.items_at(["http", "paths"])))
-            .collect()
+        rules.iter().map(ingress_rule).collect()
     } else {
-        // Until `with_hosts` replaces it.
-        vec![rule(Some(UNKNOWN_HOST), &[])]
+        // This is a placeholder, which `with_hosts` replaces.
+        vec![json!({ "host": UNKNOWN_HOST })]
     };
+
     json!({
         "ingressClassName": copy(object.at(["spec", "ingressClassName"])),
         "tls": copy(object.at(["spec", "tls"])),
         "defaultBackend": object.at(["spec", "defaultBackend"]).map(|_| json!({})),
         "rules": rules,
     })
+}
+
+fn ingress_rule(rule: &Element<'_>) -> Value {
+    let host = rule.get_str("host");
+    let paths: Vec<_> = rule
+        .items_at(["http", "paths"])
+        .iter()
+        .map(closed_path)
+        .collect();
+    if paths.is_empty() {
+        json!({ "host": host })
+    } else {
+        json!({ "host": host, "http": { "paths": paths } })
+    }
+}
+
+/// A path without a backend. One that is too long is widened to its folder.
+fn closed_path(entry: &Element<'_>) -> Value {
+    let path = entry.get_str("path").unwrap_or("/");
+    if path.len() <= MAX_PATH {
+        json!({ "path": path, "pathType": entry.get_str("pathType"), "backend": {} })
+    } else {
+        json!({ "path": literal_folder(path), "pathType": "Prefix", "backend": {} })
+    }
 }
 
 /// Gives an Ingress a rule without paths for each valid host. In a document, each would take a kilobyte.
@@ -225,7 +243,7 @@ fn listeners(parent: &Element<'_>) -> Vec<Value> {
         .items_at(["spec", "listeners"])
         .iter()
         .take(MAX_LISTENERS)
-        .map(|it| copy(Some(it)))
+        .map(|listener| copy(Some(listener)))
         .collect()
 }
 
@@ -247,20 +265,23 @@ fn route_rules(route: &Element<'_>) -> Vec<Value> {
     if rules.is_empty() || !has_few_paths(route) {
         return vec![json!({})];
     }
+
     let rule = |rule: &Element<'_>| {
-        let is_guard = |it: &&Element<'_>| {
-            it.get("externalAuth").is_some()
-                || matches!(it.get_str("type"), Some("ExternalAuth" | "ExtensionRef"))
+        let is_guard = |filter: &&Element<'_>| {
+            filter.get("externalAuth").is_some()
+                || matches!(
+                    filter.get_str("type"),
+                    Some("ExternalAuth" | "ExtensionRef")
+                )
         };
         let guards = rule
             .items_at(["filters"])
             .iter()
             .filter(is_guard)
-            .take(MAX_FILTERS);
-        json!({
-            "matches": rule.items_at(["matches"]).iter().map(without_automata).collect::<Value>(),
-            "filters": guards.map(|it| auth_filter(it.text_at(["externalAuth", "backendRef", "name"]))).collect::<Value>(),
-        })
+            .take(MAX_FILTERS)
+            .map(|filter| auth_filter(filter.text_at(["externalAuth", "backendRef", "name"])));
+        let matches = rule.items_at(["matches"]).iter().map(without_automata);
+        json!({ "matches": matches.collect::<Value>(), "filters": guards.collect::<Value>() })
     };
     rules.iter().map(rule).collect()
 }
@@ -276,6 +297,7 @@ fn without_automata(matched: &Element<'_>) -> Value {
             _ => json!({ "path": copy(matched.get("path")) }),
         };
     }
+
     let fields = whole
         .as_object_mut()
         .into_iter()

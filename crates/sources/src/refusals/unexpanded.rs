@@ -12,9 +12,10 @@ use super::stand_in::{self, MAX_ANNOTATIONS};
 
 /// Work units for a copied value, besides one for each byte.
 const VALUE_COST: usize = 32;
-/// For each byte of the text. Without aliases, no document needs more.
+/// Work units for each byte of the text. Without aliases, no document needs more.
 const ALLOWANCE: usize = 12;
 
+/// The nodes of a text, with a limit on the work of reading them.
 pub(super) struct Graph<'a> {
     /// The root is the first. There can be cycles.
     nodes: &'a [Node<'a>],
@@ -28,36 +29,32 @@ pub(super) fn routes(graph: &Graph<'_>) -> Vec<(Kind, Value)> {
     let mut pending = vec![(0, None)];
     let mut seen = HashSet::new();
     while let Some((node, implied)) = pending.pop() {
-        let Some(name) = graph
-            .text_at(node, "kind")
-            .or(implied)
-            .filter(|_| seen.insert(node))
-        else {
+        let Some(name) = graph.text_at(node, "kind").or(implied) else {
             continue;
         };
-        if let Some(item) = name.strip_suffix("List") {
-            pending.extend(
-                graph
-                    .items_at(node, "items")
-                    .into_iter()
-                    .rev()
-                    .map(|node| (node, Some(item))),
-            );
+        if !seen.insert(node) {
+            continue;
+        }
+
+        if let Some(item_kind) = name.strip_suffix("List") {
+            for item in graph.items_at(node, "items").into_iter().rev() {
+                pending.push((item, Some(item_kind)));
+            }
         }
         let Some(kind) = Kind::routes().find(|kind| kind.as_str() == name) else {
             continue;
         };
-        if graph
+
+        // A route only counts if the allowance has lasted: without its namespace or its hostnames,
+        // it would close something else.
+        let has_known_version = graph
             .text_at(node, "apiVersion")
-            .is_none_or(|version| kind.api_versions().contains(&version))
+            .is_none_or(|version| kind.api_versions().contains(&version));
+        if has_known_version
+            && let Some(route) = graph.route(node)
+            && graph.spend(VALUE_COST)
         {
-            // A route without its namespace or its hostnames would close something else.
-            routes.extend(
-                graph
-                    .route(node)
-                    .filter(|_| graph.spend(VALUE_COST))
-                    .map(|route| (kind, route)),
-            );
+            routes.push((kind, route));
         }
     }
     routes
@@ -82,39 +79,41 @@ impl<'a> Graph<'a> {
     fn route(&self, node: usize) -> Option<Value> {
         let about = self.get(node, "metadata")?;
         let spec = self.get(node, "spec")?;
+
         let mut annotations = self.annotations(about, OWN_PREFIX);
         annotations.insert(CLOSES_NAMESPACE.into(), "true".into());
         let mut metadata = self.fields(about, &["name", "namespace", "creationTimestamp"]);
         metadata.insert("annotations".into(), annotations.into());
-        let parent = |node| {
-            let mut parent =
-                self.fields(node, &["group", "kind", "namespace", "name", "sectionName"]);
-            let port = self
-                .text_at(node, "port")
-                .and_then(|port| port.parse::<u16>().ok());
-            parent.extend(port.map(|port| ("port".into(), port.into())));
-            self.spend(8 * VALUE_COST).then_some(parent)
-        };
+
         let mut seen = HashSet::new();
         let parents = self
             .items_at(spec, "parentRefs")
             .into_iter()
             .filter(|node| seen.insert(*node));
-        let parents: Vec<_> = parents.map_while(parent).collect();
+        let parents: Vec<_> = parents.map_while(|node| self.parent_ref(node)).collect();
         let hostnames: Value = self
             .items_at(spec, "hostnames")
             .into_iter()
-            .map(|it| self.copy(it))
+            .map(|name| self.copy(name))
             .collect();
+
         let mut filters = self
             .items_at(spec, "rules")
             .into_iter()
             .flat_map(|rule| self.items_at(rule, "filters"));
         let has_guard = filters.any(|filter| self.get(filter, "externalAuth").is_some());
         let rules = has_guard.then(|| json!([{ "filters": [stand_in::auth_filter(None)] }]));
-        Some(
-            json!({ "metadata": metadata, "spec": { "parentRefs": parents, "hostnames": hostnames, "rules": rules } }),
-        )
+
+        let spec = json!({ "parentRefs": parents, "hostnames": hostnames, "rules": rules });
+        Some(json!({ "metadata": metadata, "spec": spec }))
+    }
+
+    fn parent_ref(&self, node: usize) -> Option<Map<String, Value>> {
+        let mut parent = self.fields(node, &["group", "kind", "namespace", "name", "sectionName"]);
+        if let Some(Ok(port)) = self.text_at(node, "port").map(str::parse::<u16>) {
+            parent.insert("port".into(), port.into());
+        }
+        self.spend(8 * VALUE_COST).then_some(parent)
     }
 
     /// Leaves room for [`CLOSES_NAMESPACE`].
@@ -127,15 +126,15 @@ impl<'a> Graph<'a> {
             .into_iter()
             .filter(|(key, _)| key.starts_with(prefix));
         let mut annotations = Map::new();
-        for (key, value) in selected
-            .take(MAX_ANNOTATIONS - 1)
-            .filter(|(key, _)| self.spend(key.len()))
-        {
-            annotations.entry(key).or_insert_with(|| self.copy(value));
+        for (key, value) in selected.take(MAX_ANNOTATIONS - 1) {
+            if self.spend(key.len()) {
+                annotations.entry(key).or_insert_with(|| self.copy(value));
+            }
         }
         annotations
     }
 
+    /// Takes `units` from the allowance. Returns `false` once that is used up.
     fn spend(&self, units: usize) -> bool {
         self.allowance.set(
             self.allowance
@@ -145,27 +144,27 @@ impl<'a> Graph<'a> {
         self.allowance.get().is_some()
     }
 
-    /// Those of the mapping itself, then those that it merges (`<<`).
+    /// The entries of the mapping itself, then those that it merges (`<<`).
     fn entries(&self, map: usize) -> Vec<(&str, usize)> {
         let mut entries = Vec::new();
         let mut pending = vec![map];
         let mut seen = HashSet::new();
         while let Some(node) = pending.pop() {
-            let Some(Node::Map(children)) = self.nodes.get(node).filter(|_| seen.insert(node))
-            else {
+            let Some(Node::Map(children)) = self.nodes.get(node) else {
                 continue;
             };
+            if !seen.insert(node) {
+                continue;
+            }
             if !self.spend(children.len() / 2) {
                 break;
             }
-            for (key, value) in children
-                .iter()
-                .step_by(2)
-                .zip(children.iter().skip(1).step_by(2))
-            {
+
+            for [key, value] in children.as_chunks().0 {
                 match self.text(*key) {
                     Some("<<") => pending.extend(self.items(*value).into_iter().rev()),
-                    key => entries.extend(key.map(|key| (key, *value))),
+                    Some(key) => entries.push((key, *value)),
+                    None => {}
                 }
             }
         }
@@ -207,9 +206,10 @@ impl<'a> Graph<'a> {
 
     /// Null unless it is a text.
     fn copy(&self, node: usize) -> Value {
-        let text = self.text(node);
-        text.filter(|_| self.spend(VALUE_COST + text.map_or(0, str::len)))
-            .into()
+        match self.text(node) {
+            Some(text) if self.spend(VALUE_COST + text.len()) => text.into(),
+            _ => Value::Null,
+        }
     }
 
     fn fields(&self, map: usize, keys: &[&str]) -> Map<String, Value> {

@@ -39,7 +39,27 @@ impl Token<'_> {
     }
 }
 
-/// `None` beyond the limits.
+/// A node that [`flatten`] has yet to visit.
+struct Pending<'a> {
+    node: usize,
+    /// The key as it is written.
+    key: Option<&'a str>,
+    parent_key: Option<&'a str>,
+    depth: usize,
+}
+
+impl Pending<'_> {
+    fn item(node: usize, depth: usize) -> Self {
+        Self {
+            node,
+            key: None,
+            parent_key: None,
+            depth,
+        }
+    }
+}
+
+/// Lists the nodes in the order of the text, with aliases expanded. `None` beyond the limits.
 pub(super) fn flatten<'a>(nodes: &'a [Node<'a>]) -> Option<Vec<Token<'a>>> {
     let text_of = |node: usize| {
         if let Some(Node::Text(text)) = nodes.get(node) {
@@ -51,23 +71,27 @@ pub(super) fn flatten<'a>(nodes: &'a [Node<'a>]) -> Option<Vec<Token<'a>>> {
     let keys: Vec<_> = KEYS.split_whitespace().collect();
     let mut tokens = Vec::new();
     let mut bytes = 0;
-    // Each with its key, the key of its parent, and its depth.
+
+    // This is a stack, so children are pushed in reverse.
     let mut pending: Vec<_> = lenient::roots(nodes)
         .into_iter()
         .rev()
-        .map(|root| (root, None, None, 0))
+        .map(|root| Pending::item(root, 0))
         .collect();
-    while let Some((node, written, parent, depth)) = pending.pop() {
-        let is_data = matches!(parent, Some("annotations" | "labels" | "matchLabels"));
-        let corrected = |key: &'a str| {
-            if is_data || keys.contains(&key) {
-                key
-            } else {
-                nearest(key, keys.iter().copied()).unwrap_or(key)
+    while let Some(next) = pending.pop() {
+        let Pending { node, depth, .. } = next;
+        let is_data = matches!(
+            next.parent_key,
+            Some("annotations" | "labels" | "matchLabels")
+        );
+        let key = match next.key {
+            Some(key) if !is_data && !keys.contains(&key) => {
+                Some(nearest(key, keys.iter().copied()).unwrap_or(key))
             }
+            key => key,
         };
-        let key = Option::map(written, corrected);
         let text = text_of(node);
+
         bytes += key.map_or(0, str::len) + text.map_or(0, str::len);
         if tokens.len() + pending.len() > MAX_TOKENS || bytes > MAX_BYTES || depth > MAX_DEPTH {
             return None;
@@ -80,21 +104,22 @@ pub(super) fn flatten<'a>(nodes: &'a [Node<'a>]) -> Option<Vec<Token<'a>>> {
                 is_data,
             });
         }
+
         match nodes.get(node) {
             Some(Node::List(items)) => pending.extend(
                 items
                     .iter()
                     .rev()
-                    .map(|item| (*item, None, None, depth + 1)),
+                    .map(|item| Pending::item(*item, depth + 1)),
             ),
             Some(Node::Map(children)) => {
                 for [name, value] in children.as_chunks().0.iter().rev() {
-                    pending.push((
-                        *value,
-                        Some(text_of(*name).unwrap_or_default()),
-                        key,
-                        depth + 1,
-                    ));
+                    pending.push(Pending {
+                        node: *value,
+                        key: Some(text_of(*name).unwrap_or_default()),
+                        parent_key: key,
+                        depth: depth + 1,
+                    });
                 }
             }
             _ => {}
@@ -138,6 +163,7 @@ pub(super) fn items<'t, 'a>(list: &'t [Token<'a>], single: &str) -> Vec<&'t [Tok
     let Some((first, tokens)) = list.split_first() else {
         return Vec::new();
     };
+
     let mut starts = Vec::new();
     let mut has_single = false;
     let length = with_content(list).len() - 1;
@@ -170,12 +196,12 @@ pub(super) fn value(tokens: &[Token<'_>]) -> Value {
         return Value::Null;
     };
     if let Some(text) = first.text {
-        return text
-            .parse::<u16>()
-            .ok()
-            .filter(|_| first.is("port"))
-            .map_or_else(|| text.into(), Value::from);
+        return match text.parse::<u16>() {
+            Ok(port) if first.is("port") => port.into(),
+            _ => text.into(),
+        };
     }
+
     let mut items = Vec::new();
     let mut entries = Map::new();
     while let Some(child) = rest.first() {
@@ -185,6 +211,7 @@ pub(super) fn value(tokens: &[Token<'_>]) -> Value {
         }
         rest = rest.get(with_content(rest).len()..).unwrap_or_default();
     }
+
     match (items.is_empty(), entries.is_empty()) {
         (true, true) => Value::Null,
         (true, false) => entries.into(),
