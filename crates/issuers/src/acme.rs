@@ -25,6 +25,7 @@ mod challenge;
 pub(crate) mod dns;
 mod document;
 mod endpoint;
+mod failure;
 mod forced;
 mod format;
 mod http;
@@ -35,7 +36,6 @@ mod planner;
 mod record;
 mod renewal;
 mod session;
-mod setback;
 #[cfg(test)]
 mod simulation;
 mod storage;

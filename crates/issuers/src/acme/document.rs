@@ -14,8 +14,8 @@ use room::Usage;
 use serde::{Deserialize, Serialize};
 
 use super::certificate::Confidential;
+use super::failure::{Cause, OrderFailure, Scope};
 use super::record::{Delay, Record, WEEK};
-use super::setback::{Cause, OrderFailure, Scope};
 use super::subject::{Subject, Wanted};
 
 /// Part of the stored format, and of the Role that names the Secrets.

@@ -17,13 +17,13 @@ use super::certificate::{Confidential, Pem, StoredCertificate};
 use super::chain;
 use super::challenge::{Proof, Solver};
 use super::document::{Claim, Document, Pause, Place};
+use super::failure::{Cause, OrderFailure};
 use super::http::CircuitBreaker;
 use super::key::{Generator, signing_request};
 use super::planner::{Check, Job, Order, OrderOutcome, Report};
 use super::record::{Failure, LEASE, PendingOrder, Record};
 use super::renewal::Suggestion;
 use super::session::{RequestError, Session, register};
-use super::setback::{Cause, OrderFailure};
 use super::storage::Storage;
 use super::subject::{Subject, Wanted};
 

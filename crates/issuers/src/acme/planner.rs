@@ -18,9 +18,9 @@ use name::{Deferral, Name, Step};
 use super::accounts::{AccountConfig, Accounts};
 use super::certificate::{Fingerprint, StoredCertificate};
 use super::document::Pause;
+use super::failure::OrderFailure;
 use super::record::{Entry, Record};
 use super::renewal::Suggestion;
-use super::setback::OrderFailure;
 use super::subject::{Request, Subject, Wanted};
 
 /// Seconds until a name for which the storage has no room is tried again.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 
 use super::certificate::{Confidential, StoredCertificate};
-use super::setback::{Cause, OrderFailure};
+use super::failure::{Cause, OrderFailure};
 
 pub const HOUR: i64 = 3600;
 pub const DAY: i64 = 24 * HOUR;
@@ -422,7 +422,7 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::acme::setback::Scope;
+    use crate::acme::failure::Scope;
     use crate::acme::testing::{CA, certificate, order};
 
     fn fail(record: &mut Record, cause: Cause, now: i64) -> i64 {

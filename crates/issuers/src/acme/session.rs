@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep};
 
 use super::accounts::AccountConfig;
 use super::certificate::{Confidential, StoredCertificate};
+use super::failure::{Cause, OrderFailure, Scope};
 use super::http::{Exchange, Recorder, Transport};
 use super::renewal::Suggestion;
-use super::setback::{Cause, OrderFailure, Scope};
 use super::subject::Subject;
 use crate::revocation::RenewalInfo;
 

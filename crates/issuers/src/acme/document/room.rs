@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use super::{Claim, Document, Place};
 use crate::acme::certificate::StoredCertificate;
+use crate::acme::failure::shorten;
 use crate::acme::record::{Entry, Record};
-use crate::acme::setback::shorten;
 use crate::acme::subject::Subject;
 
 const KIB: usize = 1024;

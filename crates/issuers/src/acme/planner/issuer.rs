@@ -9,7 +9,7 @@ use portcullis_base::names::domains::is_within;
 
 use crate::acme::accounts::AccountConfig;
 use crate::acme::document::Pause;
-use crate::acme::setback::OrderFailure;
+use crate::acme::failure::OrderFailure;
 use crate::acme::subject::Subject;
 
 /// Concurrent orders of one account.

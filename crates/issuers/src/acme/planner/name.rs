@@ -8,9 +8,9 @@ use time::format_description::well_known::Rfc3339;
 use super::Arrival;
 use super::issuer::{Issuer, Lane, Ticket, Work};
 use crate::acme::certificate::{Fingerprint, StoredCertificate};
+use crate::acme::failure::OrderFailure;
 use crate::acme::record::{DAY, EARLY_PER_WEEK, Entry, Failure, Record, WEEK};
 use crate::acme::renewal::{Renewal, Suggestion};
-use crate::acme::setback::OrderFailure;
 use crate::acme::subject::{Request, Subject};
 
 /// A restart often follows a correction, so it shortens the delay after a failure to this.

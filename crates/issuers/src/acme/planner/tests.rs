@@ -1,7 +1,7 @@
 use super::issuer::{MAX_ORDERS, MAX_ORDERS_OF_NAMESPACE, RESERVED_ORDERS};
 use super::*;
+use crate::acme::failure::{Cause, Scope};
 use crate::acme::record::{DAY, HOUR, LEASE};
-use crate::acme::setback::{Cause, Scope};
 use crate::acme::testing::{CA, OTHER_CA, certificate, order, subject, wanted};
 
 const NOW: i64 = 1_800_000_000;

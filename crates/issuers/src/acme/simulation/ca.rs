@@ -9,9 +9,9 @@ use portcullis_base::names::parent_of;
 
 use super::{END, START};
 use crate::acme::certificate::{Fingerprint, StoredCertificate};
+use crate::acme::failure::{Cause, OrderFailure, Scope};
 use crate::acme::record::{DAY, HOUR, WEEK};
 use crate::acme::renewal::Suggestion;
-use crate::acme::setback::{Cause, OrderFailure, Scope};
 use crate::acme::subject::Subject;
 use crate::acme::testing::certificate;
 

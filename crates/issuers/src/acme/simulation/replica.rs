@@ -6,10 +6,10 @@ use super::ca::{Caller, Status};
 use super::{DAY, END, Event, REPLICAS, World, accounts};
 use crate::acme::certificate::{Fingerprint, StoredCertificate};
 use crate::acme::document::{Claim, ClaimOutcome, Pause, Place};
+use crate::acme::failure::{Cause, OrderFailure, Scope};
 use crate::acme::planner::{Arrival, Check, Job, Order, OrderOutcome, Planner, Report};
 use crate::acme::record::{PendingOrder, Record};
 use crate::acme::renewal::Suggestion;
-use crate::acme::setback::{Cause, OrderFailure, Scope};
 use crate::acme::subject::{Subject, Wanted};
 use crate::acme::testing;
 
