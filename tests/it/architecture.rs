@@ -198,7 +198,7 @@ fn compile_does_not_import_ingresses() {
         |workspace| workspace.modules_where("compile", imports_ingress),
         &[|it| {
             it.add(
-                "compile::hosts",
+                "compile::routing::hosts",
                 "use portcullis_store::objects::{Ingress, Kind};",
             )
         }],
