@@ -42,6 +42,8 @@ pub(super) struct Scope {
 }
 
 impl Scope {
+    /// Determines what must be compiled again. Different settings can affect anything, so they
+    /// cause a full compile.
     pub fn new(
         store: &Store,
         changes: &Changes,

@@ -19,6 +19,7 @@ pub(crate) fn rule() -> String {
     )
 }
 
+/// Reads the API keys of a route from the Secret of `api-key-secret`.
 pub(crate) fn resolve(stated: &StatedApiKey, store: &Store) -> Result<Arc<ApiKeyAuth>, Problem> {
     let invalid = |why: String| Problem::closing(API_KEY_SECRET, Reason::InvalidAnnotation, why);
     let Some(name) = stated.secret.clone() else {

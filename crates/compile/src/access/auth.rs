@@ -12,6 +12,8 @@ use crate::problem::{Problem, required_secret};
 
 pub(crate) const AUTH_SECRET: &str = "auth-secret";
 
+/// Builds the Basic or Digest authentication of a route. Any problem closes the route, so that it
+/// is never served without a password.
 pub(crate) fn resolve(password: &Password, store: &Store) -> Result<Arc<PasswordAuth>, Problem> {
     let invalid = |why: String| Problem::closing(AUTH_SECRET, Reason::InvalidAnnotation, why);
     let name = match &password.secret {

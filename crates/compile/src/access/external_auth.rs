@@ -45,6 +45,7 @@ pub(crate) enum Author<'a> {
     Tenant(&'a Settings),
 }
 
+/// Builds the subrequest by which a route asks an authentication service about each request.
 pub(crate) fn resolve(
     login: &Login,
     store: &Store,

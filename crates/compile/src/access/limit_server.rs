@@ -69,6 +69,7 @@ pub(crate) fn compile(input: Input<'_>, server: &mut ConfiguredServer, out: &mut
     out.report.set(Subject::LimitServer, found);
 }
 
+/// Combines the URL of the server with the contents of `rate-limit-server-secret`, if that is set.
 fn resolve(
     url: &ServerUrl,
     store: &Store,

@@ -17,6 +17,7 @@ use crate::problem::{Problem, required_secret};
 
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(8 * 3600);
 
+/// Builds the OpenID Connect login of a route from its annotations and the client's Secret.
 pub(crate) fn resolve(
     stated: &StatedOidc,
     store: &Store,

@@ -167,10 +167,13 @@ impl Check<'_> {
 
     /// Sends example requests to `site`, and reports each route whose guards they bypass.
     fn check_site(&mut self, site: SiteKey, GuardedHost { host, hidden, .. }: &GuardedHost) {
+        // The host is displaced if another listener gets the requests for its name on this site.
         let serving = winner::hosts(self.snapshot, site, self.name);
         let is_displaced = !serving.iter().any(|other| Arc::ptr_eq(other, host));
         self.is_displaced |= is_displaced;
 
+        // First come the requests that each guarded route is meant to get. One warning for a route
+        // is enough.
         let mut reported = BTreeSet::new();
         let hidden = hidden.iter().map(|(kind, route)| (*kind, route));
         for (kind, route) in hidden
@@ -192,7 +195,9 @@ impl Check<'_> {
             }
         }
 
-        // Neither locations nor the routes of another listener are exceptions that the host makes.
+        // A snippet location or a route of the displacing listener may take only a part of a
+        // guarded path, which those examples miss. Unlike a longer path of the host itself, that is
+        // no deliberate exception, so their requests are tried too.
         let rivals = if is_displaced { serving } else { Vec::new() };
         let rivals = rivals.into_iter().flat_map(|rival| {
             matches(rival).flat_map(|(kind, route)| examples::of_route(rival, kind, route))

@@ -55,6 +55,7 @@ impl ProviderError {
     }
 }
 
+/// Checks where the signing keys of an issuer come from, and prepares TLS for their download.
 pub(crate) fn resolve(
     stated: &StatedProvider,
     store: &Store,

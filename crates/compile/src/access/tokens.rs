@@ -127,6 +127,7 @@ pub(crate) fn resolve(
     Ok(all.into())
 }
 
+/// Checks the options for one issuer of tokens, and finds the source of its keys.
 fn resolve_one(
     stated: &StatedIssuer,
     store: &Store,
@@ -192,6 +193,7 @@ fn of_cluster(
     })
 }
 
+/// Reads the signing keys of an issuer from the JWK Set in a Secret or ConfigMap.
 fn read_key_set(stored: &StoredKeys, store: &Store) -> Result<Arc<KeySet>, TokenError> {
     let (object, keys) = match stored {
         StoredKeys::Secret(name) => {

@@ -53,6 +53,7 @@ pub(crate) fn with_tls(effects: &Effects) -> Effects {
     secured
 }
 
+/// Builds the TLS client that the `proxy-ssl-*` options of a route describe.
 pub(crate) fn resolve(stated: &StatedTls, store: &Store) -> Result<Arc<BackendTls>, Problem> {
     let secret = match &stated.secret {
         None => None,

@@ -9,12 +9,14 @@ use crate::same;
 
 pub(crate) fn compile_clusters(input: Input<'_>, out: &mut Output<'_>) {
     for key in &input.scope.clusters {
+        // Routes reach a port through its endpoints or, with `service-upstream`, its ClusterIP.
         for by_service in [false, true] {
             update_cluster(input, &key.reached(by_service), out);
         }
     }
 }
 
+/// Compiles one backend again, and removes it from the snapshot if nothing uses it any more.
 fn update_cluster(input: Input<'_>, key: &ClusterKey, out: &mut Output<'_>) {
     let Input {
         store, settings, ..

@@ -83,6 +83,7 @@ impl ClosedBackends {
         changed.then(|| self.diagnose(strict, snapshot).into_iter().collect())
     }
 
+    /// Warns on the PeerAuthentication `strict` about the public hosts whose backends it closes.
     fn diagnose(&self, strict: &ObjectName, snapshot: &Snapshot) -> Option<Diagnostic> {
         let hosts = &snapshot.hosts;
         let all = hosts

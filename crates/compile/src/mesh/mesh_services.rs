@@ -26,6 +26,8 @@ const MAX_PORTS: usize = 1000;
 /// SMTP, DNS, MySQL and MongoDB, which Istio exempts from detection.
 const TCP_PORTS: [u16; 4] = [25, 53, 3306, 27017];
 
+/// Updates the Services that HBONE tunnels can address, by name and by IP address. New settings or
+/// a new zone affect all of them.
 pub(crate) fn compile(input: Input<'_>, services: &mut MeshServices) {
     let Input {
         store,
@@ -72,6 +74,7 @@ fn only_service_at<'a>(store: &'a Store, address: &'a IpAddr) -> Option<&'a Obje
     names.next().is_none().then_some(first)
 }
 
+/// Compiles the TCP ports of one Service as destinations of tunnels.
 fn compile_service(
     store: &Store,
     settings: &Settings,

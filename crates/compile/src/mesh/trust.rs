@@ -88,7 +88,7 @@ impl RootsError {
     }
 }
 
-/// Returns `previous` if the bundle has not changed.
+/// Parses the roots, or returns `previous` if that is still up to date.
 fn load_roots(
     store: &Store,
     settings: &Settings,
@@ -122,6 +122,7 @@ pub(crate) fn location(settings: &Settings) -> (Kind, ObjectName) {
     }
 }
 
+/// Reads the roots of the mesh and their revocation lists from a ConfigMap or Secret.
 pub(crate) fn find_bundle(
     store: &Store,
     settings: &Settings,

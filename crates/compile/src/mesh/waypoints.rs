@@ -199,6 +199,7 @@ impl WaypointState {
     }
 }
 
+/// Writes the waypoint of one Service to the snapshot, and its diagnostics to the report.
 fn publish_binding(
     input: Input<'_>,
     service: &ObjectName,
@@ -264,6 +265,8 @@ impl Waypoints {
         self.0.iter().filter_map(diagnose).collect()
     }
 
+    /// Finds the waypoint that `istio.io/use-waypoint` names for a Service, and whether this
+    /// gateway serves it.
     fn binding(&self, store: &Store, settings: &Settings, name: &ObjectName) -> Binding<'_> {
         let Some(service) = store.service(name) else {
             return Binding::None;

@@ -164,6 +164,8 @@ fn check_error_pages(
     close(annotation, Reason::SnippetRefused, problem)
 }
 
+/// Adds the verification of JWTs, and warns about claim rules that probably do not work as
+/// intended.
 fn add_token_auth(
     effects: &Effects,
     store: &Store,
@@ -205,6 +207,7 @@ fn add_token_auth(
     Ok(())
 }
 
+/// Adds the check of API keys, and warns about entries of the Secret that cannot be keys.
 fn add_api_keys(
     effects: &Effects,
     store: &Store,
@@ -250,6 +253,7 @@ fn add_users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RouteP
     warn(AUTH_SECRET, Reason::UnusableUsers, message)
 }
 
+/// Adds the subrequest of `auth-url`, and warns about unsupported variables in its header fields.
 fn add_external_auth(
     effects: &Effects,
     store: &Store,
@@ -276,6 +280,7 @@ fn add_external_auth(
     Ok(())
 }
 
+/// Adds the OpenID Connect login, and warns if `oidc-allow` probably does not work as intended.
 fn add_oidc_login(
     effects: &Effects,
     store: &Store,
@@ -303,6 +308,8 @@ fn add_oidc_login(
     Ok(())
 }
 
+/// Closes a route whose rate limit cannot be enforced, because it lacks a window or counts by a key
+/// that is not available.
 fn check_rate_limits(effects: &Effects, _: &Store, _: &Settings, _: &mut RoutePolicy) -> Outcome {
     // An invalid value is reported already, and must not be reported as missing too.
     if effects.lacks_rate_window
@@ -354,6 +361,7 @@ fn missing_rule_for(credential: &Credential, effects: &Effects) -> Option<&'stat
     (!is_verified).then_some(rule)
 }
 
+/// Warns about limits that are meant for all replicas together, but do not apply that way.
 fn check_shared_limits(
     effects: &Effects,
     _: &Store,
@@ -411,6 +419,8 @@ fn add_backend_tls(
     Ok(())
 }
 
+/// Adds the response headers in the ConfigMap of `custom-headers`. An unusable ConfigMap only loses
+/// its fields, but a field that the operator forbids closes the route.
 fn add_response_fields(
     effects: &Effects,
     store: &Store,

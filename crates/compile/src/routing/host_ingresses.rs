@@ -41,6 +41,7 @@ pub(crate) struct HostIngresses<'a, 'h> {
 }
 
 impl<'a, 'h> HostIngresses<'a, 'h> {
+    /// Collects the served Ingresses that claim `host`, and determines which namespace owns it.
     pub fn of(
         store: &'a Store,
         classes: &Classes<'_>,
@@ -202,20 +203,30 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
         }
 
         found.extend(Aliases { store, classes }.diagnose(self, settings));
-        if let (Some(origin), Some(requester)) = (self.origin, self.requester)
-            && !requester.is_refused()
-        {
-            // If the owner lacks room, the whole alias is closed, and its guests are not the cause.
-            if self.lacks_room(requester) {
-                found.push(aliases::too_many_routes(
-                    requester, requester, origin, settings,
-                ));
-            } else {
-                for guest in self.guests().filter(|set| self.lacks_room(set)) {
-                    found.push(aliases::too_many_routes(guest, requester, origin, settings));
-                }
-            }
-        }
+        found.extend(self.diagnose_alias_budget(settings));
         found
+    }
+
+    /// An alias copies the routes of its origin, up to a limit. This reports the sets whose routes
+    /// have no room within it.
+    fn diagnose_alias_budget(&self, settings: &Settings) -> Vec<Diagnostic> {
+        let (Some(origin), Some(requester)) = (self.origin, self.requester) else {
+            return Vec::new();
+        };
+        // A refused Ingress has an error of its own.
+        if requester.is_refused() {
+            return Vec::new();
+        }
+
+        // If the owner lacks room, the whole alias is closed, and its guests are not the cause.
+        if self.lacks_room(requester) {
+            return vec![aliases::too_many_routes(
+                requester, requester, origin, settings,
+            )];
+        }
+        self.guests()
+            .filter(|guest| self.lacks_room(guest))
+            .map(|guest| aliases::too_many_routes(guest, requester, origin, settings))
+            .collect()
     }
 }

@@ -101,6 +101,8 @@ impl<'a> Hosts<'a> {
         }
     }
 
+    /// Compiles one host from all Ingresses that claim it. Unchanged parts of `previous` are
+    /// reused, so that they keep their counters.
     pub fn compile_host(
         &mut self,
         pattern: &HostPattern,
@@ -231,6 +233,7 @@ impl<'a> Hosts<'a> {
         options
     }
 
+    /// Builds a route for each assigned path, and assembles the host from them and its `options`.
     fn build_host(
         &mut self,
         ingresses: &HostIngresses<'a, '_>,
@@ -250,6 +253,7 @@ impl<'a> Hosts<'a> {
             clusters,
         };
 
+        // In ingress-nginx, annotations also apply to the paths that no rule matches.
         let unmatched = self
             .covering_set(ingresses, &paths.claims)
             .map(|set| self.unmatched(set, &shared, previous));
@@ -257,6 +261,7 @@ impl<'a> Hosts<'a> {
         let location_route = options.location_route(pattern, &routes, self.store, |effects| {
             self.policies.with_refusal(effects)
         });
+        // The regular expressions of guests must not take the paths of other namespaces.
         let routes = routes.reserving(&reservations);
 
         Host {

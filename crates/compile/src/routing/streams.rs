@@ -18,6 +18,8 @@ use crate::backends::clusters::compile_datagram_cluster;
 use crate::phase::{Input, Output};
 use crate::report::Subject;
 
+/// Compiles all TCP and UDP services again if any has changed, and reports their problems on their
+/// ConfigMaps.
 pub(crate) fn compile(input: Input<'_>, out: &mut Output<'_>) {
     let Input {
         store,
@@ -67,6 +69,7 @@ pub(crate) fn compile(input: Input<'_>, out: &mut Output<'_>) {
     }
 }
 
+/// The TCP services by port. One whose port the gateway uses itself is reported and left out.
 fn tcp_services(
     snapshot: &Snapshot,
     listed: &StreamServices,
@@ -95,6 +98,7 @@ fn tcp_services(
     (services, found)
 }
 
+/// The UDP services by port, each with its endpoints.
 fn udp_services(
     snapshot: &Snapshot,
     listed: &StreamServices,

@@ -157,6 +157,8 @@ impl Check<'_> {
         }
     }
 
+    /// Checks the authentication and mirror subrequests of each route that forwards or has a fixed
+    /// response.
     fn check_host(&mut self, site: SiteKey, host: &Host) {
         let routes = host.routes.iter().flat_map(Route::with_alternatives);
         for route in routes {

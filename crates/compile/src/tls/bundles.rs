@@ -68,6 +68,8 @@ pub(crate) fn examine(
     }
 }
 
+/// Requests the revocation lists that a bundle names, and examines it together with those that are
+/// already downloaded.
 fn examine_with_downloads(
     store: &Store,
     source: &Source,
@@ -168,6 +170,7 @@ fn diagnose_all(source: &Source, findings: impl IntoIterator<Item = Finding>) ->
         .collect()
 }
 
+/// Turns a finding about the contents of a bundle into a diagnostic for its object.
 fn diagnose(source: &Source, finding: Finding) -> Option<Diagnostic> {
     let (severity, reason, message) = match finding {
         Finding::Pinned(name) => (

@@ -295,6 +295,8 @@ fn relevant(mut all: Vec<Dated>) -> Vec<Dated> {
     certificates
 }
 
+/// Reports a certificate or revocation list that has expired or soon will. `all` are the items of
+/// the same source.
 fn diagnose(
     Source { role, object }: &Source,
     item: &Dated,

@@ -8,6 +8,7 @@ use portcullis_certs::revocation::{RevocationStatus, Verdict};
 use crate::report::Finding;
 use crate::tls::certificates::date;
 
+/// What to report about the revocation status of `pair`: the verdict, and the checks that failed.
 pub(crate) fn findings(map: &CertificateMap, pair: &KeyPair) -> Vec<Finding> {
     let verdict = map.verdict(pair);
     let status = map.revocation(pair);
@@ -35,6 +36,7 @@ pub(crate) fn findings(map: &CertificateMap, pair: &KeyPair) -> Vec<Finding> {
     findings
 }
 
+/// The finding for a verdict that requires the operator to replace the certificate.
 fn of_verdict(verdict: Verdict, status: Option<&RevocationStatus>) -> Option<Finding> {
     let ari = status.and_then(RevocationStatus::ari_answer);
 

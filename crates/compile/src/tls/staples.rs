@@ -132,6 +132,7 @@ pub(crate) struct CompiledStaples {
 }
 
 impl LeafChanges {
+    /// Starts with the leaves that must be checked again even if no host replaces its certificate.
     pub fn new(previous: &Compiled, input: Input<'_>) -> Self {
         let leaves = &previous.certificates.leaves;
         let mut touched: BTreeSet<_> = input.changes.staples.iter().copied().collect();

@@ -23,6 +23,8 @@ const UNLISTED_POSITION: usize = 100;
 /// Limit for the ports of a Service in one message.
 const MAX_SHOWN_PORTS: usize = 10;
 
+/// Finds where to connect for a backend. The result is never empty: an error says why there is no
+/// endpoint.
 pub(super) fn find_endpoints(
     store: &Store,
     settings: &Settings,
@@ -63,6 +65,7 @@ pub(super) fn find_endpoints(
     Ok(found.into_iter().map(Endpoint::Address).collect())
 }
 
+/// The only endpoint of an ExternalName Service, if the gateway may connect to `target`.
 fn external_endpoint(
     service: &ObjectName,
     target: &str,

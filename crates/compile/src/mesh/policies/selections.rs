@@ -28,6 +28,8 @@ pub(super) struct Selections {
 }
 
 impl Selections {
+    /// Groups policies by selector and indexes the groups by label, so that a workload need not be
+    /// compared with every selector.
     pub fn new<'a>(
         root_namespace: &str,
         set: &PolicySet,

@@ -41,6 +41,7 @@ impl AllAssessments {
 }
 
 impl Waypoints {
+    /// The desired status of the waypoints and of their GatewayClasses.
     pub(super) fn assessments(&self, store: &Store, settings: &Settings) -> Assessments {
         let service = settings
             .waypoint_service
@@ -70,6 +71,7 @@ impl Waypoints {
 }
 
 impl Candidate {
+    /// The desired status of one waypoint, which is reached at `addresses`.
     fn assessment(&self, addresses: &[IpAddr]) -> GatewayAssessment {
         let [accepted, programmed] = match &self.namespaces {
             Err(rejection) => rejected(rejection.reason, &rejection.message),

@@ -133,6 +133,8 @@ impl<'a> Applicable<'a> {
     }
 }
 
+/// Resolves the issuer of each of the `jwtRules`. One unusable rule makes the whole object
+/// unusable.
 fn compile(
     object: &RequestAuthentication,
     store: &Store,

@@ -31,7 +31,7 @@ const MAX_ATTACHMENTS: usize = 5000;
 /// Limit for parentRefs times listeners times hostnames. The Gateway API allows 32,768.
 const MAX_COMBINATIONS: usize = 1_000_000;
 
-/// A hostname on a listener, which is identified by its address.
+/// A hostname on a listener, which is identified by the pointer to its ID.
 type Place = (*const ListenerId, HostPattern);
 
 fn place_of(attachment: &Attachment) -> Place {

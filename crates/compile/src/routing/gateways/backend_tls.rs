@@ -140,6 +140,7 @@ fn compile(
     (compiled, resolved)
 }
 
+/// Builds the TLS client of a policy. `own` is the client certificate of the Gateway.
 fn configure(
     policy: &BackendTlsPolicy,
     accepted: BackendTrust,

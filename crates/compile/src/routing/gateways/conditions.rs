@@ -32,6 +32,7 @@ const MAX_KEPT_HOSTS: usize = 3;
 const MAX_KEPT_HOSTS_OF_ROUTE: usize = 16;
 
 impl GatewayState {
+    /// The desired status of a Gateway, including that of its own listeners.
     pub(super) fn gateway_assessment(&self, store: &Store, parent: &Parent) -> GatewayAssessment {
         let Parent {
             gateway, listeners, ..
@@ -129,6 +130,7 @@ impl GatewayState {
         }
     }
 
+    /// The entry of a listener in the status of its Gateway or ListenerSet.
     fn listener_assessment(&self, listener: &CheckedListener) -> ListenerAssessment {
         let routes = self.listeners.get(&listener.id);
         let programmed = match check_programmed(listener) {
@@ -185,6 +187,8 @@ impl GatewayState {
         }
     }
 
+    /// The desired status of a route. Each parentRef is attached again on its own, because the
+    /// status gives a separate result for each.
     pub(super) fn route_assessment(
         &self,
         store: &Store,

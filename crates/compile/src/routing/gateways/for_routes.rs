@@ -28,6 +28,8 @@ pub(super) struct CheckedForRoutes {
 }
 
 impl CheckedForRoutes {
+    /// Compiles the guards of a Gateway into a catch-all route that never forwards. If one of them
+    /// is unusable, that route refuses all requests.
     pub fn new(stated: &ForRoutes, store: &Store, settings: &Settings) -> Self {
         let RouteSet { owner, effects, .. } = &*stated.annotated;
         let allowed = effects.sources.allowed.as_deref().unwrap_or_default();

@@ -56,6 +56,8 @@ pub(super) struct Clients {
 }
 
 impl CheckedListener {
+    /// Checks the protocol, port and route kinds of a listener. Certificates and conflicts with
+    /// other listeners are checked later.
     pub fn new(
         store: &Store,
         settings: &Settings,
@@ -184,6 +186,7 @@ impl CheckedListener {
 }
 
 impl Clients {
+    /// Compiles the validation of client certificates that a Gateway requires on a port.
     pub fn new(
         store: &Store,
         tls: &TlsPolicy,

@@ -295,6 +295,8 @@ impl Checker<'_> {
         )
     }
 
+    /// Checks whether the Gateway `parent` accepts a ListenerSet, and then the listeners of the
+    /// set.
     fn check_set(
         &self,
         set: &ListenerSet,
@@ -333,6 +335,8 @@ impl Checker<'_> {
         )
     }
 
+    /// Checks each listener of a Gateway or ListenerSet, with the object's previous certificates as
+    /// the fallback.
     fn check_parent(
         &self,
         object: Owner,

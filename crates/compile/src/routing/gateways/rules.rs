@@ -119,6 +119,8 @@ impl<'a> RouteBuilder<'a> {
         &self.policies.derived
     }
 
+    /// Builds the route for one match of a rule. An invalid rule gets a failing route, so that its
+    /// requests do not reach another rule.
     pub fn build(
         &mut self,
         target: RuleTarget<'_>,

@@ -83,6 +83,7 @@ impl GatewayCompiler<'_> {
         }
     }
 
+    /// Puts a listener into the snapshot with its compiled routes, on each of its sites.
     fn add_listener(&mut self, store: &Store, listener: &CheckedListener) {
         let routes = self
             .state
@@ -157,6 +158,8 @@ impl GatewayCompiler<'_> {
         }
     }
 
+    /// Builds a UDP listener. It holds its endpoints itself, because the clusters of the snapshot
+    /// are those of TCP ports.
     fn udp_listener(
         &self,
         store: &Store,

@@ -45,10 +45,12 @@ impl GatewayCompiler<'_> {
         self.assessments().classes = classes.collect();
     }
 
+    /// Updates the status and the diagnostics of the dirty objects, and of those whose status
+    /// mentions them. `before` are the parents of the previous compile.
     pub(super) fn update_status(&mut self, store: &Store, before: &Parents, dirty: &Dirty) {
         let mut gateways = BTreeSet::new();
         let mut tls_policies = dirty.tls_policies.clone();
-        for key in &dirty.parents {
+        for key @ (kind, _) in &dirty.parents {
             let versions = [before.get(key), self.state.parents.get(key)];
 
             // The status of a BackendTLSPolicy lists the Gateways whose filters use its Service.
@@ -61,8 +63,9 @@ impl GatewayCompiler<'_> {
                 filters.flat_map(|filter| store.gateways().tls_policies_of(&filter.backend.name));
             tls_policies.extend(policies.map(|policy| policy.metadata.name.clone()));
 
+            // A ListenerSet can move to another Gateway, which changes the status of both.
             let [old, new] = versions.map(|parent| Some(parent?.gateway_name().clone()));
-            if key.0 == Kind::ListenerSet {
+            if *kind == Kind::ListenerSet {
                 self.update_set_status(key, old.as_ref(), new.as_ref());
             }
             gateways.extend(old.into_iter().chain(new));
@@ -72,9 +75,10 @@ impl GatewayCompiler<'_> {
         for name in &gateways {
             self.update_gateway_status(store, name);
         }
-        let mut last = None;
+        // Consecutive routes with an equal assessment share one allocation.
+        let mut last_assessment = None;
         for key in &dirty.routes {
-            self.update_route_status(store, key, &mut last);
+            self.update_route_status(store, key, &mut last_assessment);
         }
         for name in &tls_policies {
             self.update_policy_status(store, name);
@@ -267,6 +271,8 @@ impl GatewayCompiler<'_> {
         ))
     }
 
+    /// Finds the problems in the annotations of a route, some of which depend on the listeners that
+    /// it is attached to.
     fn about_annotations(&self, store: &Store, route: &GatewayRoute) -> Vec<Diagnostic> {
         let Some(set) = &route.annotated else {
             return Vec::new();
@@ -310,6 +316,8 @@ impl GatewayCompiler<'_> {
         found
     }
 
+    /// Updates the status and the diagnostic of a BackendTLSPolicy, or removes them if it is
+    /// deleted.
     fn update_policy_status(&mut self, store: &Store, name: &ObjectName) {
         let assessment = store.gateways().tls_policy(name).map(|policy| {
             let services: BTreeSet<_> = policy

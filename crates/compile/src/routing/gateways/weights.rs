@@ -11,7 +11,7 @@ use crate::derived::{Change, Derived};
 
 /// Splits requests by weight. A backend with weight 0 only keeps its sessions.
 pub(super) fn split(legs: Vec<(&BackendRef, Route)>, derived: &Derived) -> RouteAction {
-    // Redirects and CORS respond before forwarding, so the backend must be chosen early.
+    // Redirects and CORS respond before access control, so the backend must be chosen early.
     let is_early = legs
         .iter()
         .any(|(backend, _)| backend.filters.redirect.is_some() || backend.filters.cors.is_some());

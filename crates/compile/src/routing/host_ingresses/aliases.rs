@@ -56,6 +56,8 @@ impl<'a> Aliases<'a, '_> {
             .collect()
     }
 
+    /// Explains why the host of `ingresses` is not the alias that `set` requests. The result is
+    /// empty if it is.
     fn diagnose_request(
         self,
         set: &RouteSet,

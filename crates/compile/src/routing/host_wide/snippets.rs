@@ -62,13 +62,17 @@ pub(crate) fn fits_routes(snippet: &Snippet) -> bool {
     snippet.locations.is_empty() && snippet.statements.iter().all(fits)
 }
 
-/// Makes the snippet of a server, which [`fits_routes`], the first part of a route. `host` is the snippet of its host.
+/// Limits the `server-snippet` of a guest to one of its routes, by running it before the route's
+/// own snippet.
+///
+/// `server` must pass [`fits_routes`]. `host` is the snippet that applies to the whole host.
 pub(crate) fn prepend(policy: &mut RoutePolicy, server: &Snippet, host: Option<&Snippet>) {
     let mut headers = server.headers.clone();
     if let Some(own) = &policy.headers {
         headers.extend(own);
     }
     policy.headers = (!headers.is_empty()).then(|| headers.into());
+    // A passive snippet only sets header fields, which the policy has now.
     if server.is_passive() {
         return;
     }

@@ -193,6 +193,8 @@ impl<'a> RoutePolicies<'a> {
             .clone()
     }
 
+    /// Builds the policy for `effects`: the annotations over the defaults, the contents of the
+    /// objects that they name, and the global authentication.
     fn resolve(&self, effects: &Effects) -> Resolved {
         if self.global_auth.is_none() && *effects == Effects::default() {
             return self.defaults.plain.clone();

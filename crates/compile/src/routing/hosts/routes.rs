@@ -38,6 +38,8 @@ pub(super) struct SharedByRoutes<'h> {
 }
 
 impl<'a> Hosts<'a> {
+    /// Builds the path map of a host. A path that stays with its Ingress continues the counters of
+    /// its route in `previous`.
     pub(super) fn build_routes(
         &mut self,
         claims: PathClaims<'a>,
@@ -145,6 +147,8 @@ impl<'a> Hosts<'a> {
         (policy, by_host.or(by_route))
     }
 
+    /// Builds the route for one claimed path, without its canary. `pattern` is set if the path is a
+    /// regular expression.
     fn build_route(
         &mut self,
         (kind, path): &Key,
@@ -405,6 +409,8 @@ pub(super) fn reuse_host(new: Host, previous: Option<&Arc<Host>>, derived: &Deri
     }
 }
 
+/// Whether `previous` can stay in the snapshot. Most parts are compared by address, because `new`
+/// already reuses the unchanged ones.
 fn is_same_host(previous: &Host, new: &Host, derived: &Derived) -> bool {
     // This route is built for each compile, so it cannot be compared by address.
     let has_same_locations = match (&previous.location_route, &new.location_route) {

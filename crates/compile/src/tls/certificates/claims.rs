@@ -526,6 +526,8 @@ impl<'a> ClaimResolver<'a> {
         }
     }
 
+    /// Reports why the Secret of a claim cannot be used, and for how long the `kept` certificates
+    /// stay.
     fn report_fallback(&mut self, claim: &Claim<'_>, error: &LookupError, kept: &[Binding]) {
         let until = kept
             .iter()

@@ -81,6 +81,7 @@ impl TlsEntries {
 }
 
 impl Index {
+    /// Indexes the `spec.tls` of one route set, so that a host need not try all its entries.
     fn new(store: &Store, set: &RouteSet) -> Self {
         let mut index = Self::default();
         let mut indexed = HashSet::default();

@@ -15,6 +15,8 @@ pub(crate) struct Validity {
     pub next_change: Option<i64>,
 }
 
+/// Judges a chain at the time `now`. Any of its certificates can limit the period, not just the
+/// leaf.
 pub(crate) fn validity_at(pair: &KeyPair, now: i64) -> Validity {
     let from = pair.accepted_from;
     let to = pair.accepted_until;

@@ -14,6 +14,7 @@ use crate::routing::hosts::paths::Key;
 use crate::routing::ownership::reservations::{HeldPath, reserve};
 
 impl<'a> Hosts<'a> {
+    /// The paths of other namespaces that each regular expression of a guest must not match.
     pub(in crate::routing::hosts) fn reservations(
         &self,
         ingresses: &HostIngresses<'_, '_>,
@@ -135,6 +136,7 @@ pub(super) fn report_taken(
     }
 }
 
+/// Reports a rule whose requests go to `winner`. For a guest, that is a conflict about ownership.
 fn report_lost(
     ingresses: &HostIngresses<'_, '_>,
     lost: &PathClaim<'_>,
