@@ -122,6 +122,7 @@ impl Shared {
         let _ = self.batches.send(batch).await;
     }
 
+    /// Downloads the CA certificates at `url` once, when it is the turn of `namespace`.
     async fn attempt(&self, namespace: &Arc<str>, url: &str) -> anyhow::Result<Vec<CaCertificate>> {
         let url = HttpUrl::parse(url)?;
         let _slot = self

@@ -80,7 +80,7 @@ impl ListDownloads {
         }
     }
 
-    /// `wanted` are all lists, each with the CAs that may sign it.
+    /// Starts and stops tasks to match `wanted`: all lists, each with the CAs that may sign it.
     pub fn follow(&mut self, wanted: BTreeMap<ListKey, Arc<ClientAuthorities>>, store: &Store) {
         // A task whose CAs have changed is stopped here, and started again below.
         self.running.retain(|key, (known, _)| {
@@ -143,6 +143,7 @@ struct Renewal {
 }
 
 impl Renewal {
+    /// Downloads the list again and again: before it expires, and at once when the settings change.
     async fn run(mut self) {
         let mut settings = self.shared.settings.subscribe();
         let mut retry = MIN_PAUSE;
@@ -163,6 +164,7 @@ impl Renewal {
             let result = self.fetch().await;
             self.publish(result).await;
 
+            // A missing list counts as expired, and one without `nextUpdate` never expires.
             let end = self
                 .current
                 .list
@@ -200,7 +202,7 @@ impl Renewal {
         let _ = self.shared.batches.send(batch).await;
     }
 
-    /// `None` if the server has no newer list.
+    /// Downloads and verifies the list. Returns `None` if the server has no newer one.
     async fn fetch(&mut self) -> anyhow::Result<Option<Arc<RevocationList>>> {
         let ((_, object), url) = &self.key;
         let downloader = &self.shared.downloader;
@@ -236,6 +238,7 @@ impl Renewal {
                 .borrow_mut()
                 .replace(&self.key, list.der().len())?;
         }
+        // Only an accepted list sets the tag. "Not modified" would otherwise clear the error.
         self.tag = head.headers.get(ETAG).cloned();
         Ok(newer.map(Arc::new))
     }

@@ -83,6 +83,7 @@ impl LocalCa {
         })
     }
 
+    /// Loads the CA, and rewrites the file with its root certificate if that is missing or differs.
     fn read(folder: &Path) -> anyhow::Result<Self> {
         let text = Zeroizing::new(fs::read(folder.join(AUTHORITY))?);
         let pair = KeyPair::parse(&text, &text)?;
@@ -129,6 +130,7 @@ impl LocalCa {
     }
 }
 
+/// Generates and stores a root that can only issue leaves for the development domains.
 fn create(folder: &Path) -> anyhow::Result<()> {
     let mut params = params(Vec::new(), ROOT_LIFETIME)?;
     params.not_before = ROOT_START;

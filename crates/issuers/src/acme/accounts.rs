@@ -57,6 +57,7 @@ fn key_type<'de, D: Deserializer<'de>>(field: D) -> Result<AcmeKeyType, D::Error
 pub struct Accounts(Vec<Rc<AccountConfig>>);
 
 impl Accounts {
+    /// Reads the accounts of `acme-accounts`, and adds that of `acme-email` for all other names.
     pub fn load(settings: &Settings) -> anyhow::Result<Self> {
         let mut accounts = match &settings.acme_accounts {
             Some(file) => read_text(file)

@@ -103,6 +103,8 @@ impl DnsProviders {
 }
 
 impl DnsProvider {
+    /// Checks the provider, and normalizes its domains.
+    ///
     /// Errors start with the name of the field. `listed` has the domains of earlier providers.
     fn validate(&mut self, listed: &mut BTreeSet<String>) -> anyhow::Result<()> {
         ensure!(!self.domains.is_empty(), "domains: list at least one");

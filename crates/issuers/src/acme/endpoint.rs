@@ -30,7 +30,7 @@ pub fn client_tls(roots: Option<&Path>) -> anyhow::Result<ClientTls> {
 }
 
 impl Endpoint {
-    /// `path` replaces that of the URL.
+    /// Sends one request, and returns the status of its response. `path` replaces the URL's path.
     pub async fn status(
         &self,
         method: Method,

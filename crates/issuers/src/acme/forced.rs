@@ -14,6 +14,8 @@ use super::subject::Subject;
 
 const POLL: Duration = Duration::from_millis(500);
 
+/// Marks the record of `subject` for renewal, and polls it until a gateway has run the order.
+///
 /// Returns the new certificate, or `None` if no order ended within `timeout`. The request stays
 /// until one succeeds.
 pub async fn renew(
@@ -27,6 +29,7 @@ pub async fn renew(
         anyhow::Ok(storage.stored().get(subject).cloned().unwrap_or_default())
     };
 
+    // After too many early renewals the planner would hold the order back, so this fails at once.
     let before = read().await?;
     check_brake(&before)?;
     ensure!(
@@ -53,6 +56,7 @@ pub async fn renew(
         }
     }
 
+    // With a zero timeout the caller has not waited for a result, so a delay is no error.
     match reason_for_delay(&storage.stored(), subject) {
         Some(reason) if !timeout.is_zero() => bail!("{reason}; the gateway tries again"),
         _ => Ok(None),

@@ -86,6 +86,8 @@ struct HostFailure {
     message: String,
 }
 
+/// Serializes a document. The main one is wrapped in the format of earlier releases, so that they
+/// can still read it: the current content is stored as one more entry among their accounts.
 pub fn encode(document: &Document) -> serde_json::Result<Zeroizing<Vec<u8>>> {
     let mut content = Content {
         is_sharded: document.is_sharded,
@@ -118,6 +120,8 @@ pub fn encode(document: &Document) -> serde_json::Result<Zeroizing<Vec<u8>>> {
     Ok(serde_json::to_vec(&envelope)?.into())
 }
 
+/// Parses a document, or returns `None` if it is damaged.
+///
 /// `previous` is the last version of the document, whose certificates need no parsing. Returns no reason, because
 /// the error of the parser can quote a key.
 pub fn decode(json: &[u8], previous: &Document) -> Option<Document> {

@@ -129,12 +129,15 @@ impl Transport {
         Ok(response.map(Full::new).into())
     }
 
+    /// Sends a request unless the CA is paused, and records the exchange, from which the session
+    /// classifies errors.
     async fn send_and_record(
         &self,
         url: &str,
         request: Request<BodyWrapper<Bytes>>,
     ) -> anyhow::Result<Response<Bytes>> {
         let Self { tls, recorder } = self;
+        // A request that gets no response must not be judged by the previous one.
         recorder.record(Exchange::default());
         ensure!(
             !recorder.is_paused.load(Ordering::Relaxed),

@@ -208,6 +208,7 @@ impl Client {
         }
 
         let mut failed = state.registration.lock().await;
+        // Jobs that waited for the same registration share its failure instead of repeating it.
         if let Some((failed_at, failure)) = &*failed
             && *failed_at > started
         {
@@ -386,6 +387,8 @@ impl Attempt<'_> {
             return Ok(());
         }
 
+        // A short fault of the service must not cost a customer the certificate, so the approval
+        // only ends after several failed renewals.
         let failures = self.last_failure().map_or(0, |failure| failure.count);
         if failures < MAX_REFUSALS {
             return Err(OrderFailure::new(
@@ -400,6 +403,7 @@ impl Attempt<'_> {
         ))
     }
 
+    /// Creates an order with a new key, stores it, and completes it.
     async fn begin(&self, session: &Session<'_>, account: &str) -> Result<KeyPair, RequestError> {
         let job = self.job;
         let key = self.client.account_states[job.issuer]
@@ -408,6 +412,7 @@ impl Attempt<'_> {
             .await
             .map_err(refused)?;
 
+        // After repeated interruptions, the CA may be failing on `replaces` without saying so.
         let interruptions = self
             .last_failure()
             .map_or(0, |failure| failure.interruptions);
@@ -447,7 +452,7 @@ impl Attempt<'_> {
         mut order: instant_acme::Order,
         key: &str,
     ) -> Result<KeyPair, RequestError> {
-        // Vault removes the authorizations from an invalid order.
+        // The URL is saved first, because Vault removes the authorizations from an invalid order.
         let authorization = order
             .state()
             .authorizations
@@ -577,6 +582,7 @@ impl Attempt<'_> {
         proof.publish(&response).await.map_err(validation_failure)?;
 
         let failed = |error: RequestError| error.within(&proof.failure(&self.job.subject));
+        // In a resumed order, the CA may have been told already.
         if challenge.status == ChallengeStatus::Pending {
             match session.call(challenge.set_ready()).await {
                 Err(error) if error.failure.cause == Cause::Validation => {

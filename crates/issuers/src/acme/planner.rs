@@ -463,6 +463,8 @@ impl Planner {
     }
 }
 
+/// Frees the slot of an order. A problem of the storage defers the name; a result from the CA
+/// starts or ends an outage of the issuer.
 fn finish_order(
     name: &mut Name,
     issuer: &mut Issuer,

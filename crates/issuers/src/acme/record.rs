@@ -336,6 +336,7 @@ impl Record {
             interruptions = interruptions.saturating_add(1);
         }
 
+        // The next order tries another type of challenge.
         if is_stuck || failure.cause == Cause::Validation {
             self.challenge_turn = self.challenge_turn.wrapping_add(1);
         }

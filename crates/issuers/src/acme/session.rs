@@ -110,7 +110,7 @@ pub async fn register(
 }
 
 impl<'a> Session<'a> {
-    /// Reads the directory.
+    /// Opens a session with a stored account, which requests the CA's directory.
     pub async fn open(
         config: &AccountConfig,
         credentials: &str,
@@ -169,6 +169,7 @@ impl<'a> Session<'a> {
         let cause = match last.status {
             // The library cannot form a request from a URL of the CA.
             _ if matches!(error.downcast_ref(), Some(Error::Http(_))) => Cause::Unreadable,
+            // The fault lies with one URL or response, so other names may still succeed.
             None if last.is_bad_url => Cause::Interrupted,
             None => Cause::Outage,
             Some(status) if matches!(status.as_u16(), 502..=504) => Cause::Outage,
@@ -198,6 +199,8 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Creates the order for this session's name.
+    ///
     /// Gives up `replaces`, which exempts the order from rate limits, only if the CA refuses that field.
     pub async fn new_order(
         &self,

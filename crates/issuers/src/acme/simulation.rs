@@ -151,7 +151,7 @@ impl World {
         for _ in 0..30 {
             let (first, second) = (self.some_time(), self.some_time());
             self.at(first, Event::Revoke);
-            // An dependents operator.
+            // An impatient operator.
             (0..6).for_each(|repeat| self.at(second + repeat * 60, Event::RequestRenewal));
         }
     }

@@ -98,7 +98,7 @@ pub(super) struct Changes {
 }
 
 impl Storage {
-    /// `api` is `None` with the directory source.
+    /// Selects Secrets or files, without reading them. `api` is `None` with the directory source.
     pub fn new(settings: &Settings, api: Option<&Api>) -> anyhow::Result<Self> {
         let location = match (api, &settings.acme_secret) {
             (Some(api), Some(name)) => Location::Secrets(Secrets {
@@ -264,10 +264,14 @@ impl Storage {
                     self.name(place)
                 )
             }
+            // Either the claim must wait, or the main document has filled up meanwhile and the next
+            // attempt goes to a shard.
             _ => Ok(None),
         }
     }
 
+    /// Marks the main document as sharded, once it is known that shards can be written.
+    ///
     /// A Role may name only the main Secret, so a shard is read, created and changed before any name depends on it.
     async fn enable_shards(&self, subject: &Subject) -> Result<(), String> {
         let mut failed = self.sharding.lock().await;
@@ -415,6 +419,7 @@ impl Storage {
         outcome: anyhow::Result<T>,
     ) -> anyhow::Result<T> {
         let mut faults = self.faults.borrow_mut();
+        // Before sharding, a shard is only probed, and its errors are no fault of the storage.
         let is_used = place == Place::Main || self.stored().is_sharded();
         let is_changed = match (&outcome, faults.get(&place)) {
             (Err(error), known) if is_used => {

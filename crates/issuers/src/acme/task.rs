@@ -269,7 +269,7 @@ impl AcmeTask {
                 .is_none()
     }
 
-    /// Returns the time until the next plan.
+    /// Runs the planner, spawns its jobs and publishes changes. Returns the time until the next plan.
     fn start_jobs(&mut self) -> Duration {
         let now = now();
         let plan = self.planner.plan(now);
@@ -311,6 +311,7 @@ impl AcmeTask {
             pairs: self.served_pairs(now),
             ..Issued::default()
         };
+        // With invalid accounts, each name would only report that no account covers it.
         if self.invalid_accounts.is_none() {
             new.failures = self
                 .planner

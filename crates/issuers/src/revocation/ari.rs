@@ -84,10 +84,13 @@ impl Directories {
         }
     }
 
-    /// `None` if no directory is known. The ACME client requests the information for the gateway's own certificates.
+    /// Starts the task that polls the renewal information of `certificate`, if ARI is enabled and
+    /// the directory of its CA is known.
     pub fn watch(&self, certificate: &Certificate, facts: &RevocationFacts) -> Option<Task> {
         let pair = certificate.pair.clone();
         let namespace = namespace(certificate);
+        // Only the gateway's own certificates have no namespace. The ACME client requests their
+        // information, so their status is left as it is.
         if self.context.options.ari && namespace.is_empty() {
             return None;
         }
@@ -153,6 +156,7 @@ impl Directories {
 async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str>, id: String) {
     let context = &directory.context;
     let leaf = pair.fingerprint;
+    // Any certificate can claim the name of a public CA, so its chain is verified first.
     if !directory.is_configured() && !directory.may_have_issued(pair.clone(), &namespace).await {
         context.results.edit(leaf, |status| status.ari = None);
         return;
@@ -363,7 +367,7 @@ impl Directory {
         Ok(url)
     }
 
-    /// Returns a response with the status 200.
+    /// Requests `url`. Any status but 200 is a failure, and one of the whole CA starts an outage.
     async fn get(&self, url: HttpUrl) -> Result<Response<Bytes>, Failure> {
         let get = Get {
             trusted: self.is_configured() && url.origin() == self.url.origin(),

@@ -106,6 +106,8 @@ impl Lists {
         }
     }
 
+    /// Has `certificate` checked against the CRL at `url`, until the membership is dropped.
+    ///
     /// `None` if the list cannot be used, which the status of the certificate then explains.
     pub fn join(
         &self,

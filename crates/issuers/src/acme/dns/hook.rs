@@ -48,6 +48,8 @@ impl Hook {
         Ok(())
     }
 
+    /// Returns the endpoint of the hook, and the headers for its requests.
+    ///
     /// The files are read for each change, so that they can be rotated without a restart.
     fn client(&self) -> anyhow::Result<(Endpoint, HeaderMap)> {
         let url = HttpUrl::parse_trusted(&self.url).context("url")?;

@@ -32,6 +32,7 @@ pub struct Rfc2136 {
 }
 
 impl Rfc2136 {
+    /// Adds or deletes one TXT value with a signed update, and verifies the server's signature.
     pub async fn change(
         &self,
         change: Change,

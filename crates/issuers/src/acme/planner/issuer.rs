@@ -250,7 +250,10 @@ impl Issuer {
         self.outage = None;
     }
 
-    /// `outages` is their number at the start of the order: orders that fail together count once.
+    /// Delays further orders if the failure concerns more than one name.
+    ///
+    /// `outages` is the number of outages at the start of the order, so that orders that fail
+    /// together count once.
     pub fn order_failed(
         &mut self,
         failure: &OrderFailure,

@@ -134,6 +134,7 @@ impl Name {
 
         let Some(Current { certificate, .. }) = self.current_in(self.record.as_deref(), issuers)
         else {
+            // A certificate that disappears from the storage is served until it is replaced.
             if let Some(lost) = self.current_in(before.as_deref(), issuers) {
                 self.vanished = Some(lost.certificate.clone());
                 self.losses += 1;
