@@ -82,6 +82,7 @@ static RESOURCES: LazyLock<Vec<Resource>> =
     LazyLock::new(|| Kind::with_api().map(Resource::new).collect());
 
 impl Resource {
+    /// Defines how a kind is watched, whether the initial sync needs it, and whether it gets a status.
     fn new(kind: Kind) -> Self {
         // The default, because RBAC rules of earlier releases do not include newer kinds.
         let optional = Self {

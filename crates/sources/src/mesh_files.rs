@@ -179,6 +179,7 @@ impl Content {
         }
     }
 
+    /// Reads the key pair, the roots and the CRLs of a folder. At least one of them must exist.
     fn read_folder(path: &Path) -> io::Result<Self> {
         // Each file can have its name in a Kubernetes Secret, or its name in Istio.
         let first = |[name, other]: [&str; 2]| match read(&path.join(name))? {
@@ -231,6 +232,7 @@ impl Content {
         context.finish().as_ref().try_into().unwrap_or_default()
     }
 
+    /// Builds the Secret for `path`. A trust bundle alone has no pair, which is not an error.
     fn into_secret(self, path: &Path) -> Secret {
         let has_pair = self.certificates.is_some() || self.key.is_some();
         let certificates = self.certificates.unwrap_or_default();

@@ -31,7 +31,7 @@ pub(crate) struct Refused {
     pub stand_in: Option<Object>,
 }
 
-/// Like [`Object::decode`].
+/// Runs [`Object::decode`] under a crash mark, so that one object cannot cause a crash loop.
 ///
 /// # Errors
 /// An earlier generation died while it applied this version, or its lists are too long.

@@ -40,6 +40,7 @@ pub struct ManifestCache {
 }
 
 impl ManifestCache {
+    /// Lists the entries of earlier runs, and starts the writer. If that fails, they are only read.
     pub fn open(folder: PathBuf) -> Self {
         let unclaimed = read_index(&folder);
         let (sender, updates) = mpsc::channel();
@@ -139,6 +140,7 @@ impl Writer {
         }
     }
 
+    /// Replaces or deletes the entry of one manifest. Of consecutive failures, the first is logged.
     fn apply(&mut self, (key, manifest): Update) {
         let version = manifest
             .as_ref()
@@ -259,6 +261,8 @@ fn entry(folder: &Path, key: Digest, version: Digest) -> PathBuf {
     folder.join(format!("{key:032x}-{version:032x}"))
 }
 
+/// Builds the index from the file names, which have the form `KEY-VERSION` in hexadecimal.
+///
 /// After a crash, a manifest can have two entries. The older one is deleted.
 fn read_index(folder: &Path) -> Index {
     let mut index = Index::new();

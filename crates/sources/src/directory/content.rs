@@ -107,6 +107,7 @@ pub fn digest([first, second]: &Contents, hasher: &impl BuildHasher) -> u64 {
     hasher.hash_one((first.as_slice(), second.as_slice()))
 }
 
+/// Turns a certificate and its key into a TLS Secret that is named after their files.
 fn decode_pair(
     unit: &Unit,
     contents: &Contents,
@@ -174,6 +175,7 @@ pub fn unread(unit: &Unit, error: &ReadError, namespace: &Arc<str>) -> Diagnosti
     }
 }
 
+/// Decodes a manifest. One that is not UTF-8 outside of its comments is rejected as a whole.
 pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
     if let Ok(text) = std::str::from_utf8(bytes) {
         return decode_text(text, hasher);
@@ -205,6 +207,7 @@ pub fn decode_manifest(bytes: &[u8], hasher: &impl BuildHasher) -> Content {
     manifest.into_content()
 }
 
+/// Decodes each document of a manifest. One that cannot be parsed yields an error and stand-ins.
 fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
     let mut manifest = Manifest::new(hasher);
     manifest.content.bytes = text.len();
@@ -353,7 +356,8 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         }
     }
 
-    /// Decodes a document or a list item. `list` is the type of items without their own.
+    /// Decodes a document or a list item. For an item, `list` is the `apiVersion` and the `kind`
+    /// that its list implies: `Service` in a `ServiceList`, and an empty kind in a plain `List`.
     fn decode(
         &mut self,
         line: u64,
@@ -391,6 +395,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
                     self.decode(line, element, Some((api_version, item)), depth + 1);
                 }
             }
+            // Only a plain `List` must have items. Other kinds may just end in that word.
             (Some(""), _) => {
                 let message = format!(
                     "line {line}: a List with its items is expected here, at most {MAX_LIST_DEPTH} deep"
@@ -412,6 +417,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         self.content.broken = true;
     }
 
+    /// Decodes an object whose type is given, and records it, its stand-in or its unknown kind.
     fn decode_object(&mut self, line: u64, api_version: &str, kind: &str, element: &Element<'_>) {
         let mut diagnostics = Diagnostics::new();
         let decoded = match refusals::decode(api_version, kind, element, &mut diagnostics) {

@@ -159,6 +159,8 @@ impl Folders {
         self.walk(root, top, folder, watches, Subfolders::All)
     }
 
+    /// Lists and watches `folder` and the selected `subfolders`. Returns the units to check: those
+    /// that exist, and those that were removed. `top` is the path of the root with the index `root`.
     fn walk(
         &mut self,
         root: usize,
@@ -420,6 +422,7 @@ impl Folders {
             folder != top && (folder.is_symlink() || around.is_some_and(|around| around.linked));
 
         // The folder may be read through another path that takes precedence. This also ends loops.
+        // A path without links wins, then the earlier root, then the path that sorts first.
         if let Some(path) = self.paths.get(&identity)
             && path != folder
             && is_still(path, identity)
@@ -480,6 +483,7 @@ impl Folders {
         }
     }
 
+    /// Sorts the entries of one folder into subfolders, units and files that seem misnamed.
     fn list(&self, folder: &Path) -> io::Result<Listing> {
         let mut listing = Listing::default();
         for entry in fs::read_dir(folder)? {
@@ -511,6 +515,7 @@ impl Folders {
             }
         }
 
+        // Both files of a pair yield the same unit.
         listing.units.sort_unstable();
         listing.units.dedup();
         Ok(listing)

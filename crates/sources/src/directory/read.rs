@@ -198,6 +198,7 @@ fn target(path: &Path) -> Result<Option<PathBuf>, ReadError> {
     found(fs::canonicalize(path)).map_err(|error| ReadError::io(path, error))
 }
 
+/// Reads a regular file within the size limit, and converts UTF-16 to UTF-8.
 pub fn read_file(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Stamp), ReadError> {
     let failed = |problem| ReadError {
         file: path.to_owned(),

@@ -460,7 +460,7 @@ impl Tree {
                 self.apply(place, content, stamps, 0, now);
                 return;
             }
-            // A folder with the name of a manifest is read as one.
+            // A folder with the name of a manifest is read as a folder, so the manifest is gone.
             Err(error) if error.is_absence() || unit.is_manifest() && error.is_folder() => {
                 self.handle_missing(place, now);
                 return;

@@ -101,6 +101,7 @@ impl Unit {
             // Names of certbot. `chain.pem` and `cert.pem` are parts of `fullchain.pem`.
             ("fullchain" | "privkey", "pem") => pem("fullchain", "privkey"),
             ("cert" | "key", "pem") => pem("cert", "key"),
+            // These are the root and the keys of a CA, which are never served as a leaf.
             ("ca-key" | "rootCA" | "rootCA-key", "pem") | ("ca", "key") => None,
             _ if is_ca_bundle(path) => pair(path.to_owned(), path.to_owned()),
             // Names of mkcert. Without the key file, the first file may contain both.

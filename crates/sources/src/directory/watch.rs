@@ -57,6 +57,7 @@ impl Inbox {
         std::mem::take(&mut self.touched.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
+    /// Records the paths of an event that concern a root, and wakes the directory source.
     fn put(&self, event: notify::Result<Event>) {
         let changes = match event {
             Ok(event) if !event.need_rescan() => {

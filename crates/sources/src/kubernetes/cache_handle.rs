@@ -146,6 +146,7 @@ impl TargetCache {
     }
 }
 
+/// Collects updates into batches, and writes each on a blocking thread.
 async fn write_updates(cache: ObjectCache, mut updates: mpsc::Receiver<(Arc<str>, CacheUpdate)>) {
     let mut writer = Writer {
         cache,
@@ -191,6 +192,7 @@ struct Writer {
 }
 
 impl Writer {
+    /// Writes a batch. A partition with a failed write counts as incomplete, which is logged once.
     fn write(&mut self, batch: Vec<(Arc<str>, CacheUpdate)>) {
         // Of several updates of an object, or of the label, only the last one is written.
         let key = |partition: &Arc<str>, update: &CacheUpdate| match update {

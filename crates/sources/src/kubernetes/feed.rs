@@ -58,6 +58,7 @@ struct Listing {
 }
 
 impl Feed {
+    /// Creates the feed of a new watch, for which the initial sync waits from now on.
     pub fn new(
         target: WatchTarget,
         aggregator: Rc<Aggregator>,
@@ -70,6 +71,7 @@ impl Feed {
             name,
             synced: false,
             absent: false,
+            // The kinds of the mesh are only watched if a setting asks for them.
             is_requested: target.resource.mesh,
             last_error: None,
             since,

@@ -143,7 +143,7 @@ impl Named<'_> {
         }
     }
 
-    /// Starts and stops watches. Secrets are only watched if `listed`.
+    /// Starts and stops watches. Single Secrets are only watched once all TLS Secrets are `listed`.
     async fn reconcile(&mut self, listed: bool) {
         let assignment = self.assign(listed);
         // The state of these objects is outdated, so they get a new watch if they are missing

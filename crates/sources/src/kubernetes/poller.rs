@@ -166,7 +166,7 @@ impl Poller {
         }
     }
 
-    /// Objects that were never read go first, but do not hold up the round.
+    /// Starts the next read. Objects that were never read go first, but do not hold up the round.
     fn begin(&mut self) {
         let is_due = !self.is_unavailable && !self.listed.is_empty() && self.due <= Instant::now();
         let cache_only = self.is_unavailable && !self.untried.is_empty();
@@ -177,6 +177,7 @@ impl Poller {
         };
 
         if unread.is_none() {
+            // The reads of a round are spread evenly over its duration.
             let share = MIN_ROUND / u32::try_from(self.waiting().max(1)).unwrap_or(u32::MAX);
             self.due = Instant::now() + share.max(MIN_PAUSE);
         }

@@ -76,6 +76,8 @@ impl References {
         changed || self.missing.len() != before
     }
 
+    /// Updates the references for one event. Returns whether the set of objects that need a watch
+    /// of their own may have changed.
     fn observe_one(&mut self, event: &Event) -> bool {
         match event {
             // The last good version may stay in use, and needs its references.
@@ -86,7 +88,8 @@ impl References {
                 self.set((Kind::Ingress, ingress.metadata.name.clone()), named)
             }
 
-            // These events come from the watch of all TLS Secrets.
+            // These events come from the watch of all TLS Secrets. A Secret needs no watch of its
+            // own while it is in there, and needs one again when it leaves.
             Event::Apply(Object::Secret(secret)) => {
                 let name = secret.metadata.name.clone();
                 let reference = (Kind::Secret, name.clone());
@@ -232,7 +235,7 @@ pub fn restricting(settings: &Settings) -> BTreeSet<NamedObject> {
         .collect()
 }
 
-/// References in the settings.
+/// Returns the ConfigMaps and the Secrets that the settings refer to.
 pub(super) fn named_by(settings: &Settings) -> BTreeSet<NamedObject> {
     let mut named = BTreeSet::new();
     let mut add =

@@ -39,10 +39,11 @@ impl TargetWatch {
         }
     }
 
-    /// Runs until it is dropped.
+    /// Passes the events of the watch to the feed, until it is dropped.
     pub async fn run(self) {
         let Self { list, mut feed } = self;
         let in_selected = feed.target.in_selected;
+        // Objects can only be filtered once the selected namespaces are known.
         if in_selected && feed.selection.wait_for(Option::is_some).await.is_err() {
             return;
         }

@@ -90,7 +90,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Consumes at least `first`.
+    /// Reads the token that starts with `first`. It always consumes that, so that reading ends.
     fn token(&mut self, first: char) {
         let column = self.line - self.rest.len();
         match first {
@@ -388,6 +388,8 @@ impl<'a> Reader<'a> {
         self.take(end).trim_end_matches(BLANKS)
     }
 
+    /// Reads a quoted scalar, and resolves its escapes.
+    ///
     /// Ends before a line that is not indented more than the first one, if the closing quote is missing.
     fn quoted(&mut self, quote: char) -> Cow<'a, str> {
         self.take(1);

@@ -28,6 +28,8 @@ pub(super) struct Outline<'a> {
 }
 
 impl<'a> Outline<'a> {
+    /// Flattens the nodes into words, with each host before its paths. It also notes whether there
+    /// are aliases, with which the order of the words no longer tells the paths of a host.
     pub fn new(nodes: &'a [Node<'a>]) -> Self {
         let text = |node: usize| {
             if let Some(Node::Text(text)) = nodes.get(node) {
@@ -94,7 +96,8 @@ impl<'a> Outline<'a> {
         objects
     }
 
-    /// A single Ingress with its hosts and paths. If the paths are not known, the hosts are separate.
+    /// Builds the document of the stand-in, if the text is a single Ingress. If its paths are not
+    /// known, the document has a placeholder rule, and the returned set has the hosts to close.
     pub fn ingress(&self) -> Option<(Value, BTreeSet<Option<&'a str>>)> {
         if !self.has(Kind::Ingress) {
             return None;

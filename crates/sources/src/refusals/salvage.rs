@@ -315,6 +315,7 @@ fn hosts<'a>(tokens: &[Token<'a>]) -> Vec<&'a str> {
         .collect()
 }
 
+/// Rebuilds the `spec` of an Ingress from its tokens, without backends.
 fn ingress(spec: &[Token<'_>]) -> Value {
     let listed = section(spec, "rules");
     let mut rules: Vec<_> = items(listed, "host")
@@ -467,7 +468,7 @@ fn conditions(item: &[Token<'_>], key: &str) -> Value {
         .collect()
 }
 
-/// A valid filter with the same Service for each one that may restrict access.
+/// Returns a valid auth filter, with the same Service, for each filter that may restrict access.
 fn filters(item: &[Token<'_>]) -> Vec<Value> {
     let starts: Vec<_> = item
         .iter()
@@ -489,6 +490,7 @@ fn filters(item: &[Token<'_>]) -> Vec<Value> {
         .map(|filter: &[Token<'_>]| service(filter).map(word))
         .collect();
 
+    // The type alone shows that the rule is guarded, even if no Service can be read.
     if services.is_empty()
         && item.iter().any(|token| {
             token.is("type") && matches!(token.text, Some("ExternalAuth" | "ExtensionRef"))

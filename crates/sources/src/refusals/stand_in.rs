@@ -259,7 +259,8 @@ fn parents(route: &Element<'_>) -> Vec<Value> {
         .collect()
 }
 
-/// A rule without matches closes all paths.
+/// Reduces each rule to its matches and its guards. If there are no rules or too many paths, the
+/// result is one rule without matches, which closes all paths.
 fn route_rules(route: &Element<'_>) -> Vec<Value> {
     let rules = route.items_at(["spec", "rules"]);
     if rules.is_empty() || !has_few_paths(route) {
@@ -286,7 +287,8 @@ fn route_rules(route: &Element<'_>) -> Vec<Value> {
     rules.iter().map(rule).collect()
 }
 
-/// A match whose expressions are invalid. One that is too large has only its path.
+/// Copies a match, and makes its regular expressions invalid so that none is compiled. A match that
+/// is too large keeps only its path.
 fn without_automata(matched: &Element<'_>) -> Value {
     let mut whole = copy(Some(matched));
     if !whole.is_object() {

@@ -76,6 +76,8 @@ impl<'a> Graph<'a> {
         }
     }
 
+    /// Builds the document of a route's stand-in: its parents, its hostnames and whether it has a
+    /// guard, but no paths.
     fn route(&self, node: usize) -> Option<Value> {
         let about = self.get(node, "metadata")?;
         let spec = self.get(node, "spec")?;

@@ -126,6 +126,7 @@ impl Tree {
             }
         }
 
+        // If nothing at all was found, each root folder without another problem says so.
         for root in self
             .roots
             .paths()

@@ -42,8 +42,8 @@ impl Tree {
         read::read(unit).map(|(contents, stamps)| (Read::Contents(contents), stamps))
     }
 
-    /// Reads a file that no name pairs. It can have both halves, one half of which another file in
-    /// the folder has the other, or intermediates.
+    /// Reads a file that has no partner by name. It can hold a certificate with its key, one of the
+    /// two (which is then matched by public key within the folder), or only intermediates.
     fn read_single(&mut self, place: &Arc<Place>, file: &Path) -> Result<Read, ReadError> {
         let (bytes, _) = read::read_file(file)?;
         let authorities = CaCertificate::all_of(&bytes);

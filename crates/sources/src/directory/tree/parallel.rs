@@ -51,6 +51,8 @@ impl Tree {
     }
 }
 
+/// Converts `items` on several threads, if there are enough of them.
+///
 /// Keeps the order. The calling thread takes the first share, and those for which no thread can be started.
 fn map<T: Sync, R: Send>(items: &[T], convert: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let convert_all = |share: &[T]| share.iter().map(&convert).collect::<Vec<_>>();

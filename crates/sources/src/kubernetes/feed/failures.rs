@@ -44,6 +44,8 @@ impl Feed {
             error => error.to_string(),
         };
 
+        // RBAC rules of earlier releases lack newer kinds. So the initial sync stops waiting for an
+        // optional target that is forbidden several times in a row.
         self.forbidden = match error {
             ApiError::Refused { code: 403, .. } => self.forbidden.saturating_add(1),
             _ => 0,

@@ -84,6 +84,7 @@ pub(super) fn flatten<'a>(nodes: &'a [Node<'a>]) -> Option<Vec<Token<'a>>> {
             next.parent_key,
             Some("annotations" | "labels" | "matchLabels")
         );
+        // Misspelled field names are corrected. The keys of labels and annotations are free text.
         let key = match next.key {
             Some(key) if !is_data && !keys.contains(&key) => {
                 Some(nearest(key, keys.iter().copied()).unwrap_or(key))
