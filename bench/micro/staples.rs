@@ -83,7 +83,7 @@ async fn round(listener: &TcpListener, snapshot: &Arc<Snapshot>, ca: &Ca, staple
         stream.set_nodelay(true).expect("an option");
         let before = cpu_time();
         let decide = |hello: &Hello<'_>| {
-            let answer = snapshot.answer(
+            let answer = snapshot.answer_client_hello(
                 TlsPort::Https,
                 SiteKey::Https,
                 hello,

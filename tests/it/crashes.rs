@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
 
-use portcullis::crash_marks::{self, Record, Refusal, WORDS};
+use portcullis::crash_marks::{self, Record, RefusedVersion, WORDS};
 use portcullis::sources::directory::Directory;
 use portcullis::store::objects::{Kind, ObjectName};
 use portcullis::testing::backend::Backend;
@@ -185,7 +185,7 @@ fn leave_refusals(folder: &Path, names: &[&str]) {
     };
     let refusals: Vec<_> = names
         .iter()
-        .map(|name| Refusal {
+        .map(|name| RefusedVersion {
             version: admitted(name).version,
             retry_at: None,
         })

@@ -521,7 +521,8 @@ fn secrets_get_custom_names_and_the_root_causes_no_problem() {
     let secret: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
     let chain =
         base64::prelude::BASE64_STANDARD.decode(secret["data"]["cert-chain.pem"].as_str().unwrap());
-    let leaf = portcullis::ca::certificate::Certificate::first_from_pem(&chain.unwrap()).unwrap();
+    let leaf =
+        portcullis::ca::certificate::ParsedCertificate::first_from_pem(&chain.unwrap()).unwrap();
     assert_eq!(leaf.dns_names, ["web.example"]);
     let diagnostics = gateway.admin("/api/v1/diagnostics");
     assert!(!diagnostics.contains("istio-ca-secret"), "{diagnostics}");

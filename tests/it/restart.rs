@@ -13,7 +13,7 @@ use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::Duration;
 
-use portcullis::settings::Class;
+use portcullis::settings::ChangeClass;
 use portcullis::settings::schema::FIELDS;
 use portcullis::testing::process::{freeze, has_exited, own_memory};
 use portcullis::testing::{TEST_TIMEOUT, eventually, ports};
@@ -477,7 +477,7 @@ fn settings_apply_according_to_their_class() {
             .collect::<String>(),
     );
     let mut expected: Vec<_> = fields()
-        .filter(|f| f.class != Class::Dynamic)
+        .filter(|f| f.class != ChangeClass::Dynamic)
         .map(|f| f.key)
         .collect();
     let pending = |status: &Value| -> Vec<String> {

@@ -8,7 +8,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::Algorithm;
-use portcullis_certs::map::{Binding, Certificate, HostCertificates, Stapling};
+use portcullis_certs::map::{Binding, HostCertificates, ServedCertificate, Stapling};
 use portcullis_certs::ocsp::{OcspState, OcspStatus};
 use portcullis_certs::testing::certificates::{Authority, PemPair};
 use portcullis_compile::Compiled;
@@ -132,7 +132,7 @@ impl Gateway {
             .ocsp_responder("http://ocsp.example.com");
         let pem = leaf.issue();
         let (pair, secret) = (Arc::new(pem.parse()), Some(object(secret)));
-        let certificate = Arc::new(Certificate {
+        let certificate = Arc::new(ServedCertificate {
             pair,
             secret,
             handshakes: Arc::default(),
@@ -251,7 +251,7 @@ impl Gateway {
             snippet: None,
             location_route: None,
             owner: None,
-            tenure: None,
+            ownership: None,
         };
         self.snapshot.hosts.set(&pattern, Some(Arc::new(host)));
         stats
@@ -281,7 +281,7 @@ impl Gateway {
             snippet: None,
             location_route: None,
             owner: None,
-            tenure: None,
+            ownership: None,
         };
         self.snapshot
             .hosts

@@ -74,7 +74,12 @@ pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + '
         .distribution(&[], &applied);
     write_orphans(&mut out, &snapshot);
     endpoints::write_endpoints(&mut out, &snapshot);
-    process::write_process(&mut out, view.started, settings.has_nginx_metrics());
+    let families = if settings.has_nginx_metrics() {
+        process::ProcessFamilies::WithNginx
+    } else {
+        process::ProcessFamilies::Standard
+    };
+    process::write_process(&mut out, view.started, families);
 
     let mut text = out.into_text();
     if let Some(registry) = &state.registry {

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use portcullis_base::names::HostName;
 use portcullis_certs::keys::Algorithm;
-use portcullis_certs::map::{Binding, Certificate, HostCertificates};
+use portcullis_certs::map::{Binding, HostCertificates, ServedCertificate};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
 use portcullis_snapshot::backends::clusters::Cluster;
@@ -247,7 +247,7 @@ async fn equal_certificates_from_two_secrets_have_two_rows() {
         .unwrap()
         .clone();
     let pair = first.certificate.pair.clone();
-    let twin = Arc::new(Certificate {
+    let twin = Arc::new(ServedCertificate {
         pair,
         secret: Some(object("b/tls")),
         handshakes: Arc::default(),

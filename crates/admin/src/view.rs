@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use portcullis_base::diagnostics::DiagnosticSet;
 use portcullis_base::names::object::ObjectName;
-use portcullis_settings::{ChangeCounts, Class, SettingChange};
+use portcullis_settings::{ChangeClass, ChangeCounts, SettingChange};
 use portcullis_telemetry::generations::{Crash, GenerationStatus};
 use serde::Serialize;
 
@@ -67,8 +67,8 @@ pub struct PendingRestart {
 impl From<&SettingChange> for PendingRestart {
     fn from(change: &SettingChange) -> Self {
         let reason = match change.class {
-            Class::Restart(reason) => reason,
-            Class::Dynamic => "",
+            ChangeClass::Restart(reason) => reason,
+            ChangeClass::Dynamic => "",
         };
         Self {
             key: change.key,

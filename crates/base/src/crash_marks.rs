@@ -35,7 +35,7 @@ pub struct Version {
 
 /// A version that is not applied, because an earlier process died while it applied it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refusal {
+pub struct RefusedVersion {
     pub version: Version,
     /// When the version is tried again, in Unix seconds. `None` if it is known to be the cause.
     pub retry_at: Option<i64>,
@@ -60,7 +60,7 @@ struct Marks {
 struct State {
     /// Digest and size of the last admitted version, by id.
     admitted: HashMap<u64, (u64, usize)>,
-    refusals: Vec<Refusal>,
+    refusals: Vec<RefusedVersion>,
     /// The ids of objects that are never refused.
     exempt: Vec<u64>,
 }
@@ -79,7 +79,7 @@ thread_local! {
 }
 
 /// Starts to keep marks in `words`. Later calls have no effect.
-pub fn install(words: &'static [AtomicU64; WORDS], refusals: Vec<Refusal>) {
+pub fn install(words: &'static [AtomicU64; WORDS], refusals: Vec<RefusedVersion>) {
     MARKS.get_or_init(|| {
         let record = Record::new(words);
         record.reset(&refusals);
@@ -110,7 +110,7 @@ impl Marks {
         }
     }
 
-    fn retain(&self, keep: impl Fn(&Refusal) -> bool) {
+    fn retain(&self, keep: impl Fn(&RefusedVersion) -> bool) {
         let refusals = &mut self.state().refusals;
         if !refusals.iter().all(&keep) {
             refusals.retain(keep);
@@ -128,12 +128,12 @@ fn id_of(identity: impl Hash) -> u64 {
 
 impl Content {
     /// `hash` must give the same result for the same version in each process.
-    pub fn of(identity: impl Hash, hash: impl FnOnce(&mut Digest)) -> Self {
+    pub fn of(identity: impl Hash, hash: impl FnOnce(&mut ContentHasher)) -> Self {
         if MARKS.get().is_none() {
             return Self::default();
         }
 
-        let mut digest = Digest {
+        let mut digest = ContentHasher {
             hasher: ahash::RandomState::with_seeds(1, 2, 3, 4).build_hasher(),
             size: 0,
         };
@@ -160,12 +160,12 @@ impl Content {
 }
 
 /// A hasher that counts its input.
-pub struct Digest {
+pub struct ContentHasher {
     hasher: ahash::AHasher,
     size: usize,
 }
 
-impl Hasher for Digest {
+impl Hasher for ContentHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.size += bytes.len();
         self.hasher.write(bytes);
@@ -180,7 +180,7 @@ impl Hasher for Digest {
 ///
 /// # Errors
 /// An earlier process died of it.
-pub fn admit_text(content: Content) -> Result<Mark, Refusal> {
+pub fn admit_text(content: Content) -> Result<Mark, RefusedVersion> {
     let Some(marks) = MARKS.get() else {
         return Ok(Mark::NONE);
     };
@@ -194,7 +194,7 @@ pub fn admit_text(content: Content) -> Result<Mark, Refusal> {
 ///
 /// # Errors
 /// An earlier process died of it.
-pub fn admit(content: Content) -> Result<Mark, Refusal> {
+pub fn admit(content: Content) -> Result<Mark, RefusedVersion> {
     let Some(marks) = MARKS.get() else {
         return Ok(Mark::NONE);
     };
@@ -211,7 +211,7 @@ pub fn admit(content: Content) -> Result<Mark, Refusal> {
 }
 
 impl State {
-    fn refusal(&self, version: Version) -> Option<Refusal> {
+    fn refusal(&self, version: Version) -> Option<RefusedVersion> {
         let refusal = self
             .refusals
             .iter()
@@ -380,7 +380,7 @@ pub fn refuse_as_if_crashed(retry_at: Option<i64>, work: impl FnOnce() -> Mark) 
     install(&MEMORY, Vec::new());
     let _mark = work();
     if let (Some(marks), Some(CurrentMark { slot, .. })) = (MARKS.get(), CURRENT.get()) {
-        marks.state().refusals.push(Refusal {
+        marks.state().refusals.push(RefusedVersion {
             version: slot.version(),
             retry_at,
         });

@@ -20,6 +20,7 @@ pub mod clock;
 pub mod counter;
 pub mod crash_marks;
 pub mod diagnostics;
+pub mod digests;
 pub mod document;
 pub mod fair_queue;
 pub mod few;

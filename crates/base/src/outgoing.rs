@@ -21,7 +21,7 @@ use http::{Method, Request, request};
 use ipnet::IpNet;
 use tokio::net::TcpStream;
 
-use crate::names::http_url::{HttpUrl, ResponderHost};
+use crate::names::http_url::{HttpUrl, UrlHost};
 pub use address::is_permitted;
 use proxy::Proxy;
 pub use proxy::ProxyError;
@@ -164,7 +164,7 @@ impl Connector {
         url: &HttpUrl,
         reach: Reach<'_>,
     ) -> Result<Connection, ConnectError> {
-        if matches!(url.host, ResponderHost::Address(address) if !reach.permits(address)) {
+        if matches!(url.host, UrlHost::Address(address) if !reach.permits(address)) {
             return Err(ConnectError::AddressRefused);
         }
 
@@ -235,8 +235,8 @@ impl Connector {
     ) -> Result<Vec<SocketAddr>, ConnectError> {
         let mut addresses = match (reach, &url.host) {
             (Reach::Checked(addresses), _) => addresses.to_vec(),
-            (_, ResponderHost::Address(address)) => vec![SocketAddr::new(*address, url.port)],
-            (_, ResponderHost::Name(name)) => (self.resolve)(name.clone(), url.port)
+            (_, UrlHost::Address(address)) => vec![SocketAddr::new(*address, url.port)],
+            (_, UrlHost::Name(name)) => (self.resolve)(name.clone(), url.port)
                 .await
                 .unwrap_or_default(),
         };

@@ -34,7 +34,7 @@ pub fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemErro
 
 /// The certificates or revocation lists of a file as people save it: one in DER, or several in PEM, also indented, in
 /// UTF-16, with byte order marks, or joined without a line break. Skipping such a block could drop a revocation.
-pub fn saved<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> Result<Vec<T>, PemError> {
+pub fn parse_saved_file<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> Result<Vec<T>, PemError> {
     let converted = crate::text::from_utf16(bytes);
     let text = String::from_utf8_lossy(converted.as_ref().map_or(bytes, |text| text));
 

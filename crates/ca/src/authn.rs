@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use self::jwt::{JwtError, JwtIssuer};
 use self::token_review::{ReviewError, TokenReviewer};
 use super::authority::ClientCertificateError;
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 
 pub const MAX_TOKEN_BYTES: usize = 16 * 1024;
 
@@ -54,7 +54,7 @@ pub enum AuthnMethod {
 #[derive(Clone, Copy, Default)]
 pub struct Credentials<'a> {
     /// Result of verifying the client certificate for this call.
-    pub certificate: Option<Result<&'a Certificate, &'a ClientCertificateError>>,
+    pub certificate: Option<Result<&'a ParsedCertificate, &'a ClientCertificateError>>,
     /// From the `authorization: Bearer …` header.
     pub token: Option<&'a str>,
     /// From the `clusterid` header; empty means the CA's own cluster.
@@ -166,7 +166,10 @@ impl Authenticators {
     }
 
     /// A client certificate authenticates renewal of the same identity only.
-    fn authenticate_certificate(&self, certificate: &Certificate) -> Result<Caller, AuthnError> {
+    fn authenticate_certificate(
+        &self,
+        certificate: &ParsedCertificate,
+    ) -> Result<Caller, AuthnError> {
         let [uri] = certificate.uris.as_slice() else {
             return Err(AuthnError::UriCount(certificate.uris.len()));
         };

@@ -3,28 +3,28 @@
 //! [`Authority::new`] verifies all parts together. Each certificate is verified as a peer would, before it is handed out.
 
 mod accepted;
-mod concerns;
 mod errors;
 mod material;
+mod warnings;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::pem;
 use portcullis_tls::path::{
-    ChainError, Profile, Purpose, Refusal, RevocationList, Trust, TrustError, ValidPath,
+    ChainError, ChainRefusal, Profile, Purpose, RevocationList, Trust, TrustError, ValidPath,
     permitted_uri_host,
 };
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use time::OffsetDateTime;
 
 use self::accepted::AcceptedChains;
-pub use self::concerns::Concern;
 use self::errors::rejection;
 pub use self::errors::{CaMaterialError, ClientCertificateError, IssueError};
 use self::material::{check_signer, order_chain};
+pub use self::warnings::TrustWarning;
 use super::bundle::{Edition, RootBundle};
-use super::certificate::{Certificate, CertificateError};
+use super::certificate::{CertificateError, ParsedCertificate};
 use super::csr::PublicKey;
 use super::identity::WorkloadNames;
 use super::key::{KeyAlgorithm, PrivateKey};
@@ -80,21 +80,21 @@ pub struct IssuedCertificate {
 /// and is replaced as a whole when one of its parts changes.
 #[derive(Debug)]
 pub struct Authority {
-    signer: Certificate,
+    signer: ParsedCertificate,
     key: Arc<PrivateKey>,
-    chain: Vec<Certificate>,
+    chain: Vec<ParsedCertificate>,
     roots: RootBundle,
     revocations: Vec<CertificateRevocationListDer<'static>>,
     /// The verifier that a peer builds from `roots` and `revocations`.
     trust: Trust,
     /// Set if `revocations` name the signing certificate or its chain.
-    revoked: Option<Refusal>,
+    revoked: Option<ChainRefusal>,
     expires_at: OffsetDateTime,
     edition: Edition,
     inherited: Inherited,
     accepted: AcceptedChains,
-    /// Problems in the CA's files, which [`Self::concerns`] reports as warnings.
-    file_warnings: Vec<Concern>,
+    /// Problems in the CA's files, which [`Self::warnings`] reports as warnings.
+    file_warnings: Vec<TrustWarning>,
 }
 
 /// The parts of an authority that are published, but not in its own Secret or files.
@@ -108,9 +108,9 @@ impl Authority {
     /// Builds an authority, and proves with a test certificate that its chain leads to `roots`.
     /// `chain` may contain the signing certificate and roots, in any order.
     pub fn new(
-        signer: Certificate,
+        signer: ParsedCertificate,
         key: PrivateKey,
-        chain: Vec<Certificate>,
+        chain: Vec<ParsedCertificate>,
         roots: RootBundle,
         revocations: Vec<CertificateRevocationListDer<'static>>,
         now: OffsetDateTime,
@@ -155,7 +155,7 @@ impl Authority {
         Self { edition, ..self }
     }
 
-    pub(crate) fn with_file_warnings(self, file_warnings: Vec<Concern>) -> Self {
+    pub(crate) fn with_file_warnings(self, file_warnings: Vec<TrustWarning>) -> Self {
         Self {
             file_warnings,
             ..self
@@ -163,7 +163,7 @@ impl Authority {
     }
 
     /// The certificates whose lists concern its workloads.
-    pub(crate) fn issuers(&self) -> impl Iterator<Item = &Certificate> {
+    pub(crate) fn issuers(&self) -> impl Iterator<Item = &ParsedCertificate> {
         self.chain.iter().chain(self.roots.iter())
     }
 
@@ -290,7 +290,7 @@ impl Authority {
         leaf: &CertificateDer<'_>,
         trust: &Trust,
         now: OffsetDateTime,
-    ) -> Result<ValidPath, Refusal> {
+    ) -> Result<ValidPath, ChainRefusal> {
         trust.validate(leaf, &ders(&self.chain), Purpose::Server, seconds(now))
     }
 
@@ -330,7 +330,7 @@ impl Authority {
     }
 
     /// Whether peers with the roots and lists of this authority accept a stored chain, leaf first.
-    pub fn accepts(&self, chain: &[Certificate], now: OffsetDateTime) -> bool {
+    pub fn accepts(&self, chain: &[ParsedCertificate], now: OffsetDateTime) -> bool {
         self.accepted.check(&self.trust, chain, seconds(now))
     }
 
@@ -377,12 +377,12 @@ impl Authority {
         self.expires_at
     }
 
-    pub fn signer(&self) -> &Certificate {
+    pub fn signer(&self) -> &ParsedCertificate {
         &self.signer
     }
 
     /// From the signing certificate up to the root, which is not included; empty if the root signs.
-    pub fn chain(&self) -> &[Certificate] {
+    pub fn chain(&self) -> &[ParsedCertificate] {
         &self.chain
     }
 
@@ -443,18 +443,18 @@ impl Authority {
         &self,
         chain: &[CertificateDer<'static>],
         now: OffsetDateTime,
-    ) -> Result<Certificate, ClientCertificateError> {
+    ) -> Result<ParsedCertificate, ClientCertificateError> {
         let (leaf, above) = chain.split_first().ok_or(CertificateError::Empty)?;
         self.trust
             .validate(leaf, above, Purpose::Client, seconds(now))?;
-        Ok(Certificate::from_der(leaf.clone())?)
+        Ok(ParsedCertificate::from_der(leaf.clone())?)
     }
 
     /// The `cert_chain` of a CSR response: the leaf, each intermediate, and the bundle of all roots as the last
     /// element.
     pub fn csr_response(&self, leaf: &CertificateDer<'_>) -> Vec<String> {
         let mut elements = vec![pem::encode("CERTIFICATE", leaf)];
-        elements.extend(self.chain.iter().map(Certificate::to_pem));
+        elements.extend(self.chain.iter().map(ParsedCertificate::to_pem));
         elements.push(self.roots.to_pem());
         elements
     }
@@ -462,7 +462,7 @@ impl Authority {
     /// Leaf and intermediates, without the root.
     pub fn chain_pem(&self, leaf: &CertificateDer<'_>) -> String {
         let mut text = pem::encode("CERTIFICATE", leaf);
-        text.extend(self.chain.iter().map(Certificate::to_pem));
+        text.extend(self.chain.iter().map(ParsedCertificate::to_pem));
         text
     }
 
@@ -530,19 +530,19 @@ fn no_path(reason: impl std::fmt::Display) -> CaMaterialError {
 /// Verifies a chain against `roots`, without checking revocation.
 pub fn verify(
     leaf: &CertificateDer<'_>,
-    intermediates: &[Certificate],
+    intermediates: &[ParsedCertificate],
     roots: &RootBundle,
     purpose: Purpose,
     now: OffsetDateTime,
-) -> Result<(), Refusal> {
-    let trust =
-        trust_in(roots.iter(), &[]).map_err(|_| Refusal::about(ChainError::UnknownIssuer, leaf))?;
+) -> Result<(), ChainRefusal> {
+    let trust = trust_in(roots.iter(), &[])
+        .map_err(|_| ChainRefusal::about(ChainError::UnknownIssuer, leaf))?;
     trust
         .validate(leaf, &ders(intermediates), purpose, seconds(now))
         .map(drop)
 }
 
-fn ders(certificates: &[Certificate]) -> Vec<CertificateDer<'static>> {
+fn ders(certificates: &[ParsedCertificate]) -> Vec<CertificateDer<'static>> {
     certificates
         .iter()
         .map(|certificate| certificate.der().clone())
@@ -559,7 +559,7 @@ fn replaces(list: &[u8], other: &[u8]) -> bool {
 
 /// Builds the verifier of a mesh peer that has these trust anchors and CRLs.
 pub fn trust_in<'a>(
-    certificates: impl Iterator<Item = &'a Certificate>,
+    certificates: impl Iterator<Item = &'a ParsedCertificate>,
     lists: &[CertificateRevocationListDer<'static>],
 ) -> Result<Trust, CaMaterialError> {
     let certificates: Vec<_> = certificates

@@ -7,14 +7,14 @@ use std::fmt;
 use aws_lc_rs::digest::{Context, SHA256};
 use time::OffsetDateTime;
 
-use super::certificate::{Certificate, CertificateError};
+use super::certificate::{CertificateError, ParsedCertificate};
 
 /// Identifies a signing certificate together with the roots that are stored beside it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Edition(u64);
 
 impl Edition {
-    pub fn of(signer: &Certificate, roots: &RootBundle) -> Self {
+    pub fn of(signer: &ParsedCertificate, roots: &RootBundle) -> Self {
         let mut roots: Vec<&[u8]> = roots.iter().map(|root| &**root.der()).collect();
         roots.sort_unstable();
 
@@ -43,11 +43,11 @@ impl fmt::Display for Edition {
 /// A set of trusted roots, in the order in which they were added.
 #[derive(Clone, Debug, Default)]
 pub struct RootBundle {
-    roots: Vec<Certificate>,
+    roots: Vec<ParsedCertificate>,
 }
 
 impl RootBundle {
-    pub fn new(roots: impl IntoIterator<Item = Certificate>) -> Self {
+    pub fn new(roots: impl IntoIterator<Item = ParsedCertificate>) -> Self {
         let mut bundle = Self::default();
         for root in roots {
             bundle.insert(root);
@@ -57,7 +57,7 @@ impl RootBundle {
 
     /// Ignores PEM blocks of other types.
     pub fn from_pem(text: &[u8]) -> Result<Self, CertificateError> {
-        Ok(Self::new(Certificate::from_pem(text)?))
+        Ok(Self::new(ParsedCertificate::from_pem(text)?))
     }
 
     /// Empty if `text` is invalid.
@@ -65,17 +65,17 @@ impl RootBundle {
         Self::from_pem(text).unwrap_or_default()
     }
 
-    pub fn insert(&mut self, root: Certificate) {
+    pub fn insert(&mut self, root: ParsedCertificate) {
         if !self.contains(&root) {
             self.roots.push(root);
         }
     }
 
-    pub fn contains(&self, certificate: &Certificate) -> bool {
+    pub fn contains(&self, certificate: &ParsedCertificate) -> bool {
         self.roots.contains(certificate)
     }
 
-    pub fn has_key_of(&self, certificate: &Certificate) -> bool {
+    pub fn has_key_of(&self, certificate: &ParsedCertificate) -> bool {
         self.iter()
             .any(|root| root.public_key_info == certificate.public_key_info)
     }
@@ -99,7 +99,7 @@ impl RootBundle {
                 .all(|root| self.contains(root) || self.has_renewal_of(root))
     }
 
-    fn has_renewal_of(&self, old: &Certificate) -> bool {
+    fn has_renewal_of(&self, old: &ParsedCertificate) -> bool {
         self.iter().any(|new| {
             new.subject == old.subject
                 && new.public_key_info == old.public_key_info
@@ -134,7 +134,7 @@ impl RootBundle {
         }
     }
 
-    pub fn iter(&self) -> std::slice::Iter<'_, Certificate> {
+    pub fn iter(&self) -> std::slice::Iter<'_, ParsedCertificate> {
         self.roots.iter()
     }
 
@@ -147,7 +147,7 @@ impl RootBundle {
     }
 
     pub fn to_pem(&self) -> String {
-        self.roots.iter().map(Certificate::to_pem).collect()
+        self.roots.iter().map(ParsedCertificate::to_pem).collect()
     }
 }
 

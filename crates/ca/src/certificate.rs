@@ -38,9 +38,9 @@ pub struct Permissions {
 
 /// SHA-256 of a certificate, in lower-case hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fingerprint(String);
+pub struct RootFingerprint(String);
 
-impl FromStr for Fingerprint {
+impl FromStr for RootFingerprint {
     type Err = &'static str;
 
     /// Also reads the form of `openssl x509 -fingerprint -sha256`.
@@ -59,7 +59,7 @@ impl FromStr for Fingerprint {
     }
 }
 
-impl fmt::Display for Fingerprint {
+impl fmt::Display for RootFingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -67,7 +67,7 @@ impl fmt::Display for Fingerprint {
 
 /// A certificate in DER, with the fields that the CA reads.
 #[derive(Clone)]
-pub struct Certificate {
+pub struct ParsedCertificate {
     der: CertificateDer<'static>,
     /// Hexadecimal, lower case, no separators.
     pub serial: String,
@@ -88,7 +88,7 @@ pub struct Certificate {
     pub dns_names: Vec<String>,
 }
 
-impl Certificate {
+impl ParsedCertificate {
     pub fn from_der(der: CertificateDer<'static>) -> Result<Self, CertificateError> {
         Self::parse(der, 1)
     }
@@ -131,8 +131,8 @@ impl Certificate {
         self.issuer == issuer.subject && key_ids_match
     }
 
-    pub fn fingerprint(&self) -> Fingerprint {
-        Fingerprint(HEXLOWER.encode(digest(&SHA256, &self.der).as_ref()))
+    pub fn fingerprint(&self) -> RootFingerprint {
+        RootFingerprint(HEXLOWER.encode(digest(&SHA256, &self.der).as_ref()))
     }
 
     /// The first 16 hexadecimal digits of the SHA-256 of the public key.
@@ -221,15 +221,15 @@ impl Certificate {
     }
 }
 
-impl PartialEq for Certificate {
+impl PartialEq for ParsedCertificate {
     fn eq(&self, other: &Self) -> bool {
         self.der == other.der
     }
 }
 
-impl Eq for Certificate {}
+impl Eq for ParsedCertificate {}
 
-impl fmt::Debug for Certificate {
+impl fmt::Debug for ParsedCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Certificate")
             .field("subject", &self.subject_text)
@@ -259,7 +259,7 @@ mod tests {
                 .custom_extensions
                 .push(CustomExtension::from_oid_content(&[2, 5, 29, 17], content));
             let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-            Certificate::from_der(certificate.der().clone())
+            ParsedCertificate::from_der(certificate.der().clone())
                 .unwrap()
                 .uris
         };

@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 use tokio::sync::watch;
 
 use super::accounts::{self, AccountOptions, History, ReconcileSummary};
-use super::authority::{Authority, Concern};
+use super::authority::{Authority, TrustWarning};
 use super::distribution::{self, DistributionSummary, Role, RootConfigMaps};
 use super::hosts::{self, HostOptions};
 use super::metrics::Metrics;
@@ -102,8 +102,8 @@ impl<S: CaStore> Controller<S> {
         Arc::clone(&self.authority)
     }
 
-    pub fn concerns(&self, now: OffsetDateTime) -> Vec<Concern> {
-        self.authority.load().concerns(now)
+    pub fn warnings(&self, now: OffsetDateTime) -> Vec<TrustWarning> {
+        self.authority.load().warnings(now)
     }
 
     /// Why the last reconciliation could not read, renew or restore the CA certificate.

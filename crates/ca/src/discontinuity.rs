@@ -1,7 +1,7 @@
 //! Why a signer must not be used.
 
 use super::authority::IssueError;
-use super::certificate::{Certificate, Fingerprint};
+use super::certificate::{ParsedCertificate, RootFingerprint};
 
 /// Why a signer would break the trust between running workloads.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -42,11 +42,11 @@ impl Discontinuity {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublishedRoot {
     subject: String,
-    fingerprint: Fingerprint,
+    fingerprint: RootFingerprint,
 }
 
-impl From<&Certificate> for PublishedRoot {
-    fn from(root: &Certificate) -> Self {
+impl From<&ParsedCertificate> for PublishedRoot {
+    fn from(root: &ParsedCertificate) -> Self {
         Self {
             subject: root.subject_text.clone(),
             fingerprint: root.fingerprint(),

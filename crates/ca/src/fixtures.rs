@@ -18,7 +18,7 @@ use time::macros::datetime;
 
 use super::authority::{Authority, IssuedCertificate};
 use super::bundle::RootBundle;
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::csr::PublicKey;
 use super::identity::WorkloadNames;
 use super::key::{KeyAlgorithm, PrivateKey};
@@ -111,7 +111,7 @@ pub fn ca_params(name: &str) -> CertificateParams {
 
 /// A root and the intermediates below it; the last certificate signs.
 pub struct TestCa {
-    pub certificates: Vec<Certificate>,
+    pub certificates: Vec<ParsedCertificate>,
     pub key: Arc<rcgen::KeyPair>,
 }
 
@@ -142,11 +142,11 @@ impl TestCa {
             None => params.self_signed(&*key),
         };
         let mut certificates = issuer.map(|it| it.certificates.clone()).unwrap_or_default();
-        certificates.push(Certificate::from_der(made.unwrap().der().clone()).unwrap());
+        certificates.push(ParsedCertificate::from_der(made.unwrap().der().clone()).unwrap());
         Self { certificates, key }
     }
 
-    pub fn signer(&self) -> &Certificate {
+    pub fn signer(&self) -> &ParsedCertificate {
         self.certificates.last().unwrap()
     }
 
@@ -155,7 +155,7 @@ impl TestCa {
     }
 
     /// From the signing certificate up to the root, which is not included.
-    pub fn chain(&self) -> Vec<Certificate> {
+    pub fn chain(&self) -> Vec<ParsedCertificate> {
         self.certificates.iter().skip(1).rev().cloned().collect()
     }
 

@@ -25,7 +25,7 @@ use super::authn::api_server::ApiServer;
 use super::authn::impersonation::{Impersonation, Pods};
 use super::authn::issuers::{FetchedKeys, IssuerOptions, Issuers, KeysError};
 use super::authn::token_review::TokenReviewer;
-use super::authority::{Authority, Concern, TtlPolicy};
+use super::authority::{Authority, TrustWarning, TtlPolicy};
 use super::bundle::RootBundle;
 use super::bundle_endpoint::BundleEndpoint;
 use super::controller::{Controller, ControllerOptions};
@@ -134,7 +134,7 @@ pub enum CaProblem {
     #[error("cannot provide pod certificates: {0}")]
     PodCertificates(String),
     #[error(transparent)]
-    Trust(Concern),
+    Trust(TrustWarning),
 }
 
 impl CaProblem {
@@ -550,7 +550,7 @@ fn current_problems(
         let requirement = leadership.requirement.clone();
         problems.push(CaProblem::Election { requirement, error });
     }
-    problems.extend(controller.concerns(now()).into_iter().map(CaProblem::Trust));
+    problems.extend(controller.warnings(now()).into_iter().map(CaProblem::Trust));
     if let Some(problem) = signer_problem.borrow().clone() {
         problems.push(CaProblem::PodCertificates(problem));
     }

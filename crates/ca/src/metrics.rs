@@ -13,7 +13,7 @@ use time::OffsetDateTime;
 
 use super::accounts::{Causes, ReconcileSummary, SecretError};
 use super::authority::{Authority, IssueError};
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 
 type Number = Gauge<i64, AtomicI64>;
 
@@ -296,7 +296,7 @@ impl Metrics {
         self.chain_expiry_seconds
             .set((chain_expiry - now).whole_seconds());
 
-        let lifetime = |certificate: &Certificate| {
+        let lifetime = |certificate: &ParsedCertificate| {
             (certificate.not_after - certificate.not_before).whole_seconds()
         };
         self.root_lifetime

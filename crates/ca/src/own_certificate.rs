@@ -15,7 +15,7 @@ use time::OffsetDateTime;
 
 use super::accounts;
 use super::authority::{Authority, IssueError};
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::csr::PublicKey;
 use super::key::{KeyError, PrivateKey};
 use super::profile::{SubjectName, Usage};
@@ -108,7 +108,7 @@ impl OwnCertificate {
             .ok()?
             .to_der()?;
 
-        let leaf = Certificate::from_der(chain.first()?.clone()).ok()?;
+        let leaf = ParsedCertificate::from_der(chain.first()?.clone()).ok()?;
         if leaf.uris != [self.id.to_string()] {
             return None;
         }

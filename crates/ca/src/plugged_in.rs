@@ -14,9 +14,9 @@ use portcullis_store::manifest::files::is_hidden;
 use rustls_pki_types::CertificateRevocationListDer;
 use time::OffsetDateTime;
 
-use super::authority::{Authority, CaMaterialError, Concern, trust_in};
+use super::authority::{Authority, CaMaterialError, TrustWarning, trust_in};
 use super::bundle::RootBundle;
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::discontinuity::Discontinuity;
 use super::key::PrivateKey;
 use super::store::directory::read_limited;
@@ -226,11 +226,11 @@ impl CaFiles {
 
     fn assemble(&self, format: &Format, now: OffsetDateTime) -> Result<Authority, CaMaterialError> {
         let certificates = |name: &'static str| {
-            Certificate::from_pem(self.bytes(name))
+            ParsedCertificate::from_pem(self.bytes(name))
                 .map_err(|error| CaMaterialError::Certificate(name, error))
         };
 
-        let signer = Certificate::first_from_pem(self.bytes(format.certificate))
+        let signer = ParsedCertificate::first_from_pem(self.bytes(format.certificate))
             .map_err(|error| CaMaterialError::Certificate(format.certificate, error))?;
         let key = PrivateKey::from_pem(self.bytes(format.key))
             .map_err(|error| CaMaterialError::Key(format.key, error))?;
@@ -249,10 +249,13 @@ impl CaFiles {
     /// issuance, and the published one stays in its place.
     fn revocation_lists(
         &self,
-        chain: &[Certificate],
-        signer: &Certificate,
+        chain: &[ParsedCertificate],
+        signer: &ParsedCertificate,
         roots: &RootBundle,
-    ) -> (Vec<CertificateRevocationListDer<'static>>, Vec<Concern>) {
+    ) -> (
+        Vec<CertificateRevocationListDer<'static>>,
+        Vec<TrustWarning>,
+    ) {
         let mut usable = Vec::new();
         let mut file_warnings = Vec::new();
 
@@ -262,9 +265,9 @@ impl CaFiles {
                 continue;
             }
 
-            let lists = pem::saved(content).unwrap_or_default();
+            let lists = pem::parse_saved_file(content).unwrap_or_default();
             if lists.is_empty() {
-                file_warnings.push(Concern::ListUnusable(format!(
+                file_warnings.push(TrustWarning::ListUnusable(format!(
                     "{name}, which has no revocation list in PEM or DER"
                 )));
             }
@@ -273,7 +276,7 @@ impl CaFiles {
                 let issuers = chain.iter().chain([signer]).chain(roots.iter());
                 match trust_in(issuers, slice::from_ref(&list)) {
                     Ok(_) => usable.push(list),
-                    Err(error) => file_warnings.push(Concern::ListUnusable(format!(
+                    Err(error) => file_warnings.push(TrustWarning::ListUnusable(format!(
                         "list {} in {name} ({error})",
                         at + 1
                     ))),

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
 use portcullis_tls::mesh::TrustBundle;
-use portcullis_tls::path::{ChainError, Refusal, RevocationList};
+use portcullis_tls::path::{ChainError, ChainRefusal, RevocationList};
 use rustls_pki_types::CertificateRevocationListDer;
 use time::OffsetDateTime;
 
 use super::authority::{Authority, Inherited, IssueError, TtlPolicy, seconds, trust_in};
 use super::bundle::{Edition, RootBundle};
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::discontinuity::Discontinuity;
 use super::distribution::{self, CRL_KEY, CRL_MAP, LEGACY_MAP, ROOT_MAP};
 use super::history;
@@ -29,7 +29,7 @@ pub struct Published {
     /// The editions that were published, with the current one last.
     history: Vec<Edition>,
     /// The self-signed root, while it exists and no other set has been published in full.
-    predecessor: Option<Certificate>,
+    predecessor: Option<ParsedCertificate>,
 }
 
 impl Published {
@@ -44,7 +44,8 @@ impl Published {
         maps.sort_by_key(|map| writer_of(&map.labels).is_none());
         let roots = maps.into_iter().find_map(distribution::parse_bundle);
 
-        let lists = crl_map.and_then(|map| pem::saved(map.data.get(CRL_KEY)?.as_bytes()).ok());
+        let lists =
+            crl_map.and_then(|map| pem::parse_saved_file(map.data.get(CRL_KEY)?.as_bytes()).ok());
         let history = legacy_map.as_ref().map(history::read).unwrap_or_default();
         let predecessor = self_signed
             .filter(|material| history.last() == Some(&material.edition()))
@@ -219,7 +220,7 @@ impl Published {
 
     /// Returns `stored`, extended by the published roots and CRLs that workloads still depend on, or
     /// unchanged if they do not form a valid authority. The roots that the operator `removed` stay out.
-    pub fn continued(
+    pub fn with_inherited(
         &self,
         stored: &Arc<Authority>,
         removed: &RootBundle,
@@ -326,7 +327,7 @@ fn verify_as_workload(
     now: OffsetDateTime,
 ) -> Result<(), IssueError> {
     let Ok(trust) = trust_in(roots.iter(), lists) else {
-        let refusal = Refusal::about(ChainError::UnknownIssuer, authority.signer().der());
+        let refusal = ChainRefusal::about(ChainError::UnknownIssuer, authority.signer().der());
         return Err(IssueError::Rejected(refusal));
     };
     authority.check_accepted_by(&trust, trust_domain, now)

@@ -9,7 +9,7 @@ use time::OffsetDateTime;
 
 use super::authority::{Authority, BACKDATE, verify};
 use super::bundle::RootBundle;
-use super::certificate::Certificate;
+use super::certificate::ParsedCertificate;
 use super::key::PrivateKey;
 use super::ownership::{OtherWriter, Ownership};
 
@@ -107,9 +107,9 @@ impl Default for GracePeriod {
 
 /// The certificates of a Secret whose key matches.
 pub struct StoredChain {
-    pub leaf: Certificate,
+    pub leaf: ParsedCertificate,
     /// Leaf first.
-    chain: Vec<Certificate>,
+    chain: Vec<ParsedCertificate>,
     /// The bundle in the same Secret.
     roots: RootBundle,
 }
@@ -117,7 +117,7 @@ pub struct StoredChain {
 impl StoredChain {
     /// Parses three PEM texts. Returns `None` unless the key matches the first certificate.
     pub fn read(chain: &[u8], key: &[u8], roots: &[u8]) -> Option<Self> {
-        let chain = Certificate::from_pem(chain).ok()?;
+        let chain = ParsedCertificate::from_pem(chain).ok()?;
         let key = PrivateKey::from_pem(key).ok()?;
         let leaf = chain
             .first()
@@ -191,7 +191,7 @@ impl StoredChain {
 }
 
 /// Whether the current signing key signed `leaf`; a renewed signing certificate keeps its key.
-fn is_signed_with(leaf: &Certificate, authority: &Authority, now: OffsetDateTime) -> bool {
+fn is_signed_with(leaf: &ParsedCertificate, authority: &Authority, now: OffsetDateTime) -> bool {
     let signer = authority.signer();
     if !leaf.is_issued_by(signer) {
         return false;
@@ -207,7 +207,7 @@ fn is_signed_with(leaf: &Certificate, authority: &Authority, now: OffsetDateTime
 
 /// Start of the grace period: `max(ratio × lifetime, minimum)` before expiry, and up to `jitter × lifetime` earlier.
 /// The jitter is constant for each certificate.
-pub fn due_at(leaf: &Certificate, name: &ObjectName, grace: &GracePeriod) -> OffsetDateTime {
+pub fn due_at(leaf: &ParsedCertificate, name: &ObjectName, grace: &GracePeriod) -> OffsetDateTime {
     let lifetime = (leaf.not_after - leaf.not_before).as_seconds_f64();
     let grace_seconds = (lifetime * grace.ratio).max(grace.minimum.as_secs_f64());
     let jitter_seconds = lifetime * grace.jitter * fraction(name, &leaf.serial);

@@ -15,7 +15,7 @@ use time::OffsetDateTime;
 pub use self::material::{RolloverState, RootMaterial};
 use super::authority::{Authority, BACKDATE, CaMaterialError};
 use super::bundle::RootBundle;
-use super::certificate::{Certificate, Fingerprint};
+use super::certificate::{ParsedCertificate, RootFingerprint};
 use super::key::{KeyAlgorithm, KeyError, PrivateKey};
 use super::plugged_in::{self, GENERATED_MARKER};
 use super::profile::{self, ProfileError, RootProfile};
@@ -43,7 +43,7 @@ pub struct RootOptions {
     pub max_workload_ttl: Option<Duration>,
     pub next: NextRoot,
     /// A published root that the operator gives up, together with those beside it.
-    pub replaced_root: Option<Fingerprint>,
+    pub replaced_root: Option<RootFingerprint>,
 }
 
 /// How the root of a new key differs from the current one; `None` inherits.
@@ -250,12 +250,12 @@ pub async fn change_trusted<S: CaStore>(
     write_and_reload(store, options, &material, now).await
 }
 
-pub fn is_due(root: &Certificate, grace_percent: u32, now: OffsetDateTime) -> bool {
+pub fn is_due(root: &ParsedCertificate, grace_percent: u32, now: OffsetDateTime) -> bool {
     now >= due_at(root, grace_percent)
 }
 
 /// Start of the last `grace_percent` of the lifetime.
-pub fn due_at(root: &Certificate, grace_percent: u32) -> OffsetDateTime {
+pub fn due_at(root: &ParsedCertificate, grace_percent: u32) -> OffsetDateTime {
     let lifetime = root.not_after - root.not_before;
     // Floating point, because whole seconds times a percentage overflow for very long lifetimes.
     let grace = lifetime.as_seconds_f64() * f64::from(grace_percent) / 100.0;
@@ -340,7 +340,7 @@ fn self_sign(
     key_id: Option<&[u8]>,
     options: &RootOptions,
     now: OffsetDateTime,
-) -> Result<Certificate, RootError> {
+) -> Result<ParsedCertificate, RootError> {
     let now = now.replace_nanosecond(0).unwrap_or(now);
     let lifetime = time::Duration::try_from(options.lifetime).unwrap_or(time::Duration::MAX);
     let not_after = now
@@ -354,7 +354,7 @@ fn self_sign(
         not_after,
     };
     let signed = profile::sign_root(&root, key)?;
-    Certificate::from_der(signed.der).map_err(|_| ProfileError::Encoding("root").into())
+    ParsedCertificate::from_der(signed.der).map_err(|_| ProfileError::Encoding("root").into())
 }
 
 #[cfg(test)]

@@ -143,7 +143,7 @@ impl SigningCa {
                     .max_workload_ttl
                     .take_if(|ttl| *ttl <= TtlPolicy::default().max);
 
-                let root = self_signed(store, source, &options, &published, now).await?;
+                let root = load_self_signed(store, source, &options, &published, now).await?;
                 let authority = Arc::clone(&root.authority);
                 tracing::info!(secret = %options.secret_name(), serial = authority.signer().serial, "using the self-signed CA");
                 (Origin::SelfSigned(Box::new(root), options), authority)
@@ -310,7 +310,7 @@ impl SigningCa {
     fn inherit(&mut self, now: OffsetDateTime) {
         let next = self
             .published
-            .continued(&self.stored, &self.removed, &self.options, now);
+            .with_inherited(&self.stored, &self.removed, &self.options, now);
         if !next.is_same_as(&self.authority) {
             self.authority = next;
         }
@@ -347,7 +347,7 @@ fn explain_missing_files(
 }
 
 /// Loads the self-signed root, and creates it only if no workload can depend on another one.
-pub async fn self_signed<S: CaStore>(
+pub async fn load_self_signed<S: CaStore>(
     store: &S,
     source: &CaSource,
     options: &RootOptions,

@@ -99,7 +99,7 @@ impl WebhookIdentity {
     }
 
     /// Waits for the first certificate.
-    pub async fn first(&mut self) -> watch::Receiver<ServiceTls> {
+    pub async fn wait_for_certificate(&mut self) -> watch::Receiver<ServiceTls> {
         loop {
             if let Some(server_certificate) = &self.server_certificate {
                 return server_certificate.tls();
@@ -110,7 +110,7 @@ impl WebhookIdentity {
     }
 
     /// Updates the certificate and `caBundle` until the settings are dropped.
-    pub async fn keep(&mut self) {
+    pub async fn keep_current(&mut self) {
         let mut pause = RETRY_DELAY;
         let mut watch = self.watch();
         loop {

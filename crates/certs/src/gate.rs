@@ -44,11 +44,25 @@ pub struct Candidate<'a> {
     pub is_revoked: bool,
 }
 
+/// What happens to a renewal that only some clients would reject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strictness {
+    /// It is served, with a warning.
+    Lenient,
+    /// It is held.
+    Strict,
+}
+
 /// Decides whether `candidate` is served or held.
 ///
 /// `serving` are the certificates that stay if the candidate is held. They must be valid and not revoked. `now` is in
 /// Unix seconds.
-pub fn choose(serving: &[&KeyPair], candidate: Candidate<'_>, is_strict: bool, now: i64) -> Choice {
+pub fn choose(
+    serving: &[&KeyPair],
+    candidate: Candidate<'_>,
+    strictness: Strictness,
+    now: i64,
+) -> Choice {
     // A first certificate is never held, because there is nothing to fall back to.
     let Some(until) = serving.iter().map(|old| old.accepted_until).max() else {
         return Choice::Serve(None);
@@ -67,7 +81,7 @@ pub fn choose(serving: &[&KeyPair], candidate: Candidate<'_>, is_strict: bool, n
 
     // What is left, such as a new private root, can be intended.
     match change_for_clients(serving, candidate.pair) {
-        Some(flaw) if is_strict => Choice::Hold { flaw, until },
+        Some(flaw) if strictness == Strictness::Strict => Choice::Hold { flaw, until },
         warning => Choice::Serve(warning),
     }
 }

@@ -22,6 +22,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
+use portcullis_base::digests::{ChainDigest, Fingerprint, Sha256};
 use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::domains::address_of;
@@ -34,7 +35,7 @@ pub(crate) use chain::is_http;
 pub use chain::serial;
 pub use client_keys::ClientKeys;
 pub use completion::CaCertificate;
-pub use contents::{FileContents, KeyId};
+pub use contents::FileContents;
 pub use error::{GenerateError, KeyPairError, KeyPairWarning, Part, PemProblem};
 pub use lineage::{Lineage, Origin};
 pub use name::NameId;
@@ -84,9 +85,9 @@ pub struct KeyPair {
     /// Start of the fingerprint of the root, for a certificate of the local CA. Parsing leaves it `None`.
     pub local_root: Option<[u8; 4]>,
     /// SHA-256 of the leaf in DER.
-    pub fingerprint: [u8; 32],
+    pub fingerprint: Fingerprint,
     /// SHA-256 of chain and public key. Pairs with equal digests are interchangeable.
-    pub digest: [u8; 32],
+    pub digest: ChainDigest,
     /// Problems that do not prevent the use of the pair.
     pub warnings: Box<[KeyPairWarning]>,
     /// The encoded private key, which rustls does not return. `None` for a foreign signer.
@@ -307,12 +308,10 @@ impl Algorithm {
 }
 
 /// Hashes all parts together. That is unambiguous, because DER contains its length.
-pub(crate) fn sha256<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> [u8; 32] {
+pub(crate) fn sha256<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Sha256 {
     let mut context = digest::Context::new(&digest::SHA256);
     for part in parts {
         context.update(part);
     }
-    let mut hash = [0; 32];
-    hash.copy_from_slice(context.finish().as_ref());
-    hash
+    Sha256::from_output(context.finish())
 }

@@ -41,8 +41,8 @@ impl Dated {
     pub fn of_certificate(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         Some(Self {
-            subject: Some(short(certificate.subject())),
-            issuer: short(certificate.issuer()),
+            subject: Some(short_name(certificate.subject())),
+            issuer: short_name(certificate.issuer()),
             not_before: certificate.validity().not_before.timestamp(),
             not_after: certificate.validity().not_after.timestamp(),
         })
@@ -52,7 +52,7 @@ impl Dated {
         let (_, list) = CertificateRevocationList::from_der(&der).ok()?;
         Some(Self {
             subject: None,
-            issuer: short(list.issuer()),
+            issuer: short_name(list.issuer()),
             not_before: list.last_update().timestamp(),
             not_after: list.next_update()?.timestamp(),
         })
@@ -60,10 +60,10 @@ impl Dated {
 
     /// Reads all certificates and CRLs. Skips malformed ones, and CRLs without `nextUpdate`.
     pub fn all_of(certificates_pem: &[u8], lists_pem: &[u8]) -> Vec<Self> {
-        let certificates = pem::saved::<CertificateDer>(certificates_pem)
+        let certificates = pem::parse_saved_file::<CertificateDer>(certificates_pem)
             .into_iter()
             .flatten();
-        let lists = pem::saved(lists_pem).into_iter().flatten();
+        let lists = pem::parse_saved_file(lists_pem).into_iter().flatten();
         certificates
             .filter_map(|der| Self::of_certificate(&der))
             .chain(lists.filter_map(Self::of_list))
@@ -85,7 +85,7 @@ impl Dated {
 }
 
 /// Shortens a name for messages: to its common name if it has one, and to 128 characters.
-pub fn short(name: &X509Name<'_>) -> String {
+pub fn short_name(name: &X509Name<'_>) -> String {
     const MAX_LENGTH: usize = 128;
     let common = name
         .iter_common_name()

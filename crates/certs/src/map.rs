@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use portcullis_base::counter::Counter;
 use portcullis_base::diagnostics::Reason;
+use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::names::{HostName, HostPattern, parent_of};
 use portcullis_base::shared_map::SharedMap;
@@ -18,7 +19,7 @@ use crate::ocsp::{OcspStatus, Stapled};
 use crate::revocation::{RevocationStatus, Verdict};
 
 /// The staples of the certificates in use that name an OCSP responder, by [`KeyPair::digest`].
-pub type Staples = SharedMap<[u8; 32], Arc<Stapling>>;
+pub type Staples = SharedMap<ChainDigest, Arc<Stapling>>;
 
 /// The entries for the exact name and for its wildcard, in that order. `sni` must be canonical.
 #[inline]
@@ -59,6 +60,14 @@ fn stapling<'a>(staples: &'a Staples, pair: &KeyPair) -> Option<&'a Arc<Stapling
     staples.get(&pair.digest)
 }
 
+/// The certificates that may replace one that is not valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fallback {
+    Any,
+    /// Only certificates that no Ingress refers to.
+    NotFromIngress,
+}
+
 /// The SNI map of a snapshot, which handshakes read without a lock.
 ///
 /// A published map never changes. `compile` changes a clone, which shares all other entries.
@@ -70,12 +79,12 @@ pub struct CertificateMap {
     pub default: Arc<HostCertificates>,
     pub staples: Staples,
     /// The results of CRLs and ARI, by [`KeyPair::fingerprint`]. Handshakes never read them.
-    pub revocations: SharedMap<[u8; 32], Arc<RevocationStatus>>,
+    pub revocations: SharedMap<Fingerprint, Arc<RevocationStatus>>,
 }
 
 /// A key pair and the Secret that it came from.
 #[derive(Debug)]
-pub struct Certificate {
+pub struct ServedCertificate {
     pub pair: Arc<KeyPair>,
     /// `None` for the generated default certificate.
     pub secret: Option<ObjectName>,
@@ -107,7 +116,7 @@ impl CertificateMap {
         found: &'a HostCertificates,
         sni: Option<&str>,
         client: ClientKeys,
-    ) -> &'a Arc<Certificate> {
+    ) -> &'a Arc<ServedCertificate> {
         let selected = found
             .supported(client)
             .or_else(|| self.supported_fallback(sni?, client));
@@ -125,16 +134,17 @@ impl CertificateMap {
 
     /// Returns `chosen`, unless it is not valid at `now` and another certificate for `sni` is.
     ///
-    /// Listeners of Gateways set `only_common`, so that they never present a certificate that is
-    /// bound to the name by an Ingress.
+    /// Listeners of Gateways pass [`Fallback::NotFromIngress`], so that they never present a
+    /// certificate that is bound to the name by an Ingress.
     #[inline]
-    pub fn or_valid<'a>(
+    pub fn valid_or_fallback<'a>(
         &'a self,
-        chosen: &'a Arc<Certificate>,
-        (sni, client): (Option<&str>, ClientKeys),
-        only_common: bool,
+        chosen: &'a Arc<ServedCertificate>,
+        sni: Option<&str>,
+        client: ClientKeys,
+        fallback: Fallback,
         now: i64,
-    ) -> &'a Arc<Certificate> {
+    ) -> &'a Arc<ServedCertificate> {
         let Some(sni) = sni else {
             return chosen;
         };
@@ -143,9 +153,9 @@ impl CertificateMap {
         }
 
         let is_usable = |binding: &&Binding| {
-            let Certificate { pair, secret, .. } = &*binding.certificate;
+            let ServedCertificate { pair, secret, .. } = &*binding.certificate;
             let is_generated = secret.is_none();
-            let is_excluded = only_common && binding.ingress.is_some();
+            let is_excluded = fallback == Fallback::NotFromIngress && binding.ingress.is_some();
             !is_generated && !is_excluded && pair.is_accepted_at(now)
         };
         let valid = select(
@@ -264,7 +274,7 @@ impl HostCertificates {
     /// The first certificate whose key the client supports, ECDSA before RSA. If it supports none, the preferred one:
     /// rustls then aborts the handshake with the right alert.
     #[inline]
-    pub fn select(&self, client: ClientKeys) -> &Arc<Certificate> {
+    pub fn select(&self, client: ClientKeys) -> &Arc<ServedCertificate> {
         let binding = self.supported(client).unwrap_or(&self.preferred);
         &binding.certificate
     }
@@ -300,7 +310,7 @@ impl HostCertificates {
 /// A certificate of a host, and why it is served there. `compile` needs the reason when objects change.
 #[derive(Clone, Debug)]
 pub struct Binding {
-    pub certificate: Arc<Certificate>,
+    pub certificate: Arc<ServedCertificate>,
     /// The Ingress that refers to the Secret; `None` for the default certificate and for PEM files, which are served
     /// for their own DNS names.
     pub ingress: Option<ObjectName>,
@@ -335,7 +345,7 @@ impl Hold {
 }
 
 impl Binding {
-    pub fn new(certificate: Arc<Certificate>, ingress: Option<ObjectName>) -> Self {
+    pub fn new(certificate: Arc<ServedCertificate>, ingress: Option<ObjectName>) -> Self {
         Self {
             certificate,
             ingress,
@@ -369,7 +379,7 @@ impl Binding {
 /// A new certificate that waits for its status or its issuer. Meanwhile, the previous one is served.
 #[derive(Clone, Debug)]
 pub struct Awaited {
-    pub certificate: Arc<Certificate>,
+    pub certificate: Arc<ServedCertificate>,
     /// When the host started to wait, in seconds since the Unix epoch. A newer certificate keeps the time: otherwise
     /// frequent rotations would postpone the change forever.
     pub since: i64,

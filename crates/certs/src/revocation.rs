@@ -197,6 +197,8 @@ pub struct AriAnswer {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_base::digests::Fingerprint;
+
     use super::*;
 
     fn listed(this_update: i64, reason: Option<u8>) -> CrlAnswer {
@@ -213,7 +215,7 @@ mod tests {
             |state, crl: Option<Option<u8>>, ari: Option<Verdict>, error: Option<&str>| {
                 let ocsp = OcspStatus {
                     state,
-                    ..OcspStatus::pending([0; 32])
+                    ..OcspStatus::pending(Fingerprint([0; 32]))
                 };
                 let ari = ari.map(|verdict| AriAnswer {
                     window: 0..1,

@@ -19,14 +19,14 @@ pub static PUBLIC: LazyLock<RootCertStore> =
 
 /// From `SSL_CERT_FILE` and `SSL_CERT_DIR`, or else from the system. Without copies of public roots, which would lack
 /// Mozilla's name constraints.
-pub static OF_MACHINE: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(|| {
+pub static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(|| {
     let mut found = rustls_native_certs::load_native_certs();
 
     // That crate skips DER, UTF-16 and a block after a byte order mark.
     let file = env::var_os("SSL_CERT_FILE")
         .and_then(|path| fs::read(path).ok())
         .unwrap_or_default();
-    let saved: Vec<_> = pem::saved(&file).unwrap_or_default();
+    let saved: Vec<_> = pem::parse_saved_file(&file).unwrap_or_default();
     if saved.is_empty() && !file.is_empty() {
         tracing::warn!(
             "SSL_CERT_FILE has no certificate in PEM or DER: convert it with openssl x509, and restart"
@@ -61,7 +61,7 @@ impl Verifier for WithIssuer {
         Box::pin(async move {
             let mut roots = PUBLIC.clone();
             // Ignores an issuer that cannot be a trust anchor.
-            roots.add_parsable_certificates(OF_MACHINE.iter().chain([&self.0]).cloned());
+            roots.add_parsable_certificates(SYSTEM.iter().chain([&self.0]).cloned());
 
             let mut config = ClientConfig::builder_with_provider(provider())
                 .with_safe_default_protocol_versions()?

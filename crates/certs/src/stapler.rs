@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::clock;
+use portcullis_base::digests::Fingerprint;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::mpsc;
 
@@ -31,7 +32,7 @@ pub use settings::OcspSettings;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StapleRequest {
     /// SHA-256 of the leaf certificate in DER.
-    pub fingerprint: [u8; 32],
+    pub fingerprint: Fingerprint,
     pub leaf: CertificateDer<'static>,
     /// `None` if the chain does not contain it.
     pub issuer: Option<CertificateDer<'static>>,
@@ -69,10 +70,10 @@ pub enum Update {
     /// Adds or replaces a certificate. If nothing changed, its status is sent again.
     Add(StapleRequest),
     /// Removes a certificate, which is confirmed with [`StapleEvent::Gone`].
-    Remove([u8; 32]),
+    Remove(Fingerprint),
     Settings(OcspSettings),
     /// Revoked and unknown certificates from the previous generation, by fingerprint. Must be sent first.
-    Withdrawn(HashMap<[u8; 32], Withdrawal>),
+    Withdrawn(HashMap<Fingerprint, Withdrawal>),
 }
 
 /// A report of the stapler about one certificate.
@@ -80,7 +81,7 @@ pub enum Update {
 pub enum StapleEvent {
     Status(Arc<OcspStatus>),
     /// The certificate with this fingerprint is no longer tracked.
-    Gone([u8; 32]),
+    Gone(Fingerprint),
 }
 
 /// External dependencies, which tests replace.

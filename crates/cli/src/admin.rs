@@ -15,6 +15,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use portcullis_base::outgoing::connect_directly;
 use portcullis_base::pod::PodIdentity;
 use portcullis_daemon::{running, runtime};
+use portcullis_settings::listeners::RunsIn;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
@@ -137,7 +138,7 @@ fn local(port: u16) -> String {
 /// The admin port of a gateway that was started in the same container or environment.
 fn default_address() -> String {
     if let Some(address) = own_container::gateway_settings()
-        .and_then(|settings| settings.admin_addresses(false).last())
+        .and_then(|settings| settings.admin_addresses(RunsIn::Machine).last())
     {
         return if address.ip().is_unspecified() {
             local(address.port())

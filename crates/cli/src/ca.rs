@@ -25,7 +25,7 @@ use clap::{Arg, ArgAction, Args, Subcommand, ValueEnum};
 use portcullis_base::text;
 use portcullis_ca::authority::Authority;
 use portcullis_ca::bundle::RootBundle;
-use portcullis_ca::certificate::Fingerprint;
+use portcullis_ca::certificate::RootFingerprint;
 use portcullis_ca::distribution::RootConfigMaps;
 use portcullis_ca::identity;
 use portcullis_ca::key::KeyAlgorithm;
@@ -139,7 +139,7 @@ struct Common {
         value_name = "FINGERPRINT",
         env = "PORTCULLIS_CA_REPLACE_ROOT"
     )]
-    replace_root: Option<Fingerprint>,
+    replace_root: Option<RootFingerprint>,
     /// Output format.
     #[arg(long, global = true, value_enum, default_value_t = Format::Text)]
     output: Format,

@@ -15,7 +15,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::cluster::comparison::Aspect;
 use super::fields::list;
-use super::output::{Text, Tone, colors};
+use super::output::{Colors, Text, Tone, colors};
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Cell, Table};
 
@@ -138,7 +138,7 @@ impl CertsArgs {
     }
 }
 
-fn table(answer: &Value, now: OffsetDateTime, colors: bool) -> Text {
+fn table(answer: &Value, now: OffsetDateTime, colors: Colors) -> Text {
     let mut table = Table::new([
         "NAMES",
         "SECRET",
@@ -154,7 +154,7 @@ fn table(answer: &Value, now: OffsetDateTime, colors: bool) -> Text {
     table.render(colors)
 }
 
-fn staples(answer: &Value, colors: bool) -> Text {
+fn staples(answer: &Value, colors: Colors) -> Text {
     let head = [
         "NAMES",
         "SECRET",
@@ -172,7 +172,7 @@ fn staples(answer: &Value, colors: bool) -> Text {
 }
 
 /// The table of `--revocation`: what OCSP, the CRL and ARI say about each certificate.
-fn verdicts(answer: &Value, colors: bool) -> Text {
+fn verdicts(answer: &Value, colors: Colors) -> Text {
     let mut table = Table::new([
         "NAMES", "SECRET", "VERDICT", "OCSP", "CRL", "ARI", "RENEW BY", "DETAILS",
     ]);
@@ -346,7 +346,7 @@ mod tests {
             { "not_after": "2026-11-01T00:00:00Z", "names": ["old.example"], "hosts": ["\u{1b}[2J"] },
             "no object"
         ] });
-        let table = table(&answer, datetime!(2026-11-30 00:00 UTC), false);
+        let table = table(&answer, datetime!(2026-11-30 00:00 UTC), Colors::Off);
         insta::assert_snapshot!(table, @r"
         NAMES                    SECRET       SERIAL         ALGORITHM    EXPIRES               OCSP          HOSTS
         ingress.local            (generated)  01             ECDSA P-256  2027-11-30 (365d)     no_responder  (all other names)
@@ -386,7 +386,7 @@ mod tests {
               "revocation": { "verdict": "revoked", "crl": { "verdict": "revoked", "reason": "superseded" },
                               "ari": { "verdict": "unknown", "last_error": "timeout" } } },
         ] });
-        insta::assert_snapshot!(verdicts(&answer, false), @r"
+        insta::assert_snapshot!(verdicts(&answer, Colors::Off), @r"
         NAMES      SECRET    VERDICT  OCSP          CRL      ARI      RENEW BY  DETAILS
         a.example  shop/tls  revoked  no_responder  revoked  unknown            superseded; timeout
         ");
@@ -400,7 +400,7 @@ mod tests {
                         "next_update": "2026-12-06T12:00:00Z", "next_fetch": "2026-12-03T00:17:42Z" } },
             { "names": ["b.example"], "secret": "shop/other", "ocsp": { "state": "error", "last_error": "timeout" } },
         ] });
-        insta::assert_snapshot!(staples(&answer, false), @r"
+        insta::assert_snapshot!(staples(&answer, Colors::Off), @r"
         NAMES      SECRET      OCSP   THIS UPDATE           NEXT UPDATE           NEXT FETCH            LAST ERROR
         a.example  shop/tls    good   2026-11-29T12:00:00Z  2026-12-06T12:00:00Z  2026-12-03T00:17:42Z
         b.example  shop/other  error                                                                    timeout

@@ -17,7 +17,7 @@ use portcullis_settings::value::Raw;
 use serde::Serialize;
 
 use super::examine::{Examined, examine};
-use super::output::{Format, Text, Tone, colors, counted, exit_code};
+use super::output::{Colors, Format, Text, Tone, colors, counted, exit_code};
 
 /// Validate manifests and print problems
 #[derive(Debug, Args)]
@@ -131,7 +131,7 @@ struct Json<'a> {
 }
 
 /// Diagnostics by file, sorted by severity, and a summary.
-fn text(diagnostics: &[Diagnostic], objects: usize, colors: bool) -> Text {
+fn text(diagnostics: &[Diagnostic], objects: usize, colors: Colors) -> Text {
     let mut files: BTreeMap<Option<&Path>, Vec<&Diagnostic>> = BTreeMap::new();
     for diagnostic in diagnostics {
         files
@@ -166,7 +166,7 @@ fn text(diagnostics: &[Diagnostic], objects: usize, colors: bool) -> Text {
 }
 
 /// Adds a line for each diagnostic, in aligned columns.
-fn add_rows(text: &mut Text, diagnostics: &[&Diagnostic], colors: bool) {
+fn add_rows(text: &mut Text, diagnostics: &[&Diagnostic], colors: Colors) {
     let subjects: Vec<_> = diagnostics
         .iter()
         .map(|found| printable(subject(found)))
@@ -225,7 +225,7 @@ mod tests {
             notices: Vec::new(),
         };
         let found = check(vec![folder.path().into()], loaded).unwrap();
-        let text = text(&found.diagnostics, found.objects, false);
+        let text = text(&found.diagnostics, found.objects, Colors::Off);
         let expected = "\
 DIR/a.yaml
   error    InvalidHost   Ingress default/web spec.rules[0].host        \"a b\": the host name has an invalid character: only letters, digits, '-', '_' and '.' are allowed

@@ -15,10 +15,10 @@ use objects::{Folder, ObjectChange};
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_settings::field::display;
 use portcullis_settings::load::{ConfigMapSettings, Inputs, LoadError};
-use portcullis_settings::{Class, SettingChange, Settings};
+use portcullis_settings::{ChangeClass, SettingChange, Settings};
 use serde::Serialize;
 
-use super::output::{Format, Text};
+use super::output::{Colors, Format, Text};
 use super::table::{Cell, Table};
 
 /// Compare two settings files or two folders of manifests
@@ -111,7 +111,7 @@ enum ChangedItem {
         #[serde(flatten)]
         change: ObjectChange,
         #[serde(flatten)]
-        class: Class,
+        class: ChangeClass,
     },
 }
 
@@ -145,7 +145,7 @@ fn compare_folders(old: &Path, new: &Path) -> Result<Report, DiffError> {
     // Changes of objects never require a restart.
     let objects = objects.into_iter().map(|change| ChangedItem::Object {
         change,
-        class: Class::Dynamic,
+        class: ChangeClass::Dynamic,
     });
     Ok(Report {
         certificates,
@@ -200,7 +200,7 @@ impl Report {
             .collect();
         let dynamic = changes
             .iter()
-            .filter(|row| row.item.class() == Class::Dynamic)
+            .filter(|row| row.item.class() == ChangeClass::Dynamic)
             .count();
         Self {
             restart: changes.len() - dynamic,
@@ -220,7 +220,7 @@ impl Report {
         for row in &self.changes {
             table.add(row.cells().map(Cell::from));
         }
-        let mut text = table.render(false);
+        let mut text = table.render(Colors::Off);
         text.line("");
         text.line(format!(
             "{} dynamic, {} restart-requiring",
@@ -257,7 +257,7 @@ impl Row {
 }
 
 impl ChangedItem {
-    fn class(&self) -> Class {
+    fn class(&self) -> ChangeClass {
         match self {
             Self::Setting(change) => change.class,
             Self::Object { class, .. } => *class,
@@ -274,9 +274,9 @@ fn shown(value: &serde_json::Value) -> String {
     }
 }
 
-fn effect(class: Class) -> String {
+fn effect(class: ChangeClass) -> String {
     match class {
-        Class::Dynamic => "applied in place".into(),
-        Class::Restart(reason) => format!("needs a new generation: {reason}"),
+        ChangeClass::Dynamic => "applied in place".into(),
+        ChangeClass::Restart(reason) => format!("needs a new generation: {reason}"),
     }
 }

@@ -90,8 +90,12 @@ impl Text {
         self.0 += &printable(text);
     }
 
-    pub fn push_colored(&mut self, text: impl Display, tone: Tone, colors: bool) {
-        let tone = if colors { tone } else { Tone::Plain };
+    pub fn push_colored(&mut self, text: impl Display, tone: Tone, colors: Colors) {
+        let tone = if colors == Colors::On {
+            tone
+        } else {
+            Tone::Plain
+        };
         let code = match tone {
             Tone::Plain => {
                 self.push(text);
@@ -221,12 +225,20 @@ pub fn is_terminal() -> bool {
     io::stdout().is_terminal()
 }
 
+/// Whether text gets the escape sequences for colors.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Colors {
+    Off,
+    On,
+}
+
 /// Whether standard output is a terminal with colors and `NO_COLOR` is not set (no-color.org).
-pub fn colors() -> bool {
+pub fn colors() -> Colors {
     let set = |name| std::env::var_os(name).filter(|value| !value.is_empty());
-    is_terminal()
+    let has_colors = is_terminal()
         && set("NO_COLOR").is_none()
-        && set("TERM").is_some_and(|terminal| terminal != "dumb")
+        && set("TERM").is_some_and(|terminal| terminal != "dumb");
+    if has_colors { Colors::On } else { Colors::Off }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::cluster::comparison::Aspect;
 use super::fields::{list, number, string};
-use super::output::{Text, Tone, colors, exit_code};
+use super::output::{Colors, Text, Tone, colors, exit_code};
 use super::ports;
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::{Cell, Table};
@@ -61,7 +61,7 @@ impl StatusArgs {
 }
 
 /// The whole output: facts, ports and workers, and further sections only if they have news.
-fn report(status: &Value, ports: &Text, colors: bool) -> Text {
+fn report(status: &Value, ports: &Text, colors: Colors) -> Text {
     let mut facts = Table::new(["ITEM", "VALUE"]);
     for (what, is) in facts_of(status) {
         facts.add([what.into(), is]);
@@ -327,7 +327,7 @@ mod tests {
             "workers": [{ "worker": 0, "pid": 42, "connections": 1, "requests": 8, "requests_in_flight": 1,
                 "handshakes_full": 2, "handshakes_resumed": 3, "handshakes_failed": 4 }],
         });
-        insta::assert_snapshot!(report(&status, &Text::default(), false), @r"
+        insta::assert_snapshot!(report(&status, &Text::default(), Colors::Off), @r"
         ITEM          VALUE
         ready         no: draining
         version       0.1.0
@@ -371,7 +371,7 @@ mod tests {
             json!(null),
             json!({ "workers": [1], "sources": 2 }),
         ] {
-            assert!(report(&status, &Text::default(), true).contains("ready"));
+            assert!(report(&status, &Text::default(), Colors::On).contains("ready"));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use portcullis_base::text::printable;
 
-use super::output::{Text, Tone};
+use super::output::{Colors, Text, Tone};
 
 /// Escaped text with its color.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
         self.rows.push(row);
     }
 
-    pub fn render(&self, colors: bool) -> Text {
+    pub fn render(&self, colors: Colors) -> Text {
         let mut widths = [0; COLUMNS];
         for row in &self.rows {
             for (width, cell) in widths.iter_mut().zip(row) {
@@ -62,7 +62,7 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
 /// Longer cells shift only their own row.
 const MAX_WIDTH: usize = 200;
 
-fn write_row(out: &mut Text, row: &[Cell], widths: &[usize], colors: bool) {
+fn write_row(out: &mut Text, row: &[Cell], widths: &[usize], colors: Colors) {
     // Padding is written before the next text, so that no line ends with spaces.
     let mut gap = 0;
     for (cell, width) in row.iter().zip(widths) {
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn columns_are_aligned_without_trailing_spaces() {
         assert_eq!(
-            &*table().render(false),
+            &*table().render(Colors::Off),
             "NAME    STATE  NOTE\n\
              a       good   x\n\
              longer         y\\u{1b}[2J\\n\n"
@@ -100,11 +100,11 @@ mod tests {
 
     #[test]
     fn colors_do_not_affect_the_width() {
-        let colored = table().render(true).to_string();
+        let colored = table().render(Colors::On).to_string();
         assert!(colored.contains("\x1b[32mgood\x1b[0m   x"), "{colored:?}");
         let plain = ["\x1b[32m", "\x1b[2m", "\x1b[0m"]
             .iter()
             .fold(colored, |text, c| text.replace(c, ""));
-        assert_eq!(plain, *table().render(false));
+        assert_eq!(plain, *table().render(Colors::Off));
     }
 }

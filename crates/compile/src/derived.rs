@@ -7,6 +7,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::digests::ChainDigest;
 use portcullis_snapshot::backends::split::WeightedShare;
 use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_snippets::Snippet;
@@ -54,7 +55,7 @@ pub(crate) enum Change {
     Cors(Identity),
     Attempts(Identity),
     /// The first `ExternalAuth` filter of a rule, and the digest of the gateway's client certificate.
-    AuthFilters(Identity, Option<[u8; 32]>),
+    AuthFilters(Identity, Option<ChainDigest>),
     NoGlobalAuth,
     NoLogin,
     DefaultBackend,

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::{GenerateError, KeyPair};
-use portcullis_certs::map::{Binding, Certificate};
+use portcullis_certs::map::{Binding, ServedCertificate};
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::access::limit_server::ConfiguredServer;
@@ -51,7 +51,7 @@ use self::routing::state::RoutingState;
 use self::routing::{gateways, streams};
 use self::scope::Scope;
 use self::tls::certificates::RenewalGate;
-use self::tls::certificates::doubts::Doubts;
+use self::tls::certificates::renewal_warnings::RenewalWarnings;
 use self::tls::expiries::ExpiryIndex;
 use self::tls::host_certificates::{self, CertificateCompiler, CertificateState};
 use self::tls::staples::{Demand, LeafChanges};
@@ -68,7 +68,7 @@ pub struct Compiled {
     /// Hosts whose certificates changed or expired since this list was last taken. `Any` is the default certificate.
     pub recertified: Vec<HostPattern>,
     /// Hosts for which the last compile may have changed the listeners and routes that request a certificate.
-    pub hosts_of_listeners: Arc<[HostPattern]>,
+    pub changed_certificate_requests: Arc<[HostPattern]>,
     /// The hostnames whose listener the last compile may have added, replaced or removed.
     pub replaced_listeners: Arc<[(SiteKey, HostPattern)]>,
     /// Changes to the set of certificates that need OCSP staples.
@@ -76,14 +76,14 @@ pub struct Compiled {
     /// Changes to the set of certificates that are checked for revocation.
     pub revocation_demand: Demand,
     /// Revocation lists to download.
-    pub wanted_lists: bundles::WantedLists,
+    pub crl_downloads: bundles::CrlDownloadsByBundle,
     /// Session ticket keys shared between replicas.
     pub ticket_keys: Option<SharedKeys>,
     /// The server for rate limits that replicas share.
     pub limit_server: ConfiguredServer,
     /// The gate's warnings about certificates in use. Before the first compile, the caller sets
     /// this to the warnings of the previous generation.
-    pub doubts: Doubts,
+    pub renewal_warnings: RenewalWarnings,
 
     certificates: CertificateState,
     routing: RoutingState,
@@ -112,7 +112,7 @@ impl Compiled {
     ) -> Result<Self, EmptyError> {
         let generated = Arc::new(KeyPair::generate_default()?);
         let store = Store::new();
-        let gate = RenewalGate::new(&store, settings, Doubts::new(), now);
+        let gate = RenewalGate::new(&store, settings, RenewalWarnings::new(), now);
         let default = certificates::compile_default_certificate(&gate, &generated, None);
         let tls = Arc::new(TlsPolicy::new(settings, tickets)?);
 
@@ -120,14 +120,14 @@ impl Compiled {
             snapshot: Snapshot::empty(settings.clone(), tls, default.certificates),
             report: Report::default(),
             recertified: Vec::new(),
-            hosts_of_listeners: Arc::default(),
+            changed_certificate_requests: Arc::default(),
             replaced_listeners: Arc::default(),
             staple_demand: Demand::default(),
             revocation_demand: Demand::default(),
-            wanted_lists: bundles::WantedLists::new(),
+            crl_downloads: bundles::CrlDownloadsByBundle::new(),
             ticket_keys: None,
             limit_server: ConfiguredServer::None,
-            doubts: Doubts::new(),
+            renewal_warnings: RenewalWarnings::new(),
             certificates: CertificateState::new(generated),
             routing: RoutingState::new(&store, settings),
             mesh: MeshState::new(settings),
@@ -162,7 +162,7 @@ impl Compiled {
     }
 
     /// The certificates that need a staple, one per leaf.
-    pub fn wanted_staples(&self) -> impl Iterator<Item = &Arc<Certificate>> {
+    pub fn wanted_staples(&self) -> impl Iterator<Item = &Arc<ServedCertificate>> {
         self.certificates
             .leaves
             .wanted()
@@ -171,23 +171,23 @@ impl Compiled {
 
     /// Certificates that `host` uses and that the objects in `store` do not provide. `Any` is the
     /// default certificate.
-    pub fn last_good(&self, store: &Store, host: &HostPattern) -> Vec<Binding> {
-        inherited_certificates::last_good(&self.snapshot, store, host)
+    pub fn last_good_certificates(&self, store: &Store, host: &HostPattern) -> Vec<Binding> {
+        inherited_certificates::last_good_certificates(&self.snapshot, store, host)
     }
 
     /// Certificates in use that the Secrets of listeners and Gateways no longer provide, each with
     /// its listener.
-    pub fn last_good_of_gateways(&self) -> impl Iterator<Item = &(String, Binding)> {
+    pub fn last_good_listener_certificates(&self) -> impl Iterator<Item = &(String, Binding)> {
         self.routing.gateways.last_good_certificates()
     }
 
     /// Adds certificates of the previous generation, as the host's fallback in the first compile.
-    pub fn hand_on(&mut self, host: HostPattern, bindings: Vec<Binding>) {
+    pub fn inherit_certificates(&mut self, host: HostPattern, bindings: Vec<Binding>) {
         self.certificates.inherited.insert(host, bindings);
     }
 
-    /// Like [`Self::hand_on`], for a listener.
-    pub fn hand_on_to_gateways(&mut self, listener: String, binding: Binding) {
+    /// Like [`Self::inherit_certificates`], for a listener.
+    pub fn inherit_listener_certificate(&mut self, listener: String, binding: Binding) {
         self.routing.gateways.inherit_certificate(listener, binding);
     }
 
@@ -226,8 +226,8 @@ pub fn compile(
 ) -> Compiled {
     let scope = &Scope::new(store, changes, settings, previous, now);
     let classes = &Classes::new(store, settings);
-    let gate =
-        &RenewalGate::new(store, settings, previous.doubts.clone(), now).after(&previous.snapshot);
+    let gate = &RenewalGate::new(store, settings, previous.renewal_warnings.clone(), now)
+        .after(&previous.snapshot);
     let input = Input {
         store,
         changes,
@@ -262,7 +262,7 @@ pub fn compile(
 
     // Gateways follow Ingresses, because listeners serve their HTTP-01 challenges.
     let listeners = gateways::compile(&mut routing.gateways, input, gate, &mut leaves, out);
-    next.hosts_of_listeners = listeners.requesting_hosts;
+    next.changed_certificate_requests = listeners.requesting_hosts;
     next.replaced_listeners = listeners.replaced_listeners;
 
     // These checks route example requests, so they need the hosts of both kinds.
@@ -278,7 +278,7 @@ pub fn compile(
     next.recertified.extend(certificates.finish());
 
     // Staples follow the last change to the set of certificates in use.
-    let staples = leaves.compile_staples(gate, &mut next.doubts, out);
+    let staples = leaves.compile_staples(gate, &mut next.renewal_warnings, out);
     next.certificates.leaves = staples.leaves;
     next.staple_demand = staples.staple_demand;
     next.revocation_demand = staples.revocation_demand;
@@ -289,7 +289,7 @@ pub fn compile(
 
     // The Gateways and the trust of the mesh determine which CA bundles are in use.
     next.expiries
-        .compile(input, &routing.gateways, mesh, &mut next.wanted_lists, out);
+        .compile(input, &routing.gateways, mesh, &mut next.crl_downloads, out);
 
     // Each of these depends only on the settings and one Secret.
     ticket_keys::compile(input, &mut next.ticket_keys, out);

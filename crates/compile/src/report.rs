@@ -6,6 +6,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_snapshot::backends::clusters::ClusterKey;
@@ -44,7 +45,7 @@ pub enum Subject {
     /// Guards of a host that something else outranks.
     Guards(HostPattern),
     /// OCSP staple of the leaf certificate with this fingerprint.
-    Staple([u8; 32]),
+    Staple(Fingerprint),
     Object(ObjectRef),
     /// Files and issued certificates on the listeners of a Gateway or ListenerSet.
     Listeners(ObjectRef),

@@ -162,7 +162,7 @@ impl Scope {
             .extend(clusters::of_settings(settings).map(|(_, key)| key));
         scope
             .clusters
-            .extend(snapshot.clusters.0.keys().map(|key| key.reached(false)));
+            .extend(snapshot.clusters.0.keys().map(|key| key.via_endpoints()));
 
         // The same holds for subjects that have left nothing but diagnostics.
         for subject in previous.report.subjects() {
@@ -171,7 +171,7 @@ impl Scope {
                     scope.hosts.insert(pattern.clone());
                 }
                 Subject::Cluster(key) => {
-                    scope.clusters.insert(key.reached(false));
+                    scope.clusters.insert(key.via_endpoints());
                 }
                 Subject::Object(object) if object.kind == Kind::Ingress => {
                     scope.ingresses.insert(object.id.clone());

@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::FutureExt;
-use portcullis_base::crash_marks::Refusal;
+use portcullis_base::crash_marks::RefusedVersion;
 use portcullis_net::socket_activation;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::RestartMode;
@@ -162,7 +162,7 @@ struct LastGood {
     /// Progress of the generations that have exited.
     published: Progress,
     /// From generations that crashed since the last one started to serve. `None` until one has sent its marks.
-    refusals: Option<Vec<Refusal>>,
+    refusals: Option<Vec<RefusedVersion>>,
 }
 
 /// Messages and closed channels, each with the number of its generation.

@@ -31,4 +31,4 @@ pub use connection::{End, Http2Connection, Request};
 pub use frame::{ErrorCode, Reset, Violation};
 pub use handles::{RequestStream, ResponseStream};
 pub use request::{FieldCollector, HeadFault, Kind as BlockKind, RequestHead, parse_length};
-pub use stream::watch;
+pub use stream::register_waker;

@@ -18,6 +18,25 @@ impl From<Reset> for io::Error {
     }
 }
 
+/// Whether a part of a message is the sender's last on its stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StreamEnd {
+    More,
+    Last,
+}
+
+impl StreamEnd {
+    #[inline]
+    pub fn last_if(is_last: bool) -> Self {
+        if is_last { Self::Last } else { Self::More }
+    }
+
+    #[inline]
+    pub fn is_last(self) -> bool {
+        self == Self::Last
+    }
+}
+
 /// Reason to reset a stream.
 #[derive(Clone, Copy)]
 pub enum Abort {
@@ -33,20 +52,25 @@ pub enum Abort {
 
 /// Sends one response on its stream.
 ///
-/// `last` ends the response. The task must poll one of the methods before it sleeps.
+/// [`StreamEnd::Last`] ends the response. The task must poll one of the methods before it sleeps.
 pub trait ResponseStream {
     const VERSION: Version;
 
     /// Sends a response head or an interim response.
-    fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Reset>;
+    fn send_head(
+        &mut self,
+        status: StatusCode,
+        headers: &Fields,
+        end: StreamEnd,
+    ) -> Result<(), Reset>;
 
     /// Sends the start of `data`, removes it from `data` and returns its length. Must be called again until `data` is
-    /// empty. `last` ends the response after all of `data`.
+    /// empty. [`StreamEnd::Last`] ends the response after all of `data`.
     fn poll_send(
         &mut self,
         cx: &mut Context<'_>,
         data: &mut Bytes,
-        last: bool,
+        end: StreamEnd,
     ) -> Poll<Result<usize, Reset>>;
 
     /// Trailers end the response.

@@ -11,10 +11,11 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use portcullis_base::backoff::Backoff;
 use portcullis_base::causes::with_causes;
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::fair_queue::FairSlots;
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_certs::keys::CaCertificate;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_certs::stapler::OcspSettings;
 use portcullis_store::Event;
 use portcullis_store::batch::Batch;
@@ -38,7 +39,7 @@ type Key = (Arc<str>, Box<str>);
 pub struct ChainCompletion {
     shared: Rc<Shared>,
     /// The download of each leaf, by fingerprint. A download stops when no leaf holds it.
-    wanted: HashMap<[u8; 32], Rc<Task>>,
+    wanted: HashMap<Fingerprint, Rc<Task>>,
     downloads: HashMap<Key, Weak<Task>>,
 }
 
@@ -68,8 +69,8 @@ impl ChainCompletion {
     }
 
     /// `added` are new or changed certificates in use; `dropped` are the leaves that no longer are.
-    pub fn follow(&mut self, added: &[Arc<Certificate>], dropped: &[[u8; 32]]) {
-        for Certificate { pair, secret, .. } in added.iter().map(Arc::as_ref) {
+    pub fn follow(&mut self, added: &[Arc<ServedCertificate>], dropped: &[Fingerprint]) {
+        for ServedCertificate { pair, secret, .. } in added.iter().map(Arc::as_ref) {
             if let (Some(secret), Some(url)) = (secret, &pair.issuer_url) {
                 let download = self.download((secret.namespace.clone(), url.clone()));
                 self.wanted.insert(pair.fingerprint, download);

@@ -250,7 +250,7 @@ fn verify_list(
     authorities: &ClientAuthorities,
     current: Option<&RevocationList>,
 ) -> anyhow::Result<Option<RevocationList>> {
-    let ders = pem::saved::<CertificateRevocationListDer>(body).unwrap_or_default();
+    let ders = pem::parse_saved_file::<CertificateRevocationListDer>(body).unwrap_or_default();
     let list = <[_; 1]>::try_from(ders)
         .ok()
         .and_then(|[der]| RevocationList::parse(&der));

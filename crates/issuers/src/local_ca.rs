@@ -105,7 +105,7 @@ impl LocalCa {
             state_files::stage(folder, root.as_bytes())?.persist(&root_file)?;
         }
 
-        let id = std::array::from_fn(|index| pair.fingerprint[index]);
+        let id = std::array::from_fn(|index| pair.fingerprint.as_bytes()[index]);
         let name = format!("portcullis-local-ca-{}", HEXLOWER.encode(&id));
         Ok(Self {
             issuer: Issuer::from_ca_cert_pem(&root, key)?,

@@ -28,12 +28,13 @@ use context::{Context, Task};
 use lists::{Lists, Membership};
 pub use metrics::RevocationMetrics;
 pub use options::{Options, private_roots};
-use portcullis_certs::map::Certificate;
+use portcullis_base::digests::Fingerprint;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_certs::revocation::CrlAnswer;
 use portcullis_certs::revocation::certificate::RevocationFacts;
 use portcullis_store::batch::Batch;
 pub use renewal_info::RenewalInfo;
-use results::{Leaf, Results};
+use results::Results;
 use tokio::sync::mpsc;
 use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
@@ -41,15 +42,15 @@ use tokio::time::sleep;
 /// A message to the revocation checks.
 pub enum Update {
     /// Adds a certificate, or replaces the one with the same leaf.
-    Add(Arc<Certificate>),
-    Remove(Leaf),
+    Add(Arc<ServedCertificate>),
+    Remove(Fingerprint),
     /// Whether OCSP fails to give the status of a certificate with a responder. Only then is its CRL downloaded.
-    OcspFails(Leaf, bool),
+    OcspFails(Fingerprint, bool),
     /// What the ACME client has learned about one of the gateway's own certificates.
-    RenewalInfo(Leaf, RenewalInfo),
+    RenewalInfo(Fingerprint, RenewalInfo),
     Options(Box<Options>),
     /// Revocations that the previous generation found. Must be sent first.
-    Revoked(HashMap<Leaf, CrlAnswer>),
+    Revoked(HashMap<Fingerprint, CrlAnswer>),
 }
 
 /// Runs on a local runtime until one of the channels is closed.
@@ -95,14 +96,14 @@ async fn report(results: &Results, batches: &mpsc::Sender<Batch>) {
 struct Watcher {
     context: Rc<Context>,
     /// Boxed, because up to half of the slots are empty.
-    certificates: HashMap<Leaf, Box<Watched>>,
+    certificates: HashMap<Fingerprint, Box<Watched>>,
     lists: Lists,
     directories: Directories,
 }
 
 /// Dropping it stops the requests for the certificate.
 struct Watched {
-    certificate: Arc<Certificate>,
+    certificate: Arc<ServedCertificate>,
     ocsp_fails: bool,
     crl: Option<Membership>,
     _ari: Option<Task>,
@@ -139,7 +140,7 @@ impl Watcher {
         }
     }
 
-    fn add(&mut self, certificate: Arc<Certificate>, ocsp_fails: bool) {
+    fn add(&mut self, certificate: Arc<ServedCertificate>, ocsp_fails: bool) {
         let leaf = certificate.pair.fingerprint;
         let Some(facts) = RevocationFacts::read(certificate.pair.leaf()) else {
             return;
@@ -160,7 +161,7 @@ impl Watcher {
     /// A certificate that its list has revoked stays with it, because a responder may be slower than the list.
     fn join_list(
         &self,
-        certificate: &Certificate,
+        certificate: &ServedCertificate,
         facts: &RevocationFacts,
         ocsp_fails: bool,
     ) -> Option<Membership> {
@@ -179,7 +180,7 @@ impl Watcher {
         }
     }
 
-    fn follow_ocsp(&mut self, leaf: Leaf, fails: bool) {
+    fn follow_ocsp(&mut self, leaf: Fingerprint, fails: bool) {
         let Some(mut watched) = self.certificates.remove(&leaf) else {
             return;
         };
@@ -193,7 +194,7 @@ impl Watcher {
         self.certificates.insert(leaf, watched);
     }
 
-    fn record(&self, leaf: Leaf, info: &RenewalInfo) {
+    fn record(&self, leaf: Fingerprint, info: &RenewalInfo) {
         if !self.context.options.ari {
             return;
         }

@@ -29,7 +29,7 @@ impl Retries {
 
     /// The delay after `error`: randomly between half and all of a value that doubles each time, or up to 50% more than
     /// `Retry-After`.
-    pub fn next(&mut self, error: &ApiError) -> Duration {
+    pub fn delay_after(&mut self, error: &ApiError) -> Duration {
         let earlier_failures = self.failures;
         self.failures = earlier_failures.saturating_add(1);
 
@@ -73,7 +73,9 @@ mod tests {
     #[test]
     fn delays_grow_to_a_low_limit() {
         let mut backoff = Retries::default();
-        let pauses: Vec<_> = (0..40).map(|_| backoff.next(&ApiError::Ended)).collect();
+        let pauses: Vec<_> = (0..40)
+            .map(|_| backoff.delay_after(&ApiError::Ended))
+            .collect();
         assert!(pauses[0] >= OUTAGE_BACKOFF.first / 2 && pauses[0] <= OUTAGE_BACKOFF.first);
         assert!(pauses[3] >= OUTAGE_BACKOFF.first * 4 && pauses[3] <= OUTAGE_BACKOFF.first * 8);
         assert!(
@@ -83,19 +85,19 @@ mod tests {
                 .all(|pause| *pause >= OUTAGE_BACKOFF.max / 2 && *pause <= OUTAGE_BACKOFF.max)
         );
         backoff.reset();
-        assert!(backoff.next(&ApiError::Ended) <= OUTAGE_BACKOFF.first);
+        assert!(backoff.delay_after(&ApiError::Ended) <= OUTAGE_BACKOFF.first);
     }
 
     #[test]
     fn only_the_first_expired_version_is_retried_without_delay() {
         let mut backoff = Retries::default();
-        assert_eq!(backoff.next(&ApiError::Expired), Duration::ZERO);
-        assert!(backoff.next(&ApiError::Expired) > Duration::ZERO);
+        assert_eq!(backoff.delay_after(&ApiError::Expired), Duration::ZERO);
+        assert!(backoff.delay_after(&ApiError::Expired) > Duration::ZERO);
     }
 
     #[test]
     fn retry_after_is_respected_within_limits() {
-        let next = |error| Retries::default().next(&error);
+        let next = |error| Retries::default().delay_after(&error);
         assert!(next(refused(429, Some(Duration::from_secs(32)))) >= Duration::from_secs(32));
         assert!(next(refused(429, Some(Duration::from_secs(3600)))) <= MAX_RETRY_AFTER * 2);
         assert!(next(refused(429, Some(Duration::ZERO))) > Duration::ZERO);
@@ -104,9 +106,9 @@ mod tests {
     #[test]
     fn after_a_403_the_first_retry_is_early() {
         let mut backoff = Retries::default();
-        assert!(backoff.next(&refused(403, None)) <= FORBIDDEN_BACKOFF.first);
-        backoff.next(&refused(403, None));
-        backoff.next(&refused(403, None));
-        assert!(backoff.next(&refused(403, None)) >= MISCONFIGURED_DELAY / 2);
+        assert!(backoff.delay_after(&refused(403, None)) <= FORBIDDEN_BACKOFF.first);
+        backoff.delay_after(&refused(403, None));
+        backoff.delay_after(&refused(403, None));
+        assert!(backoff.delay_after(&refused(403, None)) >= MISCONFIGURED_DELAY / 2);
     }
 }

@@ -137,7 +137,7 @@ impl List {
     }
 
     /// Records a `resourceVersion`, in order to detect older data that was restored from a backup.
-    pub fn saw(&mut self, version: &str) {
+    pub fn record_version(&mut self, version: &str) {
         self.latest = self.latest.max(version.parse().ok());
     }
 

@@ -120,7 +120,7 @@ impl Watch {
         match event {
             Ok(event) => event,
             Err(error) => {
-                self.resume = Some(Instant::now() + self.backoff.next(&error));
+                self.resume = Some(Instant::now() + self.backoff.delay_after(&error));
                 WatchEvent::Failed(error)
             }
         }
@@ -147,7 +147,7 @@ impl Watch {
                     Waited::Closed => {
                         // A server that closes each watch at once must not cause a busy loop.
                         let pause = if watch.opened.elapsed() < MIN_LIFETIME {
-                            self.backoff.next(&ApiError::Ended)
+                            self.backoff.delay_after(&ApiError::Ended)
                         } else {
                             self.backoff.reset();
                             Duration::ZERO
@@ -267,7 +267,7 @@ impl OpenWatch {
         let version = version_of(&object);
         if !version.is_empty() {
             version.clone_into(&mut self.version);
-            list.saw(version);
+            list.record_version(version);
         }
 
         Ok(match (kind, ApiObject::new(object)) {

@@ -18,7 +18,7 @@ use std::task::{Poll, Waker};
 
 use slab::Slab;
 
-pub use self::footprint::{BLOCKED, Footprint, HoldsMemory, OPEN};
+pub use self::footprint::{BLOCKED_BYTES, Footprint, HoldsMemory, OPEN_BYTES};
 use super::deadlines::{Deadlines, Tick};
 
 mod footprint;
@@ -283,7 +283,7 @@ impl OpenConnection {
         let footprint = Footprint::of(self.socket, in_server);
 
         // An idle WebSocket has no server, and is no reason to refuse the requests of its backend.
-        let exempt = if server.is_some() { 0 } else { OPEN };
+        let exempt = if server.is_some() { 0 } else { OPEN_BYTES };
         self.held.set(footprint.bytes - exempt);
         footprint
     }

@@ -44,21 +44,21 @@ pub fn set_budget(bytes: usize) {
 
 /// The round trip to the application at the other end. The kernel only knows that to the next TCP proxy.
 #[derive(Clone, Copy, Debug)]
-pub enum Path {
+pub enum RoundTrip {
     /// The frame that measures the round trip was sent at this time, and is not yet acknowledged.
-    Asked(Instant),
+    Measuring(Instant),
     Near,
     Distant(Duration),
 }
 
-impl Path {
-    pub fn asked() -> Self {
-        Self::Asked(Instant::now())
+impl RoundTrip {
+    pub fn start_measuring() -> Self {
+        Self::Measuring(Instant::now())
     }
 
     /// Records the answer. Only the first one counts.
-    pub fn answered(&mut self) {
-        if let Self::Asked(start) = self {
+    pub fn record_acknowledgement(&mut self) {
+        if let Self::Measuring(start) = self {
             let round_trip = start.elapsed();
             *self = if round_trip < NEAR {
                 Self::Near
@@ -254,11 +254,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_first_answer_gives_the_distance() {
         for (delay, distance) in [(1, None), (80, Some(80)), (60_000, Some(1000))] {
-            let mut path = Path::asked();
+            let mut path = RoundTrip::start_measuring();
             assert_eq!(path.distance(), None);
             for _ in 0..2 {
                 tokio::time::advance(Duration::from_millis(delay)).await;
-                path.answered();
+                path.record_acknowledgement();
             }
             assert_eq!(path.distance(), distance.map(Duration::from_millis));
         }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use http::Request;
 use portcullis_base::clock;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::gateways::{ListenerMode, SiteKey};
@@ -45,7 +45,7 @@ pub struct Arrival<'a> {
 pub enum DryRun {
     HandshakeRejected(HandshakeError),
     /// Without a certificate, the gateway does not terminate TLS.
-    Routed(Option<Arc<Certificate>>, Box<Routing>),
+    Routed(Option<Arc<ServedCertificate>>, Box<Routing>),
 }
 
 /// Simulates the TLS handshake, if there is one, and then the request.
@@ -111,7 +111,7 @@ fn accept(
 ) -> io::Result<DryRun> {
     let peer = SocketAddr::new(client, 0);
     let route = |tls| {
-        let mut connection = ClientConnection::new(pipeline.clone(), peer, None, tls).at(site);
+        let mut connection = ClientConnection::new(pipeline.clone(), peer, None, tls).at_site(site);
         connection.only_redirects = only_redirects;
         connection.dry_run(request.into())
     };
@@ -122,7 +122,7 @@ fn accept(
     let answer = Hello::simulate(name, |hello| match snapshot.passthrough(site, hello)? {
         Some(passed) => Ok(HelloAction::Passthrough(passed)),
         None => snapshot
-            .answer(TlsPort::Https, site, hello, None, clock::seconds())
+            .answer_client_hello(TlsPort::Https, site, hello, None, clock::seconds())
             .map(HelloAction::Handshake),
     });
     let answer =

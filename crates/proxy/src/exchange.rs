@@ -6,7 +6,7 @@
 //! | logging and metrics | [`record`] (start here), [`journal`], [`log_fields`], [`trace`] |
 //! | mesh policies and revocation | [`guards`] |
 //! | limits | [`limiter`] for clients, [`budgets`] for the resources of a worker |
-//! | header fields | [`headers`], [`own_cookies`], [`field_case`], [`sloppy`] |
+//! | header fields | [`headers`], [`own_cookies`], [`field_case`], [`tolerant_http`] |
 //! | bodies | [`chunked`], [`buffered`], [`stored`], [`spool`] |
 //! | caches of all workers | [`providers`], [`renewals`], [`password_cache`], [`last_addresses`] |
 
@@ -32,9 +32,9 @@ pub mod password_cache;
 pub mod providers;
 pub mod record;
 pub mod renewals;
-pub mod sloppy;
 pub mod spool;
 pub mod stored;
+pub mod tolerant_http;
 pub mod trace;
 pub mod upload_body;
 pub mod worker_state;

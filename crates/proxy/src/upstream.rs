@@ -63,7 +63,7 @@ use portcullis_snapshot::backends::retries::AttemptRules;
 use portcullis_snapshot::routing::hosts::{BackendProtocol, RoutePolicy};
 use portcullis_telemetry::route_stats::RouteStats;
 use portcullis_tls::client::{ClientTls, MeshTls};
-use portcullis_tls::hbone_client::Via;
+use portcullis_tls::hbone_client::TunnelTls;
 use portcullis_tls::own_identity::OwnIdentity;
 use portcullis_tls::spiffe::SpiffeId;
 
@@ -99,7 +99,7 @@ pub type Admit<'a> = dyn Fn(&Endpoint) -> Result<Transport, UpstreamError> + 'a;
 #[derive(Clone, Debug, Default)]
 pub struct Transport {
     /// HBONE tunnel to the workload.
-    pub tunnel: Option<Via>,
+    pub tunnel: Option<TunnelTls>,
     /// Required identity in the certificate of the backend.
     pub identity: Option<SpiffeId>,
 }

@@ -41,7 +41,7 @@ use self::listeners::listen;
 pub use self::listeners::{Command, WorkerListener};
 use self::shared::Worker;
 pub use super::exchange::budgets::ProcessPools;
-use super::exchange::budgets::memory::Reading;
+use super::exchange::budgets::memory::MemoryUsage;
 use super::exchange::journal::Journal;
 use super::exchange::last_addresses::LastAddresses;
 use super::exchange::limiter::Limiter;
@@ -64,7 +64,7 @@ pub struct WorkerParts {
     pub files: WorkerFiles,
     pub pools: ProcessPools,
     /// The measurements of the thread that [`meter::start`] starts.
-    pub memory: watch::Receiver<Reading>,
+    pub memory: watch::Receiver<MemoryUsage>,
     /// Shared by all workers.
     pub limiter: Arc<Limiter>,
     /// Shared by all workers.

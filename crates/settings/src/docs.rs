@@ -9,7 +9,7 @@ use super::field::{Field, Unit, display};
 use super::flags::FLAGS;
 use super::load::Inputs;
 use super::schema::FIELDS;
-use super::{Class, Settings};
+use super::{ChangeClass, Settings};
 
 const INTRODUCTION: &str = "\
 # Settings
@@ -74,8 +74,8 @@ fn section(field: &Field) -> String {
         writeln!(section, "- Unit: {unit}").unwrap();
     }
     match field.class {
-        Class::Dynamic => writeln!(section, "- Class: dynamic").unwrap(),
-        Class::Restart(reason) => {
+        ChangeClass::Dynamic => writeln!(section, "- Class: dynamic").unwrap(),
+        ChangeClass::Restart(reason) => {
             writeln!(section, "- Class: restart-requiring, because {reason}").unwrap()
         }
     }

@@ -1,6 +1,6 @@
 //! Metadata of a setting: name, class, unit and documentation. The table in `schema` defines one for each setting.
 //!
-//! The [`Class`] in that row is what decides between a dynamic change and a restart. It is
+//! The [`ChangeClass`] in that row is what decides between a dynamic change and a restart. It is
 //! declared, never inferred from the values. [`Settings::diff`] attaches it to each change, and
 //! [`reload`](crate::reload) acts on it.
 
@@ -13,14 +13,14 @@ use super::value::{Invalid, Raw};
 
 /// Whether a change applies to the running generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Class {
+pub enum ChangeClass {
     /// Applies immediately, without closing connections.
     Dynamic,
     /// Requires a new generation. The text gives users the reason.
     Restart(&'static str),
 }
 
-impl Class {
+impl ChangeClass {
     /// Name in tables, JSON and metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -44,8 +44,8 @@ impl ChangeCounts {
     pub fn add(&mut self, changes: &[SettingChange]) {
         for change in changes {
             match change.class {
-                Class::Dynamic => self.dynamic += 1,
-                Class::Restart(_) => self.restart += 1,
+                ChangeClass::Dynamic => self.dynamic += 1,
+                ChangeClass::Restart(_) => self.restart += 1,
             }
         }
     }
@@ -67,7 +67,7 @@ pub struct Field {
     pub key: &'static str,
     /// Markdown, one paragraph.
     pub doc: &'static str,
-    pub class: Class,
+    pub class: ChangeClass,
     /// Whether hosts, backends or certificates may depend on it, so that a change compiles them.
     pub is_compiled: bool,
     pub unit: Unit,
@@ -101,13 +101,13 @@ impl Field {
 pub struct SettingChange {
     pub key: &'static str,
     #[serde(flatten)]
-    pub class: Class,
+    pub class: ChangeClass,
     pub old: Json,
     pub new: Json,
 }
 
 /// Writes `"class": "dynamic"`, or `"class": "restart", "reason": …`.
-impl Serialize for Class {
+impl Serialize for ChangeClass {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut entries = vec![("class", self.as_str())];
         if let Self::Restart(reason) = self {

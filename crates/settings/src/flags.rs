@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 
 use super::Settings;
-use super::field::{Class, Field};
+use super::field::{ChangeClass, Field};
 use super::ingress_nginx::{self, Takes};
 use super::load::Inputs;
 use super::schema::{FIELDS, field};
@@ -264,7 +264,7 @@ fn help(field: &Field) -> String {
     } else {
         default
     };
-    let restart = if let Class::Restart(_) = field.class {
+    let restart = if let ChangeClass::Restart(_) = field.class {
         ", restart-requiring"
     } else {
         ""

@@ -3,7 +3,7 @@
 //! The table in `schema` defines all settings, with their defaults and documentation. [`Settings`]
 //! do not change after loading.
 //!
-//! Start with [`field`], whose [`Class`] says whether a change is dynamic or requires a restart,
+//! Start with [`field`], whose [`ChangeClass`] says whether a change is dynamic or requires a restart,
 //! and [`reload`], which applies changes by that class. [`load`] merges the sources, and [`value`]
 //! parses single values.
 
@@ -19,12 +19,12 @@ pub mod gateway_addresses;
 mod http_snippet;
 mod ingress_nginx;
 mod issuers;
-mod listeners;
+pub mod listeners;
 pub mod load;
+pub mod locations;
 pub mod log_line;
 pub mod map_pattern;
 pub mod openssl;
-pub mod places;
 pub mod reload;
 mod replacements;
 pub mod schema;
@@ -38,5 +38,5 @@ pub mod value;
 mod waypoint;
 pub mod yaml;
 
-pub use field::{ChangeCounts, Class, SettingChange};
+pub use field::{ChangeClass, ChangeCounts, SettingChange};
 pub use schema::Settings;

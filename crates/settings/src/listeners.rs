@@ -4,15 +4,22 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use super::Settings;
 
+/// Where the gateway runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunsIn {
+    Machine,
+    Pod,
+}
+
 impl Settings {
     /// Port-forwarding to a pod needs the loopback address. Gateways that share their ports must all bind it, because
     /// the kernel prefers the most specific address, and the readiness probe of each must reach its own.
-    pub fn admin_addresses(&self, is_in_pod: bool) -> impl Iterator<Item = SocketAddr> + use<> {
+    pub fn admin_addresses(&self, runs_in: RunsIn) -> impl Iterator<Item = SocketAddr> + use<> {
         let ip = self.admin_bind_address;
         let port = self.admin_port;
         let loopback = Ipv4Addr::LOCALHOST.into();
         let excludes_loopback = !ip.is_unspecified() && !ip.is_loopback();
-        let is_needed = self.share_ports || (is_in_pod && excludes_loopback);
+        let is_needed = self.share_ports || (runs_in == RunsIn::Pod && excludes_loopback);
         let second = (is_needed && ip != loopback && port != 0).then_some(loopback);
         [ip].into_iter()
             .chain(second)

@@ -3,7 +3,7 @@
 //! Dynamic settings apply immediately; others stay pending until a restart. If the settings are invalid, the last
 //! valid ones stay in use. In a ConfigMap, this applies to each key separately.
 //!
-//! `Reloader::accept` makes the choice, by the [`Class`] of each setting. The control loop of the
+//! `Reloader::accept` makes the choice, by the [`ChangeClass`] of each setting. The control loop of the
 //! generation receives the result: it compiles [`Applied::settings`], and the setting `restart`
 //! decides when [`Applied::pending`] leads to a new generation.
 
@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use super::load::{ConfigMapSettings, Inputs, LoadError, Loaded, Notice};
-use super::{Class, SettingChange, Settings};
+use super::{ChangeClass, SettingChange, Settings};
 
 /// The result of loading the settings again, if it differs from the previous one.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl Reloader {
         // A restart is needed for what differs from the start of this generation, not from the last
         // edit. So it stays pending across other edits, and ends when the change is undone.
         let mut pending = self.started.diff(&loaded.settings);
-        pending.retain(|change| matches!(change.class, Class::Restart(_)));
+        pending.retain(|change| matches!(change.class, ChangeClass::Restart(_)));
 
         // Dynamic changes do not wait for that restart, even if they came in the same edit.
         let settings = Arc::new(self.started.with_dynamic(&loaded.settings));

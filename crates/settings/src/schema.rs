@@ -31,12 +31,12 @@ use super::choices::{
     AcmeChallenge, AcmeKeyType, ForwardClientCert, HttpVersion, LoadBalance, LogFormat, LogLevel,
     NextUpstream, OnOff, RestartMode, Risk, Sampler, Source, TlsVersion,
 };
-use super::field::{Class, Field, SettingChange, Unit, kebab_case};
+use super::field::{ChangeClass, Field, SettingChange, Unit, kebab_case};
 use super::gateway_addresses::{GatewayAddresses, PortMapping};
 use super::http_snippet::HttpSnippet;
+use super::locations::{KeyPairLocation, TrustLocation};
 use super::log_line::LogLineFormat;
 use super::map_pattern::MapPattern;
-use super::places::{KeyPairLocation, TrustLocation};
 use super::serial::Serial;
 use super::server_url::ServerUrl;
 use super::snippet::SettingSnippet;

@@ -1,6 +1,7 @@
 //! Where requests go: the endpoints of Services, with their health and load. Start reading at
 //! [`clusters`].
 
+pub mod abandoned_requests;
 pub mod address_rule;
 pub mod affinity;
 pub mod clusters;
@@ -10,6 +11,5 @@ pub mod endpoint_host;
 pub mod endpoint_load;
 pub(crate) mod moment;
 pub mod retries;
-pub mod silence;
 pub mod slow_start;
 pub mod split;

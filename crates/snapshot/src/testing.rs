@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use portcullis_certs::map::{Binding, Certificate, HostCertificates};
+use portcullis_certs::map::{Binding, HostCertificates, ServedCertificate};
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_settings::Settings;
 use portcullis_tls::policy::TlsPolicy;
@@ -15,7 +15,7 @@ pub fn snapshot() -> Snapshot {
     let tickets = Tickets::new(settings.ssl_session_timeout).unwrap();
     let tls = TlsPolicy::new(&settings, &tickets).unwrap();
     let pair = Arc::new(Authority::new("default").pair(&["gateway.example"]));
-    let certificate = Arc::new(Certificate {
+    let certificate = Arc::new(ServedCertificate {
         pair,
         secret: None,
         handshakes: Arc::default(),

@@ -255,7 +255,7 @@ impl Definitions {
 
         let text = RequestText::parse_in_snippet(text, &own)
             .ok()
-            .filter(|text| !text.is_late());
+            .filter(|text| !text.reads_response());
         text.ok_or("it can read only variables of the request, of definitions and of snippets")
     }
 

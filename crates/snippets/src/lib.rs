@@ -245,16 +245,20 @@ impl Snippet {
     }
 
     /// The statements for a request, and those that follow unless it has a response by then.
-    pub fn script(&self, is_in_location: bool) -> [&[Statement]; 2] {
+    pub fn script(&self) -> [&[Statement]; 2] {
         let first = self
             .statements
             .len()
             .saturating_sub(self.deferred_statements);
         let (first, deferred) = self.statements.split_at(first);
-        match first.get(..self.common_statements) {
-            Some(common) if is_in_location => [common, deferred],
-            _ => [first, deferred],
-        }
+        [first, deferred]
+    }
+
+    /// Like [`Self::script`], for a request that one of the snippet's locations takes.
+    pub fn script_before_location(&self) -> [&[Statement]; 2] {
+        let [first, deferred] = self.script();
+        let common = first.get(..self.common_statements).unwrap_or(first);
+        [common, deferred]
     }
 }
 

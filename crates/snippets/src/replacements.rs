@@ -106,8 +106,9 @@ impl Replacement {
     }
 
     /// Whether it has a variable of the response.
-    pub fn is_late(&self) -> bool {
-        self.to.is_late() || matches!(&self.from, Search::Text(text) if text.is_late())
+    pub fn reads_response(&self) -> bool {
+        self.to.reads_response()
+            || matches!(&self.from, Search::Text(text) if text.reads_response())
     }
 
     /// Completes a result of [`Self::for_request`].

@@ -141,10 +141,14 @@ impl RequestText {
         }
     }
 
-    /// Escapes what would end the path or the query of a URL.
-    pub fn fill_for_url(&self, request: &RequestValues<'_>, is_query: bool) -> String {
-        let escaped = if is_query { NOT_IN_QUERY } else { NOT_IN_PATH };
-        percent_encode(&self.fill_bytes(request), escaped).to_string()
+    /// Escapes what would end the path of a URL.
+    pub fn fill_for_path(&self, request: &RequestValues<'_>) -> String {
+        percent_encode(&self.fill_bytes(request), NOT_IN_PATH).to_string()
+    }
+
+    /// Escapes what would end the query of a URL.
+    pub fn fill_for_query(&self, request: &RequestValues<'_>) -> String {
+        percent_encode(&self.fill_bytes(request), NOT_IN_QUERY).to_string()
     }
 
     /// The value of each variable, with whether it can carry credentials.
@@ -192,7 +196,7 @@ impl RequestText {
 
     /// Replaces all variables except those of the response. `None` if there are none of these.
     pub fn until_response(&self, request: &RequestValues<'_>) -> Option<Self> {
-        self.is_late().then(|| {
+        self.reads_response().then(|| {
             self.resolve(request, |variable| {
                 matches!(variable, Variable::Response(_))
             })
@@ -241,7 +245,7 @@ impl RequestText {
     }
 
     /// Whether it has a variable of the response.
-    pub fn is_late(&self) -> bool {
+    pub fn reads_response(&self) -> bool {
         self.0
             .iter()
             .any(|piece| matches!(piece, Piece::Variable(Variable::Response(_))))

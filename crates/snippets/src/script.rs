@@ -116,7 +116,7 @@ pub enum ScriptOutcome {
 
 /// How the statements of a block have changed the way of a request.
 #[derive(Debug, Default)]
-pub struct Course {
+pub struct ScriptEffects {
     /// A `rewrite` has matched.
     pub is_rewritten: bool,
     /// The replacement of the last `rewrite`, without the parts from the request.
@@ -142,7 +142,7 @@ pub struct Run<'a> {
     pub assigned: &'a mut Assigned,
     /// Fields of the `if` blocks that were entered.
     pub fields: &'a mut Vec<ResponseRule>,
-    pub course: &'a mut Course,
+    pub effects: &'a mut ScriptEffects,
 }
 
 impl Run<'_> {
@@ -165,7 +165,7 @@ impl Run<'_> {
                     self.assigned.set(name, value);
                 }
                 Statement::SetQuery(query) => self.set_query(query),
-                Statement::SetBackend(backend) => self.course.backend = Some(backend.clone()),
+                Statement::SetBackend(backend) => self.effects.backend = Some(backend.clone()),
                 Statement::If(condition, branch) => {
                     if self.holds(condition)
                         && let Some(outcome) = self.enter(branch)
@@ -187,7 +187,7 @@ impl Run<'_> {
 
     #[inline]
     fn set_query(&mut self, query: &RequestText) {
-        let query = query.fill_for_url(&self.values(), true);
+        let query = query.fill_for_query(&self.values());
         let path = self.current_path();
         let target = if query.is_empty() {
             path.to_owned()
@@ -209,8 +209,8 @@ impl Run<'_> {
             self.fields.retain(|rule| !rule.is_added());
         }
         self.fields.extend(branch.fields.iter().cloned());
-        self.course.input.extend(branch.input.iter().cloned());
-        self.course.pass.clone_from(&branch.pass);
+        self.effects.input.extend(branch.input.iter().cloned());
+        self.effects.pass.clone_from(&branch.pass);
 
         self.run_statements(&branch.statements)
     }
@@ -294,9 +294,9 @@ impl Run<'_> {
     /// does not match, or the directive has no flag.
     fn rewrite(&mut self, rewrite: &RewriteDirective) -> Option<ScriptOutcome> {
         self.assigned.groups = rewrite.pattern.groups(self.current_path())?;
-        self.course.is_rewritten = true;
-        self.course.is_undecoded |= rewrite.replacement.is_target();
-        self.course.written = Some(rewrite.replacement.without_variables());
+        self.effects.is_rewritten = true;
+        self.effects.is_undecoded |= rewrite.replacement.is_target();
+        self.effects.written = Some(rewrite.replacement.without_variables());
 
         // As in nginx, the old query is appended to the replacement.
         let mut target = self.fill(&rewrite.replacement);

@@ -6,7 +6,7 @@ use super::error::Cause;
 use super::header_rules::ResponseRule;
 use super::locations::{CompetingRoute, find};
 use super::request_text::{Assigned, RequestText, RequestValues};
-use super::script::{Course, Run, ScriptOutcome};
+use super::script::{Run, ScriptEffects, ScriptOutcome};
 use super::*;
 
 const ANNOTATION: Origin<'_> = Origin::Annotation {
@@ -59,7 +59,7 @@ fn outcome(snippet: &str) -> (String, Option<String>) {
         path: "/old/a",
         assigned: &mut assigned,
         fields: &mut fields,
-        course: &mut Course::default(),
+        effects: &mut ScriptEffects::default(),
     };
     let outcome = match run.run(&read(snippet).unwrap().statements) {
         ScriptOutcome::Continue { stays } => if stays { "stays" } else { "continues" }.to_owned(),

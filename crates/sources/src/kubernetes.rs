@@ -39,7 +39,7 @@ pub use cache::delete_cache;
 use cache_handle::CacheHandle;
 pub use cache_handle::CacheOptions;
 pub use config_map::{cached_config_map, read_config_map};
-pub use references::restricting;
+pub use references::required_config_maps;
 use target::WatchTarget;
 use watch::TargetWatch;
 pub use zone::{ZoneError, read_zone};

@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::digests::Sha256;
 use portcullis_base::text;
 use portcullis_settings::Settings;
-use portcullis_settings::places::{KeyPairLocation, TrustLocation, object_of};
+use portcullis_settings::locations::{KeyPairLocation, TrustLocation, object_of};
 use portcullis_store::Event;
 use portcullis_store::objects::{
     Authorities, Kind, Metadata, Object, PairFields, Secret, SecretOrigin,
@@ -55,7 +56,7 @@ pub struct MeshFiles(BTreeMap<PathBuf, PathState>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum PathState {
     /// SHA-256 of all files.
-    Content([u8; 32]),
+    Content(Sha256),
     Unreadable(String),
 }
 
@@ -222,14 +223,14 @@ impl Content {
         .into_iter()
     }
 
-    fn digest(&self) -> [u8; 32] {
+    fn digest(&self) -> Sha256 {
         let mut context = Context::new(&SHA256);
         for file in self.files() {
             let length = file.as_ref().map_or(u64::MAX, |file| file.len() as u64);
             context.update(&length.to_be_bytes());
             context.update(file.as_ref().map_or(&[], |file| file));
         }
-        context.finish().as_ref().try_into().unwrap_or_default()
+        Sha256::from_output(context.finish())
     }
 
     /// Builds the Secret for `path`. A trust bundle alone has no pair, which is not an error.

@@ -15,7 +15,7 @@ mod unexpanded;
 
 use std::hash::Hash;
 
-use portcullis_base::crash_marks::{self, Content, PROBATION, Refusal};
+use portcullis_base::crash_marks::{self, Content, PROBATION, RefusedVersion};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, ObjectName, entries};
 use serde::Deserialize;
@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 /// An object that is not decoded.
 pub(crate) struct Refused {
     /// `None` if the object is too large to be decoded.
-    pub refusal: Option<Refusal>,
+    pub refusal: Option<RefusedVersion>,
     pub diagnostic: Diagnostic,
     /// Closes what the object covers, unless the last good version can stay.
     pub stand_in: Option<Object>,
@@ -269,7 +269,7 @@ fn stand_in(kind: Kind, element: &Element<'_>) -> Option<Object> {
 }
 
 /// Describes a refusal. The caller adds the object.
-pub(crate) fn diagnostic(refusal: &Refusal) -> Diagnostic {
+pub(crate) fn diagnostic(refusal: &RefusedVersion) -> Diagnostic {
     let end = match refusal.retry_at {
         Some(_) => {
             format!("The cause is uncertain, so it is tried again after about {PROBATION} s")

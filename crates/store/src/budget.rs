@@ -61,7 +61,7 @@ pub fn is_compared_with_last_good(kind: Kind) -> bool {
 
 /// Why the newest version of an object is not used.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct ObjectRefusal {
     pub reason: Reason,
     pub field: &'static str,
     /// Whole sentences, with the cause and the repair. The store adds the consequence.
@@ -108,7 +108,7 @@ impl Store {
             self.close(&stand_in);
 
             // The source has reported the error. Only a displaced version needs a second message.
-            let refusal = self.ledger.displaced.contains_key(&key).then(|| Refusal {
+            let refusal = self.ledger.displaced.contains_key(&key).then(|| ObjectRefusal {
                 reason: Reason::GuardNotApplied,
                 field: "",
                 message: "The newest version cannot be used. Correct the error in the object or its file."
@@ -123,7 +123,7 @@ impl Store {
 
     /// The diagnostic about an object whose newest version is refused.
     pub fn refusal(&self, key: &ObjectKey) -> Option<Diagnostic> {
-        let Refusal {
+        let ObjectRefusal {
             reason,
             field,
             message,
@@ -220,7 +220,7 @@ impl Store {
     }
 
     /// Sets `routes` or their closed form, without charging the namespace. Returns the previous refusal.
-    pub(crate) fn try_candidate(&mut self, routes: RouteSet) -> Option<Refusal> {
+    pub(crate) fn try_candidate(&mut self, routes: RouteSet) -> Option<ObjectRefusal> {
         let mut new = Version::Ingress(routes.into());
         let key = new.key();
         let cost = new.measure();
@@ -254,7 +254,7 @@ impl Store {
         }
     }
 
-    pub(crate) fn set_refusal(&mut self, key: &ObjectKey, refusal: Option<Refusal>) {
+    pub(crate) fn set_refusal(&mut self, key: &ObjectKey, refusal: Option<ObjectRefusal>) {
         if self.ledger.refusal(key) == refusal.as_ref() {
             return;
         }

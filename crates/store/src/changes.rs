@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ahash::HashSet;
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 
@@ -60,7 +61,7 @@ pub struct Changes {
     /// TCP or UDP services were added, removed or changed.
     pub streams: bool,
     /// Fingerprints of leaf certificates whose status from OCSP, CRL or ARI changed.
-    pub staples: HashSet<[u8; 32]>,
+    pub staples: HashSet<Fingerprint>,
 }
 
 impl Changes {

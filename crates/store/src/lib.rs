@@ -49,6 +49,7 @@ use objects::{
 };
 pub use policies::PolicyTable;
 use portcullis_base::diagnostics::Diagnostic;
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::CaCertificate;
 use portcullis_certs::ocsp::OcspStatus;
@@ -85,9 +86,9 @@ pub enum Event {
     /// A new OCSP status of a leaf certificate.
     Staple(Arc<OcspStatus>),
     /// The OCSP source no longer tracks the leaf certificate with this fingerprint.
-    StapleGone([u8; 32]),
+    StapleGone(Fingerprint),
     /// New results of CRL and ARI for the leaf certificate with this fingerprint. `None` if it is no longer checked.
-    Revocation([u8; 32], Option<Arc<RevocationStatus>>),
+    Revocation(Fingerprint, Option<Arc<RevocationStatus>>),
     /// The keys of the API server, or why they cannot be read.
     ClusterIssuer(Result<Arc<ClusterIssuer>, String>),
     /// The result of opening a port of a Gateway. `None` if it was closed.
@@ -159,8 +160,8 @@ pub struct Store {
     downloads: list_downloads::Downloads,
     unreadable: Unreadable,
     services: Table<Service>,
-    staples: HashMap<[u8; 32], Arc<OcspStatus>>,
-    revocations: HashMap<[u8; 32], Arc<RevocationStatus>>,
+    staples: HashMap<Fingerprint, Arc<OcspStatus>>,
+    revocations: HashMap<Fingerprint, Arc<RevocationStatus>>,
 
     routes_by_host: Index<HostPattern>,
     routes_by_redirected_host: Index<HostPattern>,
@@ -176,7 +177,7 @@ pub struct Store {
     listing_pods: BTreeSet<ObjectName>,
     services_by_address: Index<IpAddr>,
     /// Only Secrets whose certificate names an OCSP responder.
-    secrets_by_leaf: Index<[u8; 32]>,
+    secrets_by_leaf: Index<Fingerprint>,
 
     /// Warnings about access annotations on objects that do not support them.
     misplaced: BTreeMap<(Kind, ObjectName), Vec<Diagnostic>>,
@@ -340,7 +341,7 @@ impl Store {
     }
 
     /// Whether OCSP or a CRL reports the leaf with this fingerprint as revoked.
-    pub fn is_revoked(&self, leaf: &[u8; 32]) -> bool {
+    pub fn is_revoked(&self, leaf: &Fingerprint) -> bool {
         let ocsp = self.staple(leaf).map(Arc::as_ref);
         let revocation = self.revocation(leaf).map(Arc::as_ref);
         Verdict::of(ocsp, revocation) == Verdict::Revoked
@@ -481,12 +482,12 @@ impl Store {
     }
 
     /// OCSP status of the leaf certificate with this fingerprint.
-    pub fn staple(&self, leaf: &[u8; 32]) -> Option<&Arc<OcspStatus>> {
+    pub fn staple(&self, leaf: &Fingerprint) -> Option<&Arc<OcspStatus>> {
         self.staples.get(leaf)
     }
 
     /// Results of CRL and ARI for the leaf certificate with this fingerprint.
-    pub fn revocation(&self, leaf: &[u8; 32]) -> Option<&Arc<RevocationStatus>> {
+    pub fn revocation(&self, leaf: &Fingerprint) -> Option<&Arc<RevocationStatus>> {
         self.revocations.get(leaf)
     }
 

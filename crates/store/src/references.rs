@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 
@@ -10,17 +11,14 @@ use crate::routes::RouteSet;
 
 /// Backends of the rules. `by_service` is always `false` here; `compile` decides about it.
 pub(super) fn clusters_of(set: &RouteSet) -> BTreeSet<ClusterKey> {
-    let mut clusters: BTreeSet<_> = set
-        .backends()
-        .map(|backend| backend.cluster(false))
-        .collect();
+    let mut clusters: BTreeSet<_> = set.backends().map(|backend| backend.cluster()).collect();
 
     // All rules have the options of the set. The locations of its snippets forward requests
     // without any rule.
     let has_requests = set.rules().next().is_some() || !set.effects.passed.is_empty();
     if has_requests {
         let others = set.effects.other_services();
-        clusters.extend(others.map(|(_, backend)| backend.cluster(false)));
+        clusters.extend(others.map(|(_, backend)| backend.cluster()));
     }
 
     let fallbacks = set
@@ -40,7 +38,7 @@ pub(super) fn service_of(slice: &EndpointSlice) -> Option<ObjectName> {
 }
 
 /// Fingerprint of the leaf certificate if it names an OCSP responder.
-pub(super) fn staplable_leaf(secret: &Secret) -> Option<[u8; 32]> {
+pub(super) fn staplable_leaf(secret: &Secret) -> Option<Fingerprint> {
     let pair = secret.key_pair()?;
     pair.ocsp_responder.as_ref().map(|_| pair.fingerprint)
 }

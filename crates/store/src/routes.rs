@@ -277,7 +277,7 @@ impl Owner {
     }
 
     /// Whether both are in the same namespace.
-    pub fn is_beside(&self, other: &Self) -> bool {
+    pub fn shares_namespace_with(&self, other: &Self) -> bool {
         self.name.namespace == other.name.namespace
     }
 
@@ -289,11 +289,11 @@ impl Owner {
 }
 
 impl ServiceBackend {
-    pub fn cluster(&self, by_service: bool) -> ClusterKey {
+    pub fn cluster(&self) -> ClusterKey {
         ClusterKey {
             service: self.service.clone(),
             port: self.port.clone(),
-            by_service,
+            by_service: false,
         }
     }
 }

@@ -131,13 +131,13 @@ impl LoggedProtocol {
 }
 
 /// Output format.
-pub enum Lines {
+pub enum AccessLogFormat {
     Text,
     Json,
     Custom(LogLineFormat, Escape),
 }
 
-impl Lines {
+impl AccessLogFormat {
     pub fn new(settings: &Settings) -> Self {
         match (settings.log_line(), settings.log_format) {
             (Some(format), _) if settings.log_format_escape_none => {
@@ -243,7 +243,7 @@ impl AccessLogs {
 }
 
 impl AccessLog {
-    pub fn write(&self, entry: &AccessLogEntry<'_>, lines: &Lines) {
+    pub fn write(&self, entry: &AccessLogEntry<'_>, lines: &AccessLogFormat) {
         let mut pending = self.pending.borrow_mut();
         let Pending {
             buffer,
@@ -256,9 +256,11 @@ impl AccessLog {
         }
 
         match lines {
-            Lines::Text => standard::text(buffer, time, entry),
-            Lines::Json => standard::json(buffer, time, entry),
-            Lines::Custom(format, escape) => custom::write(buffer, format, *escape, time, entry),
+            AccessLogFormat::Text => standard::text(buffer, time, entry),
+            AccessLogFormat::Json => standard::json(buffer, time, entry),
+            AccessLogFormat::Custom(format, escape) => {
+                custom::write(buffer, format, *escape, time, entry)
+            }
         }
         *count += 1;
 
@@ -346,7 +348,7 @@ mod tests {
         let sink = Sink::default();
         let logs = AccessLogs::start(sink.clone()).unwrap();
         let log = logs.for_worker();
-        log.write(&entry(), &Lines::Text);
+        log.write(&entry(), &AccessLogFormat::Text);
         log.flush();
         drop((log, logs));
         while sink.0.lock().unwrap().is_empty() {
@@ -360,7 +362,7 @@ mod tests {
         let sink = Sink::default();
         let logs = AccessLogs::start(sink.clone()).unwrap();
         let log = logs.for_worker();
-        log.write(&entry(), &Lines::Text);
+        log.write(&entry(), &AccessLogFormat::Text);
         drop(log);
         logs.finish();
         assert!(sink.0.lock().unwrap().ends_with(b"\"\n"));
@@ -374,8 +376,8 @@ mod tests {
             counts: Arc::default(),
         };
         let log = logs.for_worker();
-        log.write(&entry(), &Lines::Json);
-        log.write(&entry(), &Lines::Json);
+        log.write(&entry(), &AccessLogFormat::Json);
+        log.write(&entry(), &AccessLogFormat::Json);
         log.flush();
         assert_eq!(
             (logs.dropped(), logs.counts.waiting.load(Ordering::Relaxed)),

@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use ahash::HashMap;
 use http::StatusCode;
 use ipnet::IpNet;
+use portcullis_base::digests::ChainDigest;
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -83,8 +84,14 @@ pub struct HandshakeCounts {
 pub struct CertificateId(u64);
 
 impl CertificateId {
-    pub fn of(digest: &[u8; 32]) -> Self {
-        Self(digest.first_chunk().copied().map_or(0, u64::from_le_bytes))
+    pub fn of(digest: &ChainDigest) -> Self {
+        Self(
+            digest
+                .as_bytes()
+                .first_chunk()
+                .copied()
+                .map_or(0, u64::from_le_bytes),
+        )
     }
 }
 

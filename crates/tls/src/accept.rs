@@ -28,7 +28,7 @@ use super::hello::{Incoming, Plaintext, Unsupported};
 use super::mesh::MeshClient;
 use super::policy::{TlsPolicy, openssl_name};
 use super::stream::TlsStream;
-pub use portcullis_certs::map::Certificate;
+pub use portcullis_certs::map::ServedCertificate;
 
 /// Result of [`accept`]. `P` identifies the backend of a passthrough.
 // Nearly all connections are accepted, and a box would cost each an allocation.
@@ -64,7 +64,7 @@ pub struct Accepted {
 pub struct ServedIdentity {
     /// The requested server name in canonical form; `None` without SNI or if it is an IP address.
     pub sni: Option<HostName>,
-    pub certificate: Arc<Certificate>,
+    pub certificate: Arc<ServedCertificate>,
     /// The default certificate was served because none covers the name.
     pub default: bool,
     /// The name has routes or a certificate.

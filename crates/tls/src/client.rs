@@ -13,6 +13,7 @@ use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use imbl::HashMap;
 use portcullis_base::backend_tls_fault::TlsFault;
+use portcullis_base::digests::Sha256;
 use portcullis_base::pem;
 use portcullis_certs::fetch::{Stream, TlsError, Transport, Verifier};
 use rustls::client::danger::ServerCertVerifier;
@@ -52,7 +53,7 @@ struct Settings {
     /// Whether the certificate must match the host name.
     verifies_names: bool,
     /// Hash of the route settings, if it was created from some.
-    id: Option<[u8; 32]>,
+    id: Option<Sha256>,
 }
 
 /// Whether a verifier compares the certificate with the host name.
@@ -197,7 +198,7 @@ impl ClientTls {
         Self::of(configs, name_check == NameCheck::Required, None)
     }
 
-    fn of([http1, http2]: [ClientConfig; 2], verifies_names: bool, id: Option<[u8; 32]>) -> Self {
+    fn of([http1, http2]: [ClientConfig; 2], verifies_names: bool, id: Option<Sha256>) -> Self {
         Self(Arc::new(Settings {
             http1: http1.into(),
             http2: http2.into(),
@@ -331,7 +332,7 @@ fn verifier(roots: Roots<'_>) -> Result<Arc<dyn ServerCertVerifier>, RootsError>
             Err(TrustError::List(_)) => Err(RootsError::Empty),
         },
         Roots::Pem(text) => verifier(Roots::Bundle(
-            &pem::saved(text).map_err(|_| RootsError::Empty)?,
+            &pem::parse_saved_file(text).map_err(|_| RootsError::Empty)?,
         )),
     }
 }

@@ -26,7 +26,7 @@ pub(super) use handshake::{
 };
 
 pub use super::path::ChainError;
-use super::path::Refusal;
+use super::path::ChainRefusal;
 use super::{client_element, distinguished_name};
 
 /// Maximum length of a subject or issuer name. Clients with a longer one are rejected.
@@ -111,7 +111,7 @@ impl ClientCertificate {
     /// Logs a refusal that the verification of the chain has not caused.
     pub fn log_refusal(&self, error: ChainError) {
         if let Some(leaf) = self.chain.first() {
-            authorities::log(&Refusal::about(error, leaf), leaf);
+            authorities::log(&ChainRefusal::about(error, leaf), leaf);
         }
     }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest::{SHA256, digest};
+use portcullis_base::digests::Sha256;
 use rustls::compress::{CertCompressor, CompressionCache, CompressionFailed, CompressionLevel};
 use rustls::{CertificateCompressionAlgorithm, ServerConfig};
 
@@ -24,8 +25,6 @@ const MAX_QUEUED: usize = 64;
 const PAUSE: Duration = Duration::from_millis(50);
 const QUALITY: u32 = 11;
 const WINDOW_BITS: u32 = 15;
-
-type Key = [u8; 32];
 
 static RESULTS: LazyLock<ArcSwap<Results>> = LazyLock::new(ArcSwap::default);
 
@@ -99,7 +98,7 @@ fn compressed(message: &[u8]) -> Compressed {
 /// can be outdated.
 #[derive(Clone, Default)]
 struct Results {
-    by_digest: imbl::HashMap<Key, Compressed>,
+    by_digest: imbl::HashMap<Sha256, Compressed>,
     bytes: usize,
 }
 
@@ -121,10 +120,8 @@ impl Results {
     }
 }
 
-fn key(message: &[u8]) -> Key {
-    let mut key = Key::default();
-    key.copy_from_slice(digest(&SHA256, message).as_ref());
-    key
+fn key(message: &[u8]) -> Sha256 {
+    Sha256::from_output(digest(&SHA256, message))
 }
 
 #[cfg(test)]
@@ -144,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_message_never_becomes_longer() {
-        assert_eq!(compressed(&key(b"random")), None);
+        assert_eq!(compressed(key(b"random").as_bytes()), None);
         assert!(compressed(&[7; 1000]).is_some_and(|result| result.len() < 100));
     }
 }

@@ -29,7 +29,7 @@ pub struct HboneClient {
 
 /// TLS parameters of a tunnel. Connections are shared between equal ones.
 #[derive(Clone, Debug)]
-pub struct Via {
+pub struct TunnelTls {
     pub client: Arc<HboneClient>,
     /// SPIFFE ID that the workload must present.
     pub peer: SpiffeId,
@@ -87,7 +87,7 @@ impl HboneClient {
     }
 }
 
-impl Via {
+impl TunnelTls {
     /// Performs the handshake. Cancel-safe.
     pub async fn connect(
         &self,
@@ -103,15 +103,15 @@ impl Via {
     }
 }
 
-impl PartialEq for Via {
+impl PartialEq for TunnelTls {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.client, &other.client) && self.peer == other.peer
     }
 }
 
-impl Eq for Via {}
+impl Eq for TunnelTls {}
 
-impl Hash for Via {
+impl Hash for TunnelTls {
     fn hash<H: Hasher>(&self, state: &mut H) {
         Arc::as_ptr(&self.client).hash(state);
         self.peer.hash(state);

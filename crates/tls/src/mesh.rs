@@ -76,7 +76,7 @@ impl MeshTrust {
     /// There is no valid root, or the bundle contains something invalid. A revocation list with a wrong signature
     /// would make every handshake fail, so it is an error here.
     pub fn new(bundle: TrustBundle, now: i64) -> Result<Self, MeshTrustError> {
-        let roots = match pem::saved::<CertificateDer>(bundle.roots.as_bytes()) {
+        let roots = match pem::parse_saved_file::<CertificateDer>(bundle.roots.as_bytes()) {
             Ok(roots) if !roots.is_empty() => roots,
             _ => return Err(MeshTrustError::NoCertificate),
         };
@@ -85,7 +85,7 @@ impl MeshTrust {
         let mut lists = Vec::<CertificateRevocationListDer>::new();
         for text in [&bundle.roots, &bundle.revocations] {
             lists.extend(
-                pem::saved(text.as_bytes())
+                pem::parse_saved_file(text.as_bytes())
                     .map_err(|_| MeshTrustError::Revocations("malformed PEM".into()))?,
             );
         }

@@ -30,8 +30,8 @@ use rustls_pki_types::CertificateDer;
 
 use bundle::Bundle;
 pub(crate) use certificate::PathCertificate;
-pub use error::{ChainError, Refusal, TrustError};
-pub use findings::Finding;
+pub use error::{ChainError, ChainRefusal, TrustError};
+pub use findings::BundleWarning;
 pub use lists::RevocationList;
 pub use name_constraints::permitted_uri_host;
 use search::Search;
@@ -141,7 +141,7 @@ impl Trust {
         above: &[CertificateDer<'_>],
         purpose: Purpose,
         now: u64,
-    ) -> Result<ValidPath, Refusal> {
+    ) -> Result<ValidPath, ChainRefusal> {
         self.validate_at(leaf, above, purpose, now, now)
     }
 
@@ -154,9 +154,9 @@ impl Trust {
         purpose: Purpose,
         presented_at: u64,
         now: u64,
-    ) -> Result<ValidPath, Refusal> {
-        let leaf = PathCertificate::parse(leaf).ok_or(Refusal::unreadable())?;
-        let refuse = |error| Refusal::new(error, &leaf);
+    ) -> Result<ValidPath, ChainRefusal> {
+        let leaf = PathCertificate::parse(leaf).ok_or(ChainRefusal::unreadable())?;
+        let refuse = |error| ChainRefusal::new(error, &leaf);
         leaf.check_time(presented_at).map_err(refuse)?;
         if self.profile == Profile::Mesh && leaf.is_ca() {
             return Err(refuse(ChainError::LeafIsCa));

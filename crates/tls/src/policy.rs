@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use portcullis_base::digests::BundleId;
 use portcullis_certs::keys::{Algorithm, ClientKeys};
 use portcullis_settings::Settings;
 use portcullis_settings::choices::TlsVersion;
@@ -34,10 +35,17 @@ pub struct TlsPolicy {
 #[derive(PartialEq, Eq, Hash)]
 enum Variant {
     ClientAuth {
-        authorities: [u8; 32],
+        authorities: BundleId,
         is_required: bool,
     },
     Ciphers(CipherPreference),
+}
+
+/// Whether a handshake succeeds without a valid client certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientCertificateMode {
+    Optional,
+    Required,
 }
 
 /// Cipher suites of a host that differ from the settings.
@@ -108,17 +116,16 @@ impl TlsPolicy {
         &self,
         authorities: &Arc<ClientAuthorities>,
     ) -> Result<Arc<Self>, TlsPolicyError> {
-        self.with_client_validation(authorities, false)
+        self.with_client_validation(authorities, ClientCertificateMode::Optional)
     }
 
     /// Derives a policy that requests client certificates and verifies them against `authorities`.
-    ///
-    /// With `is_required`, the handshake fails for clients without a valid certificate.
     pub fn with_client_validation(
         &self,
         authorities: &Arc<ClientAuthorities>,
-        is_required: bool,
+        mode: ClientCertificateMode,
     ) -> Result<Arc<Self>, TlsPolicyError> {
+        let is_required = mode == ClientCertificateMode::Required;
         let key = Variant::ClientAuth {
             authorities: *authorities.id(),
             is_required,

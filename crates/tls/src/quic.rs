@@ -8,7 +8,7 @@ use std::{io, mem};
 
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostName;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_net::quic::{Attempt, QuicConnection, TransportLimits};
 use quinn_proto::crypto::rustls::QuicServerConfig;
 use quinn_proto::crypto::{
@@ -220,7 +220,7 @@ enum Phase {
 #[derive(Clone)]
 struct Selected {
     sni: Option<HostName>,
-    certificate: Arc<Certificate>,
+    certificate: Arc<ServedCertificate>,
     default: bool,
     known: bool,
     policy: Arc<TlsPolicy>,

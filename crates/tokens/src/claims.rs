@@ -126,7 +126,7 @@ impl Claims {
                 let escaped: Vec<_> = items
                     .iter()
                     .filter_map(field_text)
-                    .map(|item| list_item(&item))
+                    .map(|item| escape_list_item(&item))
                     .collect();
                 escaped.join(",")
             }
@@ -152,7 +152,7 @@ fn field_text(value: &Value) -> Option<Cow<'_, str>> {
 }
 
 /// Escapes `text` for a field whose items are separated by commas.
-pub fn list_item(text: &str) -> String {
+pub fn escape_list_item(text: &str) -> String {
     text.replace('%', "%25").replace(',', "%2C")
 }
 

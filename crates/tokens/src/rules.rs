@@ -81,7 +81,7 @@ impl ClaimRules {
     }
 
     /// Whether one of the rules is about `claim`.
-    pub fn names(&self, claim: &str) -> bool {
+    pub fn has_rule_for(&self, claim: &str) -> bool {
         self.0.iter().any(|rule| rule.name.as_str() == claim)
     }
 

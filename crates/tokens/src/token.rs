@@ -156,7 +156,7 @@ impl<'a> Token<'a> {
     /// Its `iss`, if that stands for `issuer`. Not verified.
     pub fn spelling_of(&self, issuer: &str) -> Option<&str> {
         self.unverified_issuer()
-            .filter(|iss| vendors::names(issuer, iss, self.claims.text("tid")))
+            .filter(|iss| vendors::issuer_matches(issuer, iss, self.claims.text("tid")))
     }
 
     pub fn has_key_id(&self) -> bool {

@@ -85,7 +85,7 @@ pub(crate) fn may_sign_for(issuer: &str, iss: &str) -> bool {
 }
 
 /// Whether `iss` names `issuer`. `tenant` is the claim `tid`.
-pub fn names(issuer: &str, iss: &str, tenant: Option<&str>) -> bool {
+pub fn issuer_matches(issuer: &str, iss: &str, tenant: Option<&str>) -> bool {
     match issuer.split_once(TENANT) {
         Some((start, end)) => {
             let named = iss
@@ -137,15 +137,16 @@ mod tests {
     fn the_tenant_in_the_issuer_is_that_of_the_token() {
         let iss = "https://login.microsoftonline.com/t1/v2.0";
         assert_eq!(
-            [Some("t1"), Some("t2"), None].map(|tid| names(TEMPLATE, iss, tid)),
+            [Some("t1"), Some("t2"), None].map(|tid| issuer_matches(TEMPLATE, iss, tid)),
             [true, false, false]
         );
         assert!(
-            !names(TEMPLATE, TEMPLATE, Some("t1"))
-                && !names(TEMPLATE, "https://a.test/t1/v2.0", Some("t1"))
+            !issuer_matches(TEMPLATE, TEMPLATE, Some("t1"))
+                && !issuer_matches(TEMPLATE, "https://a.test/t1/v2.0", Some("t1"))
         );
         assert!(
-            names(GOOGLE, "accounts.google.com", None) && !names("https://a.test", "a.test", None)
+            issuer_matches(GOOGLE, "accounts.google.com", None)
+                && !issuer_matches("https://a.test", "a.test", None)
         );
     }
 }

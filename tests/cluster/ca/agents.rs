@@ -5,7 +5,7 @@ use std::fs;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use portcullis::ca::authority::verify;
 use portcullis::ca::bundle::RootBundle;
-use portcullis::ca::certificate::Certificate;
+use portcullis::ca::certificate::ParsedCertificate;
 use portcullis::ca::client::connect;
 use portcullis::ca::csr::PublicKey;
 use portcullis::ca::proto::{IstioCertificateRequest, IstioCertificateResponse};
@@ -28,7 +28,7 @@ fn issued(call: &StreamData, roots: &RootBundle) -> Vec<String> {
     let [leaf, .., returned_roots] = chain.as_slice() else {
         panic!("agents require two elements")
     };
-    let leaf = Certificate::first_from_pem(leaf.as_bytes()).unwrap();
+    let leaf = ParsedCertificate::first_from_pem(leaf.as_bytes()).unwrap();
     assert!(
         RootBundle::from_pem(returned_roots.as_bytes())
             .unwrap()
@@ -92,7 +92,7 @@ fn recorded_calls_of_old_and_new_agents_get_certificates() {
         // The replay does not verify the certificate of the server.
         let (server_name, anchors) = (
             recording.server_name.as_deref(),
-            roots.iter().map(Certificate::der),
+            roots.iter().map(ParsedCertificate::der),
         );
         runtime
             .block_on(connect(&cluster.address, server_name, anchors, None))

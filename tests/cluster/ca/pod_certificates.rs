@@ -7,7 +7,7 @@ use std::process::Command;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use portcullis::ca::authority::verify;
 use portcullis::ca::bundle::RootBundle;
-use portcullis::ca::certificate::Certificate;
+use portcullis::ca::certificate::ParsedCertificate;
 use portcullis::testing::{eventually, ports};
 use portcullis_tls::path::Purpose;
 use serde_json::{Value, json};
@@ -62,12 +62,12 @@ fn answer(plane: &ControlPlane, namespace: &str, name: &str) -> Value {
     })
 }
 
-fn leaf(plane: &ControlPlane, name: &str) -> Certificate {
+fn leaf(plane: &ControlPlane, name: &str) -> ParsedCertificate {
     let status = answer(plane, "shop", name);
     let chain = status["certificateChain"]
         .as_str()
         .unwrap_or_else(|| panic!("{status}"));
-    let leaf = Certificate::first_from_pem(chain.as_bytes()).unwrap();
+    let leaf = ParsedCertificate::first_from_pem(chain.as_bytes()).unwrap();
     assert_eq!(leaf.uris, ["spiffe://cluster.local/ns/shop/sa/web"]);
     leaf
 }
@@ -85,7 +85,7 @@ fn roots(plane: &ControlPlane, count: usize) -> RootBundle {
     })
 }
 
-fn trusts(roots: &RootBundle, leaf: &Certificate) -> bool {
+fn trusts(roots: &RootBundle, leaf: &ParsedCertificate) -> bool {
     verify(
         leaf.der(),
         &[],

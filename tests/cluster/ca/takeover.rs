@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use portcullis::ca::certificate::Certificate;
+use portcullis::ca::certificate::ParsedCertificate;
 use serde_json::Value;
 
 use super::citadel_state::CitadelState;
@@ -15,11 +15,11 @@ const FLAGS: &str = "--sds-enabled=true --append-dns-names=true --grpc-port=8060
     --custom-dns-names=istio-pilot-service-account.istio-system:istio-pilot.istio-system \
     --monitoring-port=15014 --self-signed-ca=true --workload-cert-ttl=2160h";
 
-fn leaf(secret: &Value) -> Certificate {
+fn leaf(secret: &Value) -> ParsedCertificate {
     let chain = BASE64_STANDARD
         .decode(secret["data"]["cert-chain.pem"].as_str().unwrap())
         .unwrap();
-    Certificate::first_from_pem(&chain).unwrap()
+    ParsedCertificate::first_from_pem(&chain).unwrap()
 }
 
 /// The versions of all Secrets outside the namespace `default`, and the root in the ConfigMap of Citadel.

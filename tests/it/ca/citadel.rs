@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use portcullis::ca::certificate::Certificate;
+use portcullis::ca::certificate::ParsedCertificate;
 use portcullis::ca::renewal::StoredChain;
 use portcullis::testing::client::Client;
 use portcullis::testing::process::Process;
@@ -109,7 +109,7 @@ impl State {
             .unwrap()
     }
 
-    fn leaf(&self, name: &str) -> Certificate {
+    fn leaf(&self, name: &str) -> ParsedCertificate {
         StoredChain::read(
             &self.data(name, "cert-chain.pem"),
             &self.data(name, "key.pem"),
@@ -119,12 +119,12 @@ impl State {
         .leaf
     }
 
-    fn root(&self) -> Certificate {
-        Certificate::first_from_pem(&self.data(ROOT, "ca-cert.pem")).unwrap()
+    fn root(&self) -> ParsedCertificate {
+        ParsedCertificate::first_from_pem(&self.data(ROOT, "ca-cert.pem")).unwrap()
     }
 
     /// Stores a new root in `cacerts` and returns it.
-    fn add_cacerts(&self, is_generated: bool) -> Certificate {
+    fn add_cacerts(&self, is_generated: bool) -> ParsedCertificate {
         let other = Self::new();
         other.json(&["init"]);
         let mut secret = other.secret(ROOT);
@@ -138,7 +138,7 @@ impl State {
     }
 }
 
-fn hours(certificate: &Certificate) -> i64 {
+fn hours(certificate: &ParsedCertificate) -> i64 {
     (certificate.not_after - certificate.not_before).whole_hours()
 }
 

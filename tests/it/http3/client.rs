@@ -196,9 +196,9 @@ pub fn control(more: &[u8]) -> Vec<u8> {
 
 pub fn block(fields: &[(&str, &str)]) -> Vec<u8> {
     let mut block = vec![0, 0];
-    fields
-        .iter()
-        .for_each(|(name, value)| qpack::encode_field(name, value.as_bytes(), false, &mut block));
+    fields.iter().for_each(|(name, value)| {
+        qpack::encode_field(name, value.as_bytes(), qpack::Indexing::Allowed, &mut block)
+    });
     frame(HEADERS, &block)
 }
 

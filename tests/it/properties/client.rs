@@ -45,7 +45,7 @@ impl Protocol {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Certificate {
+pub enum PresentedCertificate {
     Trusted,
     /// Same subject, and a CA of the same name with another key.
     Untrusted,
@@ -57,7 +57,7 @@ pub struct Peer {
     pub protocol: Protocol,
     pub source: Ipv4Addr,
     pub sni: String,
-    pub certificate: Option<Certificate>,
+    pub certificate: Option<PresentedCertificate>,
 }
 
 #[derive(Clone)]
@@ -146,7 +146,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// `authority` is named `clients`, and issues [`Certificate::Trusted`].
+    /// `authority` is named `clients`, and issues [`PresentedCertificate::Trusted`].
     pub fn new(gateway: &Gateway, authority: &Authority) -> Self {
         let issue =
             |authority: &Authority| authority.leaf(&[]).common_name("ann").for_clients().issue();
@@ -203,8 +203,8 @@ impl Client {
 
     async fn connect(&self, peer: &Peer) -> Option<Connection> {
         let pair = peer.certificate.map(|certificate| match certificate {
-            Certificate::Trusted => &self.trusted,
-            Certificate::Untrusted => &self.untrusted,
+            PresentedCertificate::Trusted => &self.trusted,
+            PresentedCertificate::Untrusted => &self.untrusted,
         });
         match peer.protocol {
             Protocol::Plain => Some((

@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::{Algorithm, KeyPair};
 use portcullis_certs::lifetime::Dated;
-use portcullis_certs::map::{Certificate, CertificateMap, Hold, HostCertificates};
+use portcullis_certs::map::{CertificateMap, Hold, HostCertificates, ServedCertificate};
 use portcullis_certs::ocsp::{OcspState, OcspStatus};
 use portcullis_certs::revocation::Verdict;
 use portcullis_snapshot::Snapshot;
@@ -19,7 +20,7 @@ use crate::rfc3339::Time;
 
 /// A certificate in use.
 pub struct Served {
-    pub certificate: Arc<Certificate>,
+    pub certificate: Arc<ServedCertificate>,
     /// The hosts that it is presented for, sorted.
     pub hosts: Vec<HostPattern>,
     /// It is the default certificate, for clients whose server name has no certificate.
@@ -29,10 +30,10 @@ pub struct Served {
 }
 
 /// Equal certificates in two Secrets are two rows, because each Secret is renewed separately.
-type Rows = HashMap<(Option<ObjectName>, [u8; 32]), Served>;
+type Rows = HashMap<(Option<ObjectName>, ChainDigest), Served>;
 
 /// The row of `certificate`, which is added if it is new.
-fn row<'a>(rows: &'a mut Rows, certificate: &Arc<Certificate>) -> &'a mut Served {
+fn row<'a>(rows: &'a mut Rows, certificate: &Arc<ServedCertificate>) -> &'a mut Served {
     let key = (certificate.secret.clone(), certificate.pair.digest);
     rows.entry(key).or_insert_with(|| Served {
         certificate: certificate.clone(),
@@ -116,7 +117,7 @@ pub fn by_host(
 }
 
 /// The reasons of holds, by the Secret and the digest of the certificate that stays in use.
-pub fn held(snapshot: &Snapshot) -> HashMap<(&Option<ObjectName>, [u8; 32]), &'static str> {
+pub fn held(snapshot: &Snapshot) -> HashMap<(&Option<ObjectName>, ChainDigest), &'static str> {
     let map = &snapshot.certificates;
     let of_names = map
         .exact
@@ -128,15 +129,15 @@ pub fn held(snapshot: &Snapshot) -> HashMap<(&Option<ObjectName>, [u8; 32]), &'s
     let mut reasons = HashMap::new();
     for binding in of_names.chain(of_listeners).flat_map(|all| all.iter()) {
         if let Some(reason) = binding.hold.and_then(Hold::reason) {
-            let Certificate { secret, pair, .. } = &*binding.certificate;
+            let ServedCertificate { secret, pair, .. } = &*binding.certificate;
             reasons.insert((secret, pair.digest), reason.as_str());
         }
     }
     reasons
 }
 
-fn order(served: &Served) -> (&Option<ObjectName>, Algorithm, &[u8]) {
-    let Certificate { secret, pair, .. } = &*served.certificate;
+fn order(served: &Served) -> (&Option<ObjectName>, Algorithm, &ChainDigest) {
+    let ServedCertificate { secret, pair, .. } = &*served.certificate;
     (secret, pair.algorithm, &pair.digest)
 }
 
@@ -156,7 +157,7 @@ pub struct Ocsp {
 impl Ocsp {
     /// The stapling state of a certificate. Without a status it is `pending`, unless no responder is
     /// asked for it.
-    pub fn of(certificate: &Certificate, snapshot: &Snapshot) -> Self {
+    pub fn of(certificate: &ServedCertificate, snapshot: &Snapshot) -> Self {
         let known = snapshot
             .certificates
             .stapling(&certificate.pair)
@@ -320,6 +321,7 @@ impl<'a> CertificateJson<'a> {
             held: *held,
             fingerprint: pair
                 .fingerprint
+                .as_bytes()
                 .iter()
                 .map(|byte| format!("{byte:02x}"))
                 .collect(),

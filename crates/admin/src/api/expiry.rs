@@ -3,7 +3,7 @@
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::lifetime::{Dated, expires_soon};
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_snapshot::Snapshot;
 use serde::{Serialize, Serializer};
 
@@ -161,7 +161,7 @@ pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rej
 }
 
 fn matches(served: &Served, search: &Search) -> bool {
-    let Certificate { secret, pair, .. } = &*served.certificate;
+    let ServedCertificate { secret, pair, .. } = &*served.certificate;
     let mut names = pair.names.iter().chain(&served.hosts);
     names.any(|name| search.finds(name))
         || secret.as_ref().is_some_and(|secret| search.finds(secret))

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Certificate, CertificateMap};
+use portcullis_certs::map::{CertificateMap, ServedCertificate};
 use portcullis_certs::revocation::Verdict;
 use portcullis_snapshot::Snapshot;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -106,7 +106,7 @@ fn write_states(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: 
 fn write_verdicts(out: &mut Exposition, all: &[Served], map: &CertificateMap) {
     let mut counts = BTreeMap::from(Verdict::ALL.map(|verdict| (verdict, 0)));
     let mut to_replace = BTreeSet::new();
-    for Certificate { secret, pair, .. } in all.iter().map(|served| &*served.certificate) {
+    for ServedCertificate { secret, pair, .. } in all.iter().map(|served| &*served.certificate) {
         let verdict = map.verdict(pair);
         *counts.entry(verdict).or_default() += 1;
         if let Some(secret) = secret

@@ -7,16 +7,24 @@ use rustix::process::{Resource, getrlimit};
 use super::exposition::Exposition;
 use super::families as family;
 
+/// The metric families that describe the process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ProcessFamilies {
+    Standard,
+    /// The standard families and their equivalents in ingress-nginx.
+    WithNginx,
+}
+
 /// For processes without a gateway. `started` is in Unix seconds.
 pub fn process_metrics(started: i64) -> String {
     // Shorter than one piece, so nothing is sent.
     let mut out = Exposition::new(&[], |_| true);
-    write_process(&mut out, started, false);
+    write_process(&mut out, started, ProcessFamilies::Standard);
     out.into_text()
 }
 
-/// Writes the use of CPU, memory and files. `as_nginx` adds the families of ingress-nginx.
-pub(super) fn write_process(out: &mut Exposition, started: i64, as_nginx: bool) {
+/// Writes the use of CPU, memory and files.
+pub(super) fn write_process(out: &mut Exposition, started: i64, families: ProcessFamilies) {
     if let Ok(text) = fs::read_to_string("/proc/self/stat")
         && let Some(stat) = Stat::parse(&text)
     {
@@ -31,7 +39,7 @@ pub(super) fn write_process(out: &mut Exposition, started: i64, as_nginx: bool) 
             .add(&[], stat.virtual_bytes);
         out.family(&family::PROCESS_THREADS).add(&[], stat.threads);
 
-        if as_nginx {
+        if families == ProcessFamilies::WithNginx {
             out.family(&family::NGINX_CPU).add(&[], seconds);
             out.family(&family::NGINX_RESIDENT).add(&[], resident);
             out.family(&family::NGINX_VIRTUAL)

@@ -118,7 +118,7 @@ fn affects_all_hosts(changes: &Changes, before: &Snapshot, after: &Snapshot) -> 
 
 /// Whether the cluster was rebuilt, as it is reached by its endpoints or by its Service's address.
 fn is_replaced(key: &ClusterKey, before: &Snapshot, after: &Snapshot) -> bool {
-    let variants = [false, true].map(|by_service| key.reached(by_service));
+    let variants = [key.via_endpoints(), key.via_cluster_ip()];
     variants.iter().any(|key| {
         before.clusters.get(key).map(Arc::as_ptr) != after.clusters.get(key).map(Arc::as_ptr)
     })

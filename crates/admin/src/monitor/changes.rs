@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ahash::HashMap;
-use portcullis_settings::Class;
+use portcullis_settings::ChangeClass;
 use portcullis_settings::field::display;
 use portcullis_telemetry::version;
 use serde::{Deserialize, Serialize};
@@ -73,8 +73,8 @@ impl Change {
         };
 
         let text = match change.class {
-            Class::Dynamic => "Setting changed",
-            Class::Restart(_) => "Setting changed, requires a restart",
+            ChangeClass::Dynamic => "Setting changed",
+            ChangeClass::Restart(_) => "Setting changed, requires a restart",
         };
         Self {
             at,
@@ -180,7 +180,7 @@ mod tests {
         let detail = |new: &str| {
             let change = portcullis_settings::SettingChange {
                 key: "key",
-                class: Class::Dynamic,
+                class: ChangeClass::Dynamic,
                 old: "1m".into(),
                 new: new.into(),
             };

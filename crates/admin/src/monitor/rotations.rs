@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_telemetry::host_events::CertificateId;
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ pub struct Rotation {
     pub baseline: Baseline,
 }
 
-pub fn id(certificate: &Certificate) -> CertificateId {
+pub fn id(certificate: &ServedCertificate) -> CertificateId {
     CertificateId::of(&certificate.pair.digest)
 }
 
@@ -57,17 +57,17 @@ impl Rotations {
     pub fn record(
         &mut self,
         host: &HostPattern,
-        [old, new]: [&[Arc<Certificate>]; 2],
+        [old, new]: [&[Arc<ServedCertificate>]; 2],
         history: &History,
         now: i64,
     ) {
-        let has = |all: &[Arc<Certificate>], wanted| {
+        let has = |all: &[Arc<ServedCertificate>], wanted| {
             all.iter().any(|certificate| id(certificate) == wanted)
         };
         for added in new.iter().filter(|certificate| !has(old, id(certificate))) {
             let removed = old.iter().filter(|certificate| !has(new, id(certificate)));
             // A host can have several certificates, so the most similar one counts as replaced.
-            let likeness = |candidate: &&Arc<Certificate>| {
+            let likeness = |candidate: &&Arc<ServedCertificate>| {
                 (
                     candidate.secret == added.secret,
                     candidate.pair.algorithm == added.pair.algorithm,

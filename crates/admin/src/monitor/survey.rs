@@ -9,7 +9,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_telemetry::host_events::CertificateId;
 
@@ -48,9 +48,9 @@ pub struct Survey {
 pub struct HostVerdict {
     pub host: ServedHost,
     pub tls: TlsState,
-    pub certificate: Option<Arc<Certificate>>,
+    pub certificate: Option<Arc<ServedCertificate>>,
     /// All certificates that clients can get, of which `certificate` is the worst.
-    presented: Few<Arc<Certificate>>,
+    presented: Few<Arc<ServedCertificate>>,
     /// The worst first, and one for each cause. Hosts share equal ones.
     pub problems: Box<[Arc<Problem>]>,
     /// Until then, errors in the traffic are attributed to a known problem.
@@ -285,7 +285,7 @@ impl Survey {
     }
 }
 
-fn ids(certificates: &[Arc<Certificate>]) -> impl Iterator<Item = CertificateId> {
+fn ids(certificates: &[Arc<ServedCertificate>]) -> impl Iterator<Item = CertificateId> {
     certificates.iter().map(|certificate| id(certificate))
 }
 

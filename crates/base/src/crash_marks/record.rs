@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
-use super::{Refusal, Version};
+use super::{RefusedVersion, Version};
 
 /// Size of a record. Word 0 is `FORMAT`, then follow the slots, then the refusals.
 pub const WORDS: usize = 1024;
@@ -132,7 +132,7 @@ impl<'a> Record<'a> {
     }
 
     /// Removes all marks, and sets the refusals.
-    pub fn reset(self, refusals: &[Refusal]) {
+    pub fn reset(self, refusals: &[RefusedVersion]) {
         for slot in self.slots() {
             slot.release();
         }
@@ -145,10 +145,10 @@ impl<'a> Record<'a> {
         &self.0[FIRST_REFUSAL..].as_chunks().0[..MAX_REFUSALS]
     }
 
-    pub(super) fn set_refusals(self, refusals: &[Refusal]) {
+    pub(super) fn set_refusals(self, refusals: &[RefusedVersion]) {
         for (index, row) in self.rows().iter().enumerate() {
             let words = match refusals.get(index) {
-                Some(Refusal { version, retry_at }) => [
+                Some(RefusedVersion { version, retry_at }) => [
                     version.id,
                     version.digest,
                     retry_at.unwrap_or(0).cast_unsigned(),
@@ -161,14 +161,14 @@ impl<'a> Record<'a> {
         }
     }
 
-    fn stored_refusals(self, now: i64) -> Vec<Refusal> {
+    fn stored_refusals(self, now: i64) -> Vec<RefusedVersion> {
         // A retry can only be later than this if the clock was set back.
         let latest_retry = now + PROBATION + STAGGER * SLOTS as i64;
         self.rows()
             .iter()
             .map(|row| row.each_ref().map(|word| word.load(Relaxed)))
             .filter(|[id, ..]| *id != 0)
-            .map(|[id, digest, retry_at]| Refusal {
+            .map(|[id, digest, retry_at]| RefusedVersion {
                 version: Version { id, digest },
                 retry_at: (retry_at != 0).then(|| retry_at.cast_signed().min(latest_retry)),
             })
@@ -188,7 +188,7 @@ impl<'a> Record<'a> {
 
     /// The refusals for the next process: those of this one, and those that follow from its marks. `now` is in Unix
     /// seconds.
-    pub fn refusals_after(self, exit: Exit, now: i64) -> Vec<Refusal> {
+    pub fn refusals_after(self, exit: Exit, now: i64) -> Vec<RefusedVersion> {
         // The process never initialized the record, or used another layout.
         if self.0[0].load(Relaxed) != FORMAT {
             return Vec::new();
@@ -212,14 +212,14 @@ impl<'a> Record<'a> {
             let is_proven = !slot.is_partial() && (slot.has(CONVICTED) || exit == Exit::Fault);
             let is_cause = (is_sole && is_proven) || is_repeated;
             let retry_at = (!is_cause).then_some(now + PROBATION + STAGGER * place);
-            merge(&mut refusals, [Refusal { version, retry_at }]);
+            merge(&mut refusals, [RefusedVersion { version, retry_at }]);
         }
         refusals
     }
 }
 
 /// Adds refusals. Of two for the same version, the longer one stays.
-pub fn merge(refusals: &mut Vec<Refusal>, others: impl IntoIterator<Item = Refusal>) {
+pub fn merge(refusals: &mut Vec<RefusedVersion>, others: impl IntoIterator<Item = RefusedVersion>) {
     for other in others {
         match refusals
             .iter_mut()
@@ -244,7 +244,7 @@ pub(super) mod tests {
     pub const NOW: i64 = 1_900_000_000;
 
     /// A record with a mark for each id.
-    pub fn marked(refusals: &[Refusal], ids: &[u64]) -> Record<'static> {
+    pub fn marked(refusals: &[RefusedVersion], ids: &[u64]) -> Record<'static> {
         let record = Record::new(Box::leak(Box::new([const { AtomicU64::new(0) }; WORDS])));
         record.reset(refusals);
         ids.iter().for_each(|id| {
@@ -295,7 +295,7 @@ pub(super) mod tests {
 
     #[test]
     fn the_oldest_refusals_end_beyond_the_limit() {
-        let refusal = |id| Refusal {
+        let refusal = |id| RefusedVersion {
             version: Version { id, digest: 7 },
             retry_at: None,
         };

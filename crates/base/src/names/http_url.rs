@@ -42,7 +42,7 @@ pub enum UrlError {
 
 /// The host of an [`HttpUrl`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ResponderHost {
+pub enum UrlHost {
     /// Lower-case ASCII.
     Name(String),
     Address(IpAddr),
@@ -52,7 +52,7 @@ pub enum ResponderHost {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpUrl {
     pub https: bool,
-    pub host: ResponderHost,
+    pub host: UrlHost,
     pub port: u16,
     /// Starts with a slash.
     pub path: String,
@@ -108,8 +108,8 @@ impl HttpUrl {
     /// The host for DNS and TLS. An IPv6 address has no brackets.
     pub fn host(&self) -> String {
         match &self.host {
-            ResponderHost::Name(name) => name.clone(),
-            ResponderHost::Address(address) => address.to_string(),
+            UrlHost::Name(name) => name.clone(),
+            UrlHost::Address(address) => address.to_string(),
         }
     }
 
@@ -130,7 +130,7 @@ impl HttpUrl {
 
     fn bracketed_host(&self) -> String {
         match &self.host {
-            ResponderHost::Address(IpAddr::V6(address)) => format!("[{address}]"),
+            UrlHost::Address(IpAddr::V6(address)) => format!("[{address}]"),
             _ => self.host(),
         }
     }
@@ -181,16 +181,16 @@ fn parse_port(text: &str) -> Result<u16, UrlError> {
 }
 
 /// Parses an IPv6 address in brackets, an IPv4 address or a DNS name.
-fn parse_host(text: &str) -> Result<ResponderHost, UrlError> {
+fn parse_host(text: &str) -> Result<UrlHost, UrlError> {
     if let Some(inner) = text
         .strip_prefix('[')
         .and_then(|text| text.strip_suffix(']'))
     {
         let address: Ipv6Addr = inner.parse().map_err(|_| UrlError::Host)?;
-        return Ok(ResponderHost::Address(address.into()));
+        return Ok(UrlHost::Address(address.into()));
     }
     if let Ok(address) = text.parse::<Ipv4Addr>() {
-        return Ok(ResponderHost::Address(address.into()));
+        return Ok(UrlHost::Address(address.into()));
     }
 
     let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
@@ -209,7 +209,7 @@ fn parse_host(text: &str) -> Result<ResponderHost, UrlError> {
     if last.starts_with("0x") || last.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(UrlError::NumericHost);
     }
-    Ok(ResponderHost::Name(name))
+    Ok(UrlHost::Name(name))
 }
 
 fn parse_path(text: &str) -> Result<String, UrlError> {

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use super::proxy::{Proxy, ProxyError};
 use crate::names::domains::is_within;
-use crate::names::http_url::{HttpUrl, ResponderHost};
+use crate::names::http_url::{HttpUrl, UrlHost};
 
 /// Names that mean something else, or nothing, to a proxy outside the pod or the cluster.
 const LOCAL_DOMAINS: [&str; 3] = ["localhost", "svc", "cluster.local"];
@@ -49,8 +49,8 @@ impl Variables {
 
     pub(super) fn proxy_for(&self, url: &HttpUrl) -> Result<Option<&Proxy>, ProxyError> {
         let is_local = match &url.host {
-            ResponderHost::Name(name) => LOCAL_DOMAINS.iter().any(|domain| is_within(name, domain)),
-            ResponderHost::Address(address) => address.to_canonical().is_loopback(),
+            UrlHost::Name(name) => LOCAL_DOMAINS.iter().any(|domain| is_within(name, domain)),
+            UrlHost::Address(address) => address.to_canonical().is_loopback(),
         };
         let is_excepted = self
             .exceptions
@@ -127,11 +127,9 @@ impl Exception {
         self.port.is_none_or(|port| port == url.port)
             && match (&self.hosts, &url.host) {
                 (Hosts::All, _) => true,
-                (Hosts::Network(network), ResponderHost::Address(address)) => {
-                    network.contains(address)
-                }
-                (Hosts::Domain(domain), ResponderHost::Name(name)) => is_within(name, domain),
-                (Hosts::Suffix(suffix), ResponderHost::Name(name)) => name.ends_with(suffix),
+                (Hosts::Network(network), UrlHost::Address(address)) => network.contains(address),
+                (Hosts::Domain(domain), UrlHost::Name(name)) => is_within(name, domain),
+                (Hosts::Suffix(suffix), UrlHost::Name(name)) => name.ends_with(suffix),
                 _ => false,
             }
     }

@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 use super::{ACCOUNT_ANNOTATION, AccountOptions, CERT_CHAIN, KEY, ROOT_CERT, SECRET_TYPE};
 use crate::authority::Authority;
 use crate::bundle::RootBundle;
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::ownership::ENVIRONMENT_LABEL;
 use crate::renewal::{IssueReason, RenewalAction, StoredChain};
 use crate::store::{Account, Namespace, RawSecret};
@@ -134,7 +134,7 @@ pub(super) fn inherited_names(
 
 /// Whether the certificate and the annotation of its Secret have the names of the account.
 fn has_expected_names(
-    leaf: &Certificate,
+    leaf: &ParsedCertificate,
     name: &ObjectName,
     secret: &RawSecret,
     options: &AccountOptions,

@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use super::*;
 use crate::authority::{Authority, verify};
 use crate::bundle::RootBundle;
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::fixtures::{HOUR, NOW, account, hours, namespace, openssl_verify, self_signed};
 use crate::renewal::{IssueReason, RenewalAction};
 use crate::roots::{RootOptions, rotate};
@@ -55,8 +55,8 @@ impl Fixture {
             .cloned()
     }
 
-    fn leaf(&self) -> Certificate {
-        Certificate::first_from_pem(self.secret().unwrap().bytes(CERT_CHAIN)).unwrap()
+    fn leaf(&self) -> ParsedCertificate {
+        ParsedCertificate::first_from_pem(self.secret().unwrap().bytes(CERT_CHAIN)).unwrap()
     }
 
     fn set(&self, key: &str, text: &str) {
@@ -482,7 +482,7 @@ async fn names_are_not_inherited_from_another_ca_or_another_account() {
     assert_eq!(fixture.pass(NOW).await.refreshed, 1);
     let reissued = fixture.store.contents().secrets[&copy.name].clone();
     assert!(
-        Certificate::first_from_pem(reissued.bytes(CERT_CHAIN))
+        ParsedCertificate::first_from_pem(reissued.bytes(CERT_CHAIN))
             .unwrap()
             .dns_names
             .is_empty()

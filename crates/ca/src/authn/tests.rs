@@ -59,13 +59,13 @@ async fn authenticate_token(status: ReviewStatus) -> Result<Caller, AuthnError> 
         .await
 }
 
-async fn certificate(names: &WorkloadNames) -> Certificate {
+async fn certificate(names: &WorkloadNames) -> ParsedCertificate {
     let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
     let issued = authority()
         .await
         .issue(&PublicKey::from_own_key(&key), names, HOUR, NOW)
         .unwrap();
-    Certificate::from_der(issued.leaf).unwrap()
+    ParsedCertificate::from_der(issued.leaf).unwrap()
 }
 
 #[tokio::test]
@@ -157,7 +157,7 @@ async fn a_certificate_renews_its_own_identity_only() {
         .await
         .unwrap();
     assert_eq!(caller.id, *web().id());
-    let error = ClientCertificateError::Chain(portcullis_tls::path::Refusal::about(
+    let error = ClientCertificateError::Chain(portcullis_tls::path::ChainRefusal::about(
         portcullis_tls::path::ChainError::UnknownIssuer,
         &[],
     ));

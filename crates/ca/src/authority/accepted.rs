@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use aws_lc_rs::digest::{Context, SHA256};
 use portcullis_tls::path::{Purpose, Trust};
 
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 
 /// A full cache is cleared, and all chains are verified again.
 const MAX_CHAINS: usize = 200_000;
@@ -20,7 +20,7 @@ pub struct AcceptedChains(Mutex<HashMap<Box<[u8]>, RangeInclusive<u64>>>);
 impl AcceptedChains {
     /// Whether `chain`, leaf first, is valid at `now`. Successes are cached by the chain alone, so
     /// `trust` must be the same in each call.
-    pub fn check(&self, trust: &Trust, chain: &[Certificate], now: u64) -> bool {
+    pub fn check(&self, trust: &Trust, chain: &[ParsedCertificate], now: u64) -> bool {
         let Some((leaf, above)) = chain.split_first() else {
             return false;
         };

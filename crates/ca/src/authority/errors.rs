@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use portcullis_tls::path::{ChainError, Refusal};
+use portcullis_tls::path::{ChainError, ChainRefusal};
 use rustls_pki_types::CertificateDer;
 use time::OffsetDateTime;
 
-use crate::certificate::{Certificate, CertificateError};
+use crate::certificate::{CertificateError, ParsedCertificate};
 use crate::key::KeyError;
 use crate::profile::ProfileError;
 
@@ -61,7 +61,7 @@ pub enum IssueError {
     #[error("signing certificate expired at {0}")]
     SignerExpired(OffsetDateTime),
     #[error("peers would reject the certificate: {0}")]
-    Rejected(Refusal),
+    Rejected(ChainRefusal),
     #[error("the name constraints of the CA do not permit all of these names: {0}")]
     Forbidden(String),
     #[error("certificate could not be generated: {0}")]
@@ -96,20 +96,22 @@ pub enum ClientCertificateError {
     #[error(transparent)]
     Certificate(#[from] CertificateError),
     #[error(transparent)]
-    Chain(#[from] Refusal),
+    Chain(#[from] ChainRefusal),
 }
 
 /// A new leaf has no subject and another serial number each time, so its names describe it.
-pub(super) fn rejection(refusal: Refusal, leaf: &CertificateDer<'static>) -> IssueError {
-    let names = Certificate::from_der(leaf.clone())
+pub(super) fn rejection(refusal: ChainRefusal, leaf: &CertificateDer<'static>) -> IssueError {
+    let names = ParsedCertificate::from_der(leaf.clone())
         .map(|parsed| [parsed.uris, parsed.dns_names].concat().join(", "))
         .unwrap_or_default();
     match refusal.error {
         ChainError::Names | ChainError::ExcludedName => IssueError::Forbidden(names),
-        error if refusal == Refusal::about(error, leaf) => IssueError::Rejected(Refusal {
-            error,
-            certificate: format!("for {names}"),
-        }),
+        error if refusal == ChainRefusal::about(error, leaf) => {
+            IssueError::Rejected(ChainRefusal {
+                error,
+                certificate: format!("for {names}"),
+            })
+        }
         _ => IssueError::Rejected(refusal),
     }
 }

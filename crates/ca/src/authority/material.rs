@@ -4,13 +4,13 @@ use time::OffsetDateTime;
 
 use super::CaMaterialError;
 use crate::bundle::RootBundle;
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::key::PrivateKey;
 use crate::profile;
 
 /// Checks that `signer` and `key` can issue workload certificates now.
 pub fn check_signer(
-    signer: &Certificate,
+    signer: &ParsedCertificate,
     key: &PrivateKey,
     now: OffsetDateTime,
 ) -> Result<(), CaMaterialError> {
@@ -44,10 +44,10 @@ pub fn check_signer(
 
 /// Orders the signing certificate and its issuers up to the root, which is not included.
 pub fn order_chain(
-    signer: &Certificate,
-    mut pool: Vec<Certificate>,
+    signer: &ParsedCertificate,
+    mut pool: Vec<ParsedCertificate>,
     roots: &RootBundle,
-) -> Vec<Certificate> {
+) -> Vec<ParsedCertificate> {
     let mut ordered = Vec::new();
     let mut next = Some(signer.clone());
     while let Some(link) = next {

@@ -18,8 +18,8 @@ fn made(made: &TestCa) -> Result<Authority, CaMaterialError> {
     )
 }
 
-fn leaf(issued: &IssuedCertificate) -> Certificate {
-    Certificate::from_der(issued.leaf.clone()).unwrap()
+fn leaf(issued: &IssuedCertificate) -> ParsedCertificate {
+    ParsedCertificate::from_der(issued.leaf.clone()).unwrap()
 }
 
 #[tokio::test]
@@ -207,13 +207,14 @@ fn csr_responses_list_each_intermediate_and_then_the_roots() {
     let issued = issue(&authority, HOUR, NOW);
     let answer = authority.csr_response(&issued.leaf);
     assert_eq!(answer.len(), 1 + 2 + 1);
-    assert!(
-        answer[..3]
-            .iter()
-            .all(|element| Certificate::from_pem(element.as_bytes()).unwrap().len() == 1)
-    );
+    assert!(answer[..3].iter().all(|element| {
+        ParsedCertificate::from_pem(element.as_bytes())
+            .unwrap()
+            .len()
+            == 1
+    }));
     assert_eq!(
-        Certificate::from_pem(answer[1].as_bytes()).unwrap()[0],
+        ParsedCertificate::from_pem(answer[1].as_bytes()).unwrap()[0],
         *ca.signer()
     );
     assert!(
@@ -263,7 +264,7 @@ fn issuer_names_with_repeated_components_are_preserved() {
         .unwrap();
     assert!(output.status.success());
     let now = OffsetDateTime::now_utc() + time::Duration::seconds(5);
-    let root = Certificate::first_from_pem(&std::fs::read(path("cert")).unwrap()).unwrap();
+    let root = ParsedCertificate::first_from_pem(&std::fs::read(path("cert")).unwrap()).unwrap();
     let key = PrivateKey::from_pem(&std::fs::read(path("key")).unwrap()).unwrap();
     let bundle = RootBundle::new([root.clone()]);
     let authority = Authority::new(root.clone(), key, Vec::new(), bundle, Vec::new(), now).unwrap();
@@ -290,7 +291,7 @@ fn the_signature_algorithm_depends_on_the_ca_key_only() {
     ] {
         let key = rcgen::KeyPair::generate_for(ca_key).unwrap();
         let root =
-            Certificate::from_der(ca_params("root").self_signed(&key).unwrap().der().clone())
+            ParsedCertificate::from_der(ca_params("root").self_signed(&key).unwrap().der().clone())
                 .unwrap();
         let key = PrivateKey::from_pem(key.serialize_pem().as_bytes()).unwrap();
         let bundle = RootBundle::new([root.clone()]);

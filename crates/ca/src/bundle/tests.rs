@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::fixtures::{NOW, TestCa, ca_params, hours};
 
-fn root(name: &str) -> Certificate {
+fn root(name: &str) -> ParsedCertificate {
     TestCa::root(ca_params(name)).certificates.remove(0)
 }
 
@@ -60,6 +60,6 @@ proptest! {
         let index = at.index(der.len());
         der[index] ^= flip;
         der.truncate(cut.index(der.len()) + 1);
-        let _ = Certificate::from_der(der.into());
+        let _ = ParsedCertificate::from_der(der.into());
     }
 }

@@ -1,7 +1,7 @@
 use portcullis_tls::spiffe::SpiffeId;
 
 use super::*;
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::fixtures::{HOUR, NOW, hours, namespace, openssl_text, openssl_verify, self_signed};
 use crate::identity::WorkloadNames;
 use crate::roots::{RootOptions, SelfSignedRoot, rollover, rotate};
@@ -89,8 +89,8 @@ impl Fixture {
             .cloned()
     }
 
-    fn leaf(&self, name: &str) -> Certificate {
-        Certificate::first_from_pem(self.secret(name).unwrap().bytes(CERTIFICATE)).unwrap()
+    fn leaf(&self, name: &str) -> ParsedCertificate {
+        ParsedCertificate::first_from_pem(self.secret(name).unwrap().bytes(CERTIFICATE)).unwrap()
     }
 }
 

@@ -2,7 +2,7 @@ use portcullis_tls::own_identity::OwnIdentity;
 use rustls_pki_types::{ServerName, UnixTime};
 
 use super::*;
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::fixtures::{
     HOUR, NOW, TestCa, ca_params, hours, issue, revocation_list, self_signed, web,
 };
@@ -150,7 +150,7 @@ async fn a_revoked_peer_is_rejected() {
     };
     own.refresh(&authority(Vec::new()), NOW).unwrap();
     assert_eq!(verify(), Ok(()));
-    let serial = Certificate::from_der(peer.clone()).unwrap().serial;
+    let serial = ParsedCertificate::from_der(peer.clone()).unwrap().serial;
     own.refresh(&authority(vec![revocation_list(&ca, &serial)]), NOW)
         .unwrap();
     assert_eq!(verify(), Err(rustls::CertificateError::Revoked.into()));

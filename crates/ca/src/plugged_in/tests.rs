@@ -16,7 +16,7 @@ use crate::store::memory::MemoryStore;
 
 fn write(folder: &Path, ca: &TestCa) {
     fs::create_dir_all(folder).unwrap();
-    let chain: String = ca.chain().iter().map(Certificate::to_pem).collect();
+    let chain: String = ca.chain().iter().map(ParsedCertificate::to_pem).collect();
     fs::write(folder.join("ca-cert.pem"), ca.signer().to_pem()).unwrap();
     fs::write(folder.join("ca-key.pem"), ca.key.serialize_pem()).unwrap();
     fs::write(folder.join("cert-chain.pem"), chain).unwrap();
@@ -274,7 +274,7 @@ async fn all_crls_are_distributed_and_must_be_valid() {
         let authority = load(&bad).unwrap();
         assert!(authority.revocations().is_empty(), "{bad}");
         assert!(
-            matches!(authority.concerns(NOW)[..], [Concern::ListUnusable(_)]),
+            matches!(authority.warnings(NOW)[..], [TrustWarning::ListUnusable(_)]),
             "{bad}"
         );
     }
@@ -298,11 +298,14 @@ fn an_earlier_root_in_the_chain_is_ignored_and_a_missing_one_is_reported() {
         NOW + hours(2),
     );
     assert_eq!(
-        (authority.chain(), authority.concerns(NOW)),
+        (authority.chain(), authority.warnings(NOW)),
         (&ca.chain()[..], Vec::new())
     );
     let partial = load(Vec::new(), RootBundle::new(ca.chain()), NOW);
-    assert_eq!(partial.concerns(NOW), [Concern::NoRoot("CN=signer".into())]);
+    assert_eq!(
+        partial.warnings(NOW),
+        [TrustWarning::NoRoot("CN=signer".into())]
+    );
 }
 
 #[test]
@@ -373,7 +376,7 @@ fn certificates_do_not_outlive_their_root() {
     let mut short = ca_params("root");
     short.not_after = NOW + hours(5);
     let ca = TestCa::root(short).below(ca_params("signer"));
-    let end = |other: Option<Certificate>| {
+    let end = |other: Option<ParsedCertificate>| {
         let roots = RootBundle::new(ca.root_bundle().iter().cloned().chain(other));
         let authority = Authority::new(
             ca.signer().clone(),

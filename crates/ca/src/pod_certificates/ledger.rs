@@ -12,7 +12,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::SignerName;
 use super::timestamp;
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::store::{CaStore, StoreError};
 
 /// In the storage namespace.
@@ -33,14 +33,14 @@ pub struct Ledger(pub BTreeMap<String, String>);
 
 impl Ledger {
     /// Whether the record includes a certificate of `issuer` that expires at `not_after`.
-    pub fn covers(&self, issuer: &Certificate, not_after: OffsetDateTime) -> bool {
+    pub fn covers(&self, issuer: &ParsedCertificate, not_after: OffsetDateTime) -> bool {
         self.0
             .get(&entry_of(issuer))
             .and_then(|text| parse(text))
             .is_some_and(|until| not_after <= until)
     }
 
-    pub fn extend(&mut self, issuer: &Certificate, not_after: OffsetDateTime) {
+    pub fn extend(&mut self, issuer: &ParsedCertificate, not_after: OffsetDateTime) {
         if !self.covers(issuer, not_after) {
             self.0.insert(
                 entry_of(issuer),
@@ -76,7 +76,7 @@ impl Ledger {
 pub async fn missing_root<S: CaStore>(
     store: &S,
     storage_namespace: &str,
-    next: &Certificate,
+    next: &ParsedCertificate,
     settle: Duration,
     now: OffsetDateTime,
 ) -> Result<Option<String>, StoreError> {
@@ -134,7 +134,7 @@ pub async fn short_settle_warning<S: CaStore>(
 pub async fn outstanding<S: CaStore>(
     store: &S,
     storage_namespace: &str,
-    current: &Certificate,
+    current: &ParsedCertificate,
     now: OffsetDateTime,
 ) -> Result<Vec<String>, StoreError> {
     let (name, Some(Ledger(entries))) = read(store, storage_namespace).await? else {
@@ -173,7 +173,7 @@ async fn read<S: CaStore>(
 }
 
 /// A renewed root keeps its key, and so its entry.
-fn entry_of(issuer: &Certificate) -> String {
+fn entry_of(issuer: &ParsedCertificate) -> String {
     format!("{VALID_UNTIL}{}", issuer.key_digest())
 }
 

@@ -15,7 +15,7 @@ use time::format_description::well_known::Rfc3339;
 use super::timestamp;
 use crate::accounts::{self, AccountOptions};
 use crate::authority::{Authority, BACKDATE, IssueError};
-use crate::certificate::{Certificate, CertificateError};
+use crate::certificate::{CertificateError, ParsedCertificate};
 use crate::csr::{CsrError, PublicKey};
 use crate::identity::WorkloadNames;
 use crate::renewal;
@@ -45,7 +45,7 @@ pub struct Request {
 pub enum Answer {
     Issued {
         chain: String,
-        leaf: Box<Certificate>,
+        leaf: Box<ParsedCertificate>,
         refresh_at: OffsetDateTime,
     },
     Denied(Denial),
@@ -135,7 +135,7 @@ impl Request {
         let lifetime = options.lifetime.min(self.max_lifetime).max(MIN_LIFETIME);
         let issued = authority.issue(&key, &names, lifetime - BACKDATE.unsigned_abs(), now)?;
         let chain = authority.chain_pem(&issued.leaf);
-        let leaf = Certificate::from_der(issued.leaf)?;
+        let leaf = ParsedCertificate::from_der(issued.leaf)?;
 
         // The certificate is shorter than requested only if the CA's own expires first.
         if leaf.not_after - leaf.not_before < MIN_LIFETIME {

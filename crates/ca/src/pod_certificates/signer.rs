@@ -18,7 +18,7 @@ use super::request::{Answer, Request, SignError};
 use super::schedule::Schedule;
 use super::trust_bundle::BundleOwnership;
 use crate::authority::Authority;
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::metrics::PodCertificateMetrics;
 use crate::ownership::are_unrelated;
 use crate::store::StoreError;
@@ -229,7 +229,7 @@ impl Running {
     /// Stores the ledger if it differs, extended by a certificate with this issuer and expiry.
     async fn update_ledger(
         &mut self,
-        certificate: Option<(&Certificate, OffsetDateTime)>,
+        certificate: Option<(&ParsedCertificate, OffsetDateTime)>,
     ) -> Result<(), StoreError> {
         let (map, has_bundle) = match self.store.objects() {
             Some(objects) => (objects.ledger, objects.bundle.is_some()),

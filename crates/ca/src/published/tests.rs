@@ -2,7 +2,7 @@ use portcullis_base::pem::encode;
 
 use super::*;
 use crate::accounts::AccountOptions;
-use crate::authority::Concern;
+use crate::authority::TrustWarning;
 use crate::controller::{Controller, ControllerOptions};
 use crate::distribution::RootConfigMaps;
 use crate::fixtures::{
@@ -117,11 +117,11 @@ impl Mesh {
         .unwrap()
     }
 
-    fn leaf(&self) -> Certificate {
-        Certificate::first_from_pem(self.of_web("cert-chain.pem").as_bytes()).unwrap()
+    fn leaf(&self) -> ParsedCertificate {
+        ParsedCertificate::first_from_pem(self.of_web("cert-chain.pem").as_bytes()).unwrap()
     }
 
-    fn trusts(&self, root: &Certificate) -> bool {
+    fn trusts(&self, root: &ParsedCertificate) -> bool {
         self.of_web("root-cert.pem").contains(&root.to_pem())
     }
 
@@ -267,10 +267,10 @@ async fn a_revoked_secret_gets_a_new_key_and_a_revoked_signer_issues_nothing() {
     let second = mesh.leaf();
     assert_ne!(second.public_key_info, first.public_key_info);
     assert_eq!(
-        ca.concerns(NOW),
+        ca.warnings(NOW),
         [
-            Concern::ListExpired("mesh".into()),
-            Concern::ListMissing("CN=root".into())
+            TrustWarning::ListExpired("mesh".into()),
+            TrustWarning::ListMissing("CN=root".into())
         ]
     );
 
@@ -279,7 +279,7 @@ async fn a_revoked_secret_gets_a_new_key_and_a_revoked_signer_issues_nothing() {
     ca.reconcile(NOW).await;
     assert!(mesh.leaf() == second && mesh.lists().starts_with(&of_root));
     assert!(
-        matches!(ca.concerns(NOW)[0], Concern::Revoked(_))
+        matches!(ca.warnings(NOW)[0], TrustWarning::Revoked(_))
             && ca.authority().load().can_issue(NOW).is_err()
     );
     mesh.plug(&signer, &[&root], "");
@@ -301,7 +301,7 @@ async fn an_older_or_missing_list_undoes_no_revocation() {
             (published, published)
         );
         assert_eq!(
-            ca.concerns(NOW).contains(&Concern::ListsInherited),
+            ca.warnings(NOW).contains(&TrustWarning::ListsInherited),
             stored != published
         );
     }
@@ -322,7 +322,7 @@ async fn the_list_of_a_former_signer_stays_while_its_certificates_can_be_valid()
     assert!(mesh.lists().contains(&of_root));
     mesh.plug(&next, &[&root], &(of_root + &list(&next, &[], NOW)));
     ca.reconcile(NOW).await;
-    assert!(mesh.lists().contains(&of_former) && ca.concerns(NOW).is_empty());
+    assert!(mesh.lists().contains(&of_former) && ca.warnings(NOW).is_empty());
     ca.reconcile(NOW + time::Duration::days(91)).await;
     assert!(!mesh.lists().contains(&of_former));
 }
@@ -349,8 +349,8 @@ async fn a_backup_removes_no_root_but_the_next_step_and_an_edit_do() {
         let ca = restarted(&first, &[&old]).await;
         assert!(mesh.trusts(new.signer()) && mesh.leaf().is_issued_by(first.signer()));
         assert_eq!(
-            ca.concerns(NOW),
-            [Concern::RootInherited(new.signer().describe())]
+            ca.warnings(NOW),
+            [TrustWarning::RootInherited(new.signer().describe())]
         );
     }
     restarted(&second, &[&new]).await;
@@ -434,7 +434,7 @@ async fn a_self_signed_ca_hands_over_to_cacerts_once_its_root_is_published() {
         .secrets
         .remove(&mesh.root.secret_name());
     ca.reconcile(NOW).await;
-    assert!(!mesh.trusts(first.signer()) && ca.concerns(NOW).is_empty());
+    assert!(!mesh.trusts(first.signer()) && ca.warnings(NOW).is_empty());
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use time::format_description::well_known::Rfc3339;
 use super::{RootError, RootOptions, SelfSignedRoot};
 use crate::authority::{Authority, CaMaterialError};
 use crate::bundle::{Edition, RootBundle};
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::key::PrivateKey;
 use crate::plugged_in::GENERATED_MARKER;
 use crate::pod_certificates::timestamp;
@@ -40,7 +40,7 @@ pub enum RolloverState {
     /// The old key signs; the next root is distributed as trusted.
     Trust {
         since: OffsetDateTime,
-        next: Box<Certificate>,
+        next: Box<ParsedCertificate>,
     },
     /// The new key signs; the old root is still trusted.
     Sign { since: OffsetDateTime },
@@ -51,7 +51,7 @@ pub enum RolloverState {
 /// The key matches the certificate; the validity period is not checked.
 #[derive(Debug)]
 pub struct RootMaterial {
-    pub certificate: Certificate,
+    pub certificate: ParsedCertificate,
     pub key: PrivateKey,
     /// The signing root first, then old and next ones.
     pub roots: RootBundle,
@@ -63,7 +63,7 @@ pub struct RootMaterial {
 impl RootMaterial {
     pub fn from_secret(secret: RawSecret) -> Result<Self, CaMaterialError> {
         let (certificate, key) = pair_in(&secret, CA_CERT, CA_KEY)?;
-        let stored = Certificate::from_pem(secret.bytes(ROOT_CERT))
+        let stored = ParsedCertificate::from_pem(secret.bytes(ROOT_CERT))
             .map_err(|error| CaMaterialError::Certificate(ROOT_CERT, error))?;
         let roots = RootBundle::new(std::iter::once(certificate.clone()).chain(stored));
         let rollover = rollover_state(&secret)?;
@@ -135,7 +135,7 @@ impl RootMaterial {
     /// `key` is `None` if the key stays the same. Expired roots leave the bundle.
     pub(super) fn set_signer(
         &mut self,
-        root: Certificate,
+        root: ParsedCertificate,
         key: Option<&PrivateKey>,
         now: OffsetDateTime,
     ) {
@@ -187,7 +187,7 @@ impl RootMaterial {
     /// Adds `next` to the trusted roots, and stores its key for the sign phase.
     pub(super) fn enter_trust_phase(
         &mut self,
-        next: &Certificate,
+        next: &ParsedCertificate,
         key: &PrivateKey,
         now: OffsetDateTime,
     ) {
@@ -256,8 +256,8 @@ fn pair_in(
     secret: &RawSecret,
     certificate: &'static str,
     key: &'static str,
-) -> Result<(Certificate, PrivateKey), CaMaterialError> {
-    let certificate = Certificate::first_from_pem(secret.bytes(certificate))
+) -> Result<(ParsedCertificate, PrivateKey), CaMaterialError> {
+    let certificate = ParsedCertificate::first_from_pem(secret.bytes(certificate))
         .map_err(|error| CaMaterialError::Certificate(certificate, error))?;
     let key = PrivateKey::from_pem(secret.bytes(key))
         .map_err(|error| CaMaterialError::Key(key, error))?;

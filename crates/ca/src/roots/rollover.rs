@@ -22,7 +22,7 @@ use super::{
 };
 use crate::accounts;
 use crate::bundle::RootBundle;
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::distribution::{self, RootConfigMaps};
 use crate::hosts;
 use crate::key::PrivateKey;
@@ -189,7 +189,7 @@ async fn lacking_next_root<S: CaStore>(
     options: &RootOptions,
     maps: &RootConfigMaps,
     roots: &RootBundle,
-    next: &Certificate,
+    next: &ParsedCertificate,
     settle: Duration,
     now: OffsetDateTime,
 ) -> Result<Vec<String>, StoreError> {
@@ -253,7 +253,7 @@ async fn maps_lacking_root<S: CaStore>(
     options: &RootOptions,
     maps: &RootConfigMaps,
     roots: &RootBundle,
-    next: &Certificate,
+    next: &ParsedCertificate,
 ) -> Result<Vec<String>, StoreError> {
     let namespaces = store.namespaces().await?;
     let existing = distribution::read_maps(store, maps).await?;
@@ -284,13 +284,13 @@ fn roots_in(secret: &RawSecret) -> RootBundle {
 }
 
 /// Whether the certificate in a managed Secret verifies against this root alone.
-fn is_signed_by(secret: &RawSecret, root: &Certificate, now: OffsetDateTime) -> bool {
+fn is_signed_by(secret: &RawSecret, root: &ParsedCertificate, now: OffsetDateTime) -> bool {
     let key = if hosts::is_managed(secret) {
         hosts::CERTIFICATE
     } else {
         accounts::CERT_CHAIN
     };
-    let Ok(chain) = Certificate::from_pem(secret.bytes(key)) else {
+    let Ok(chain) = ParsedCertificate::from_pem(secret.bytes(key)) else {
         return false;
     };
     let Some((leaf, rest)) = chain.split_first() else {

@@ -6,7 +6,7 @@ use super::*;
 use crate::authn::Authenticators;
 use crate::authority::TtlPolicy;
 use crate::bundle::RootBundle;
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::csr::{self, PublicKey};
 use crate::fixtures::{self, HOUR, hours, self_signed, web};
 use crate::key::{KeyAlgorithm, PrivateKey};
@@ -113,7 +113,7 @@ impl Running {
     ) -> Result<Vec<String>, String> {
         let identity =
             identity.map(|identity| (identity.chain.clone(), identity.key.to_der().unwrap()));
-        let anchors = roots.iter().map(Certificate::der);
+        let anchors = roots.iter().map(ParsedCertificate::der);
         let sender = client::connect(&self.address, Some("localhost"), anchors, identity)
             .await
             .map_err(|error| error.to_string())?;
@@ -250,7 +250,7 @@ async fn after_a_change_connections_are_closed_and_identities_verified_again() {
     let first = running.authority.load_full();
     let identity = running.identity(&first);
     let connect = async |identity: &Identity| {
-        let anchors = first.roots().iter().map(Certificate::der);
+        let anchors = first.roots().iter().map(ParsedCertificate::der);
         let shown = Some((identity.chain.clone(), identity.key.to_der().unwrap()));
         client::connect(&running.address, Some("localhost"), anchors, shown)
             .await

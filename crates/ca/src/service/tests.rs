@@ -2,7 +2,7 @@ use tonic::Code;
 
 use super::*;
 use crate::authn::AuthnMethod;
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::csr;
 use crate::fixtures;
 use crate::fixtures::{HOUR, NOW, TestCa, ca_params, malicious_request, web};
@@ -66,8 +66,8 @@ async fn call(
     Ok(answer.into_inner().cert_chain)
 }
 
-fn leaf(chain: &[String]) -> Certificate {
-    Certificate::first_from_pem(chain[0].as_bytes()).unwrap()
+fn leaf(chain: &[String]) -> ParsedCertificate {
+    ParsedCertificate::first_from_pem(chain[0].as_bytes()).unwrap()
 }
 
 #[tokio::test]
@@ -105,7 +105,12 @@ async fn ca_18_the_last_element_contains_all_roots() {
         .await
         .unwrap();
     assert_eq!(chain.len(), 3);
-    assert_eq!(Certificate::from_pem(chain[2].as_bytes()).unwrap().len(), 2);
+    assert_eq!(
+        ParsedCertificate::from_pem(chain[2].as_bytes())
+            .unwrap()
+            .len(),
+        2
+    );
 }
 
 #[tokio::test]
@@ -355,7 +360,9 @@ async fn client_certificates_are_verified_again_for_each_call() {
         Err(Code::Unauthenticated),
         "root removed"
     );
-    let serial = Certificate::from_der(issued.leaf.clone()).unwrap().serial;
+    let serial = ParsedCertificate::from_der(issued.leaf.clone())
+        .unwrap()
+        .serial;
     let revoked = authority(vec![fixtures::revocation_list(&ca, &serial)]);
     assert_eq!(
         call(revoked, || NOW).await,

@@ -10,7 +10,7 @@ use time::OffsetDateTime;
 
 use super::workloads::{ACCOUNTS, SETTLE};
 use super::{DAY, STEP, World, options};
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::fixtures::{TestCa, ca_params, revocation_list_at};
 use crate::roots::{self, rollover};
 use crate::store::{CaStore, RawSecret};
@@ -62,7 +62,7 @@ pub struct Operator {
     signer: Option<TestCa>,
     root: TestCa,
     next_root: Option<TestCa>,
-    roots: Vec<Certificate>,
+    roots: Vec<ParsedCertificate>,
     /// By serial number.
     pub revoked: BTreeMap<String, OffsetDateTime>,
     steps: VecDeque<Step>,
@@ -183,12 +183,13 @@ impl Operator {
                         .await
                         .unwrap()
                         .unwrap();
-                    self.roots = Certificate::from_pem(secret.bytes("root-cert.pem")).unwrap();
+                    self.roots =
+                        ParsedCertificate::from_pem(secret.bytes("root-cert.pem")).unwrap();
                     let roots = self
                         .roots
                         .iter()
                         .chain([&next])
-                        .map(Certificate::to_pem)
+                        .map(ParsedCertificate::to_pem)
                         .collect::<String>();
                     secret.data.insert("root-cert.pem".into(), roots.into());
                     world.store.write_secret(&secret).await.unwrap();
@@ -207,7 +208,7 @@ impl Operator {
                 );
                 let secret = world.store.secret(&name).await.unwrap().unwrap();
                 self.revoked.insert(
-                    Certificate::first_from_pem(secret.bytes("cert-chain.pem"))
+                    ParsedCertificate::first_from_pem(secret.bytes("cert-chain.pem"))
                         .unwrap()
                         .serial,
                     now,
@@ -317,7 +318,7 @@ fn backup(world: &World) -> Backup {
 fn plug<'a>(
     world: &mut World,
     signer: &TestCa,
-    roots: impl Iterator<Item = &'a Certificate>,
+    roots: impl Iterator<Item = &'a ParsedCertificate>,
     lists: String,
 ) {
     let mut secret = RawSecret::new(ObjectName::new("istio-system", "cacerts"), "Opaque");
@@ -325,7 +326,10 @@ fn plug<'a>(
         ("ca-cert.pem", signer.signer().to_pem()),
         ("cert-chain.pem", signer.signer().to_pem()),
         ("ca-key.pem", signer.key.serialize_pem()),
-        ("root-cert.pem", roots.map(Certificate::to_pem).collect()),
+        (
+            "root-cert.pem",
+            roots.map(ParsedCertificate::to_pem).collect(),
+        ),
         ("ca-crl.pem", lists),
     ];
     secret.data = files

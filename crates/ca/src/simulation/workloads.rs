@@ -11,7 +11,7 @@ use rustls_pki_types::UnixTime;
 use time::OffsetDateTime;
 
 use super::{DAY, World};
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 use crate::fixtures::issue;
 
 pub const ACCOUNTS: [&str; 2] = ["web", "db"];
@@ -24,15 +24,15 @@ pub const SETTLE: Duration = DAY.saturating_mul(36);
 pub struct Workloads(BTreeMap<&'static str, Workload>);
 
 struct Workload {
-    chain: Vec<Certificate>,
-    roots: Vec<Certificate>,
+    chain: Vec<ParsedCertificate>,
+    roots: Vec<ParsedCertificate>,
     lists: String,
     next_read: OffsetDateTime,
 }
 
 impl Workloads {
     pub fn refresh(&mut self, world: &mut World) {
-        let read = |text: &[u8]| Certificate::from_pem(text).unwrap();
+        let read = |text: &[u8]| ParsedCertificate::from_pem(text).unwrap();
         let map = world
             .store
             .contents()
@@ -110,7 +110,7 @@ impl Workloads {
                 roots.into(),
                 portcullis_certs::crypto::provider().clone(),
             )
-            .with_crls(pem::saved(workload.lists.as_bytes()).unwrap())
+            .with_crls(pem::parse_saved_file(workload.lists.as_bytes()).unwrap())
             .allow_unknown_revocation_status()
             .build()
             .map_err(|error| format!("{name} has no valid root: {error}"))?;

@@ -16,7 +16,7 @@ fn bare(leaf: Leaf<'_>) -> KeyPair {
 
 /// The flaw, and whether it is held by default and with the strict setting.
 fn judged(serving: &KeyPair, pair: &KeyPair) -> (Option<Flaw>, [bool; 2]) {
-    let [default, strict] = [false, true].map(|it| {
+    let [default, strict] = [Strictness::Lenient, Strictness::Strict].map(|it| {
         choose(
             &[serving],
             Candidate {
@@ -135,7 +135,7 @@ fn each_replacement_is_served_reported_or_held() {
                 pair: &candidate,
                 is_revoked: true,
             },
-            true,
+            Strictness::Strict,
             now,
         );
         assert_eq!(first_one, Choice::Serve(None));

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
+use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_base::names::HostPattern;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::{CertifiedKey, SigningKey};
@@ -35,9 +36,9 @@ impl KeyPair {
         mut warnings: Vec<KeyPairWarning>,
     ) -> Result<Self, KeyPairError> {
         let certificates: Vec<_> = ders
-            .map(|(line, der)| ParsedCertificate::parse(line, der))
+            .map(|(line, der)| ChainCertificate::parse(line, der))
             .collect::<Result<_, _>>()?;
-        let is_leaf = |certificate: &ParsedCertificate<'_>| {
+        let is_leaf = |certificate: &ChainCertificate<'_>| {
             certificate.x509.public_key().subject_public_key.data == public
         };
         let leaf = certificates
@@ -46,7 +47,7 @@ impl KeyPair {
             .ok_or(KeyPairError::KeyMismatch)?;
 
         let (chain, unrelated) = extract_chain(certificates, leaf);
-        for ParsedCertificate { line, .. } in unrelated {
+        for ChainCertificate { line, .. } in unrelated {
             warnings.push(KeyPairWarning::UnrelatedCertificate { line });
         }
 
@@ -90,8 +91,10 @@ impl KeyPair {
                 .iter()
                 .any(|extension| extension.oid == POISON),
             local_root: None,
-            fingerprint: sha256([leaf.x509.as_raw()]),
-            digest: sha256(served.iter().map(|der| der.as_ref()).chain([public])),
+            fingerprint: Fingerprint::from(sha256([leaf.x509.as_raw()])),
+            digest: ChainDigest::from(sha256(
+                served.iter().map(|der| der.as_ref()).chain([public]),
+            )),
             warnings: warnings.into(),
             certified: Arc::new(CertifiedKey::new(served, signing)),
             key: None,
@@ -100,14 +103,14 @@ impl KeyPair {
 }
 
 /// A parsed certificate, with its line in the input and its names prepared for comparison.
-pub(super) struct ParsedCertificate<'a> {
+pub(super) struct ChainCertificate<'a> {
     line: usize,
     pub subject: NameId,
     pub issuer: NameId,
     pub x509: X509Certificate<'a>,
 }
 
-impl<'a> ParsedCertificate<'a> {
+impl<'a> ChainCertificate<'a> {
     pub fn parse(line: usize, der: &'a [u8]) -> Result<Self, KeyPairError> {
         let Ok(([], x509)) = X509Certificate::from_der(der) else {
             return Err(KeyPairError::CertificateInvalid { line });
@@ -135,7 +138,7 @@ impl Period {
     };
 
     /// Narrows the period to the time in which `certificate` is valid.
-    fn limit_to(&mut self, certificate: &ParsedCertificate<'_>) {
+    fn limit_to(&mut self, certificate: &ChainCertificate<'_>) {
         let validity = certificate.x509.validity();
         self.from = self.from.max(validity.not_before.timestamp());
         self.until = self.until.min(validity.not_after.timestamp());
@@ -144,7 +147,7 @@ impl Period {
 
 /// Period in which clients accept the chain: the leaf and each certificate up to a trusted root must be valid. If a
 /// certificate has several issuers, the one that is valid longest counts.
-fn accepted_period(chain: &[ParsedCertificate<'_>]) -> Period {
+fn accepted_period(chain: &[ChainCertificate<'_>]) -> Period {
     let Some(leaf) = chain.first() else {
         return Period::ALWAYS;
     };
@@ -173,7 +176,7 @@ fn accepted_period(chain: &[ParsedCertificate<'_>]) -> Period {
     periods[0]
 }
 
-pub(super) fn is_self_issued(certificate: &ParsedCertificate<'_>) -> bool {
+pub(super) fn is_self_issued(certificate: &ChainCertificate<'_>) -> bool {
     certificate.subject == certificate.issuer
 }
 
@@ -216,9 +219,9 @@ pub(super) fn decode(
 /// Splits the certificates into the chain of `leaf` and the rest. A certificate can have several issuers if an
 /// authority is cross-signed; all of them are kept.
 fn extract_chain(
-    certificates: Vec<ParsedCertificate<'_>>,
+    certificates: Vec<ChainCertificate<'_>>,
     leaf: usize,
-) -> (Vec<ParsedCertificate<'_>>, Vec<ParsedCertificate<'_>>) {
+) -> (Vec<ChainCertificate<'_>>, Vec<ChainCertificate<'_>>) {
     let mut rest = certificates;
     let mut chain = vec![rest.remove(leaf)];
     let mut position = 0;
@@ -235,10 +238,7 @@ fn extract_chain(
 
 /// Compares names and, if both exist, key identifiers (RFC 5280, section 4.2.1.1). Does not verify signatures;
 /// clients do.
-pub(super) fn may_have_issued(
-    issuer: &ParsedCertificate<'_>,
-    child: &ParsedCertificate<'_>,
-) -> bool {
+pub(super) fn may_have_issued(issuer: &ChainCertificate<'_>, child: &ChainCertificate<'_>) -> bool {
     if issuer.subject != child.issuer {
         return false;
     }
@@ -253,7 +253,7 @@ pub(super) fn may_have_issued(
     }
 }
 
-pub(super) fn key_identifier_of_issuer<'a>(child: &'a ParsedCertificate<'_>) -> Option<&'a [u8]> {
+pub(super) fn key_identifier_of_issuer<'a>(child: &'a ChainCertificate<'_>) -> Option<&'a [u8]> {
     extensions(child).find_map(|extension| match extension {
         ParsedExtension::AuthorityKeyIdentifier(authority) => {
             authority.key_identifier.as_ref().map(|key| key.0)
@@ -263,8 +263,8 @@ pub(super) fn key_identifier_of_issuer<'a>(child: &'a ParsedCertificate<'_>) -> 
 }
 
 /// Copies the leaf; other certificates are shared between chains.
-fn to_serve(chain: &[ParsedCertificate<'_>]) -> Vec<CertificateDer<'static>> {
-    let der = |(position, certificate): (usize, &ParsedCertificate<'_>)| match position {
+fn to_serve(chain: &[ChainCertificate<'_>]) -> Vec<CertificateDer<'static>> {
+    let der = |(position, certificate): (usize, &ChainCertificate<'_>)| match position {
         0 => CertificateDer::from(certificate.x509.as_raw().to_vec()),
         _ => interned::intern(certificate.x509.as_raw()),
     };
@@ -272,7 +272,7 @@ fn to_serve(chain: &[ParsedCertificate<'_>]) -> Vec<CertificateDer<'static>> {
 }
 
 fn extensions<'a>(
-    certificate: &'a ParsedCertificate<'_>,
+    certificate: &'a ChainCertificate<'_>,
 ) -> impl Iterator<Item = &'a ParsedExtension<'a>> {
     certificate
         .x509
@@ -283,7 +283,7 @@ fn extensions<'a>(
 
 /// Returns the sorted DNS names of `leaf`, or its common name if it has no alternative names.
 fn names(
-    leaf: &ParsedCertificate<'_>,
+    leaf: &ChainCertificate<'_>,
     warnings: &mut Vec<KeyPairWarning>,
 ) -> Result<Vec<HostPattern>, KeyPairError> {
     let Ok(alternative_names) = leaf.x509.subject_alternative_name() else {
@@ -327,7 +327,7 @@ fn names(
     Ok(names)
 }
 
-fn addresses(leaf: &ParsedCertificate<'_>) -> Vec<IpAddr> {
+fn addresses(leaf: &ChainCertificate<'_>) -> Vec<IpAddr> {
     let Ok(Some(san)) = leaf.x509.subject_alternative_name() else {
         return Vec::new();
     };
@@ -368,7 +368,7 @@ pub fn serial(bytes: &[u8]) -> String {
 }
 
 /// A URL of the authority information access (RFC 5280, section 4.2.2.1).
-fn access_url(certificate: &ParsedCertificate<'_>, method: &Oid<'_>) -> Option<Box<str>> {
+fn access_url(certificate: &ChainCertificate<'_>, method: &Oid<'_>) -> Option<Box<str>> {
     let access = extensions(certificate).find_map(|extension| match extension {
         ParsedExtension::AuthorityInfoAccess(access) => Some(access),
         _ => None,
@@ -387,7 +387,7 @@ fn access_url(certificate: &ParsedCertificate<'_>, method: &Oid<'_>) -> Option<B
 }
 
 /// Whether the TLS extensions that `leaf` requires include `status_request` (RFC 7633).
-fn must_staple(leaf: &ParsedCertificate<'_>) -> bool {
+fn must_staple(leaf: &ChainCertificate<'_>) -> bool {
     let features = leaf
         .x509
         .extensions()

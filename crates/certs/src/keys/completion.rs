@@ -4,7 +4,7 @@
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::chain::{self, ParsedCertificate, is_self_issued, may_have_issued};
+use super::chain::{self, ChainCertificate, is_self_issued, may_have_issued};
 use super::error::Part;
 use super::{KeyPair, encoding};
 
@@ -25,7 +25,7 @@ pub struct CaCertificate {
 impl CaCertificate {
     /// Returns `None` if `der` is malformed or not the certificate of a CA.
     pub fn new(der: CertificateDer<'static>) -> Option<Self> {
-        let parsed = ParsedCertificate::parse(0, &der)
+        let parsed = ChainCertificate::parse(0, &der)
             .ok()
             .filter(|parsed| parsed.x509.is_ca())?;
         let name = parsed.subject.short();
@@ -108,16 +108,16 @@ impl KeyPair {
             .certified
             .cert
             .iter()
-            .map(|der| ParsedCertificate::parse(0, der).ok())
+            .map(|der| ChainCertificate::parse(0, der).ok())
             .collect::<Option<_>>()?;
         let tops: Vec<_> = chain
             .iter()
             .filter(|child| !chain.iter().any(|issuer| may_have_issued(issuer, child)))
             .collect();
 
-        let expiry = |issuer: &ParsedCertificate<'_>| issuer.x509.validity().not_after.timestamp();
+        let expiry = |issuer: &ChainCertificate<'_>| issuer.x509.validity().not_after.timestamp();
         let mut issuers: Vec<_> = named
-            .filter_map(|ca| Some((ca, ParsedCertificate::parse(0, &ca.der).ok()?)))
+            .filter_map(|ca| Some((ca, ChainCertificate::parse(0, &ca.der).ok()?)))
             .filter(|(_, issuer)| expiry(issuer) >= self.not_before)
             .collect();
         // Roots come first: a chain ends at a root, even if another CA has cross-signed that.

@@ -1,13 +1,11 @@
 //! Classification of a file whose name does not say whether it has certificates or a private key.
 
+use portcullis_base::digests::{Fingerprint, KeyId};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::error::{KeyPairError, Part};
 use super::private::PrivateKey;
 use super::{chain, encoding, sha256};
-
-/// SHA-256 of a public key.
-pub type KeyId = [u8; 32];
 
 /// The parts of a key pair that a file contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +13,7 @@ pub enum FileContents {
     /// `key` and `fingerprint` are those of the leaf.
     Certificates {
         key: KeyId,
-        fingerprint: [u8; 32],
+        fingerprint: Fingerprint,
         count: usize,
     },
     Key(KeyId),
@@ -36,7 +34,7 @@ impl FileContents {
         match (Self::certificates(bytes), key) {
             (Some(certificates), Err(KeyPairError::KeyMissing)) => certificates,
             (Some(_), _) => Self::Both,
-            (None, Ok(key)) => Self::Key(sha256([&*key.public])),
+            (None, Ok(key)) => Self::Key(KeyId::from(sha256([&*key.public]))),
             (None, Err(_)) if encoding::is_pkcs12(bytes) => Self::Pkcs12,
             (None, Err(_)) => Self::Other,
         }
@@ -63,10 +61,10 @@ impl FileContents {
 
         // Chains come in any order, and self-signed leaves are often marked as CAs.
         let (der, leaf) = parsed.min_by_key(|(_, certificate)| certificate.is_ca())?;
-        let key = sha256([&*leaf.public_key().subject_public_key.data]);
+        let key = KeyId::from(sha256([&*leaf.public_key().subject_public_key.data]));
         Some(Self::Certificates {
             key,
-            fingerprint: sha256([&**der]),
+            fingerprint: Fingerprint::from(sha256([&**der])),
             count: ders.len(),
         })
     }

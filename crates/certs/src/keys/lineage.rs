@@ -1,9 +1,10 @@
 //! Who issued a chain, as far as clients care. The [gate](crate::gate) compares two of these without parsing.
 
+use portcullis_base::digests::Sha256;
 use serde::{Deserialize, Serialize};
 use x509_parser::asn1_rs::{Oid, oid};
 
-use super::chain::{ParsedCertificate, is_self_issued, key_identifier_of_issuer, may_have_issued};
+use super::chain::{ChainCertificate, is_self_issued, key_identifier_of_issuer, may_have_issued};
 use super::{Algorithm, sha256};
 
 /// Signed certificate timestamps (RFC 6962, section 3.3), which only public CAs embed.
@@ -30,7 +31,7 @@ pub enum Origin {
 
 impl Origin {
     /// Classifies a chain, leaf first. `has_public_root` says that it names one of Mozilla's roots.
-    fn of(chain: &[ParsedCertificate<'_>], has_public_root: bool) -> Self {
+    fn of(chain: &[ChainCertificate<'_>], has_public_root: bool) -> Self {
         let Some(leaf) = chain.first() else {
             return Self::Private;
         };
@@ -83,7 +84,7 @@ struct Issuer {
 }
 
 impl Issuer {
-    fn of(child: &ParsedCertificate<'_>, chain: &[ParsedCertificate<'_>]) -> Self {
+    fn of(child: &ChainCertificate<'_>, chain: &[ChainCertificate<'_>]) -> Self {
         let presence = chain
             .iter()
             .filter(|issuer| may_have_issued(issuer, child))
@@ -98,7 +99,9 @@ impl Issuer {
             .unwrap_or(Presence::Absent);
 
         let digest = key_identifier_of_issuer(child).map(|id| sha256([id]));
-        let key = digest.map_or(0, |[a, b, c, d, ..]| u32::from_be_bytes([a, b, c, d]));
+        let key = digest.map_or(0, |Sha256([a, b, c, d, ..])| {
+            u32::from_be_bytes([a, b, c, d])
+        });
         Self {
             name: child.issuer.short(),
             key,
@@ -122,7 +125,7 @@ enum Presence {
 
 impl Lineage {
     /// `chain` is sorted, with the leaf first.
-    pub(super) fn of(chain: &[ParsedCertificate<'_>], algorithm: Algorithm) -> Self {
+    pub(super) fn of(chain: &[ChainCertificate<'_>], algorithm: Algorithm) -> Self {
         let issuers: Box<[_]> = chain.iter().map(|child| Issuer::of(child, chain)).collect();
         let has_public_root = chain
             .iter()
@@ -186,7 +189,7 @@ impl Lineage {
     }
 }
 
-fn issuer_contains(certificate: &ParsedCertificate<'_>, part: &str) -> bool {
+fn issuer_contains(certificate: &ChainCertificate<'_>, part: &str) -> bool {
     memchr::memmem::find(certificate.x509.issuer().as_raw(), part.as_bytes()).is_some()
 }
 

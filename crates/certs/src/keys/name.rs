@@ -1,5 +1,6 @@
 //! Comparison of distinguished names (RFC 5280, section 7.1).
 
+use portcullis_base::digests::Sha256;
 use x509_parser::asn1_rs::{Any, Tag};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
@@ -8,31 +9,32 @@ use super::sha256;
 /// Equal for names that differ only in string types, case, insignificant spaces, or the order within a relative
 /// distinguished name. Unicode is not normalized, which OpenSSL does not do either.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NameId([u8; 32]);
+pub struct NameId(Sha256);
 
 impl NameId {
     pub fn of(name: &X509Name<'_>) -> Self {
         let parts: Vec<_> = Self::parts(name).collect();
-        Self(sha256([parts.as_flattened()]))
+        Self(sha256(parts.iter().map(Sha256::as_bytes)))
     }
 
     /// A digest for each relative distinguished name.
-    pub fn parts(name: &X509Name<'_>) -> impl Iterator<Item = [u8; 32]> {
+    pub fn parts(name: &X509Name<'_>) -> impl Iterator<Item = Sha256> {
         name.iter_rdn().map(|part| {
             let mut attributes: Vec<_> = part.iter().map(attribute).collect();
             attributes.sort_unstable();
-            sha256([attributes.as_flattened()])
+            sha256(attributes.iter().map(Sha256::as_bytes))
         })
     }
 
     pub fn short(self) -> u64 {
         self.0
+            .as_bytes()
             .first_chunk()
             .map_or(0, |bytes| u64::from_be_bytes(*bytes))
     }
 }
 
-fn attribute(attribute: &AttributeTypeAndValue<'_>) -> [u8; 32] {
+fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Sha256 {
     let kind = attribute.attr_type().as_bytes();
     let value = attribute.attr_value();
     let prepared = text(value).map(|text| {

@@ -566,7 +566,7 @@ fn the_fields_of_the_leaf_are_read() {
     );
     assert_eq!(pair.ocsp_responder.as_deref(), Some(url));
     assert!(pair.must_staple);
-    assert_eq!(pair.fingerprint, sha256([pair.leaf()].into_iter()));
+    assert_eq!(pair.fingerprint, sha256([pair.leaf()].into_iter()).into());
 
     let plain = Authority::new("root")
         .leaf(&["a.test"])

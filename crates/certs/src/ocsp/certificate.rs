@@ -1,6 +1,7 @@
 //! Revocation data in a certificate chain: OCSP responder URL, must-staple and issuer. The URL is not trusted;
 //! `stapler` validates it before use.
 
+use portcullis_base::digests::Fingerprint;
 use rustls_pki_types::CertificateDer;
 use x509_cert::der::Decode;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
@@ -45,8 +46,8 @@ impl OcspFacts {
 }
 
 /// SHA-256 of the leaf in DER, which identifies a certificate in the cache of OCSP responses.
-pub fn fingerprint(leaf: &CertificateDer<'_>) -> [u8; 32] {
-    sha256([leaf.as_ref()])
+pub fn fingerprint(leaf: &CertificateDer<'_>) -> Fingerprint {
+    sha256([leaf.as_ref()]).into()
 }
 
 fn responder_url(leaf: &X509Certificate<'_>) -> Option<String> {

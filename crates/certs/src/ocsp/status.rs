@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::digests::Fingerprint;
 use serde::{Deserialize, Serialize};
 
 use super::{ResponseError, Staple};
@@ -96,7 +97,7 @@ impl Withdrawal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OcspStatus {
     /// SHA-256 of the leaf in DER.
-    pub fingerprint: [u8; 32],
+    pub fingerprint: Fingerprint,
     pub state: OcspState,
     /// Must not be sent from its [`Staple::next_update`] on.
     pub staple: Option<Arc<Staple>>,
@@ -111,7 +112,7 @@ pub struct OcspStatus {
 
 impl OcspStatus {
     /// Status before the first request.
-    pub fn pending(fingerprint: [u8; 32]) -> Self {
+    pub fn pending(fingerprint: Fingerprint) -> Self {
         Self {
             fingerprint,
             state: OcspState::Pending,

@@ -2,7 +2,7 @@ use portcullis_base::clock;
 
 use super::error::{Cause, Error};
 use super::key_pair::KeyPair;
-use crate::gate::{Candidate, Choice, choose};
+use crate::gate::{Candidate, Choice, Strictness, choose};
 use crate::keys::CaCertificate;
 
 /// Decides whether a renewal may replace a certificate, by comparing the two.
@@ -89,7 +89,12 @@ impl Gate {
             pair: pair.inner(),
             is_revoked: is_new_revoked,
         };
-        match choose(&[old.inner()], candidate, self.is_strict, now) {
+        let strictness = if self.is_strict {
+            Strictness::Strict
+        } else {
+            Strictness::Lenient
+        };
+        match choose(&[old.inner()], candidate, strictness, now) {
             Choice::Hold { flaw, .. } => Err(Error(Cause::Flaw(flaw))),
             Choice::Serve(flaw) => Ok(Renewal {
                 pair,

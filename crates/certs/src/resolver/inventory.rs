@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::Arc;
 
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use rustls::server::ResolvesServerCert;
 use tokio::sync::mpsc;
@@ -37,7 +38,7 @@ pub struct Inventory {
     /// Certificates that are renewals of each other.
     by_lineage: HashMap<Lineage, Inserted>,
     /// Certificates with a responder, by fingerprint.
-    leaves: HashMap<[u8; 32], Leaf>,
+    leaves: HashMap<Fingerprint, Leaf>,
     table: Table,
     /// Names whose entries in `table` are outdated.
     changed: Vec<HostPattern>,

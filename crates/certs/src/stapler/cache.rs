@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::state_files;
 use rustls_pki_types::CertificateDer;
 
@@ -51,7 +52,7 @@ impl Cache {
     /// Loads and verifies the responses for a certificate. `now` is in seconds since the Unix epoch.
     pub fn recall(
         &self,
-        fingerprint: &[u8; 32],
+        fingerprint: &Fingerprint,
         leaf: &CertificateDer<'_>,
         issuer: &CertificateDer<'_>,
         now: u64,
@@ -74,7 +75,7 @@ impl Cache {
     /// files are kept until they are overwritten.
     pub fn load(
         &self,
-        fingerprint: &[u8; 32],
+        fingerprint: &Fingerprint,
         leaf: &CertificateDer<'_>,
         issuer: &CertificateDer<'_>,
         now: u64,
@@ -95,26 +96,26 @@ impl Cache {
     }
 
     /// Saves a staple, and deletes an earlier withdrawal.
-    pub fn save(&self, fingerprint: &[u8; 32], staple: &Staple) -> io::Result<()> {
+    pub fn save(&self, fingerprint: &Fingerprint, staple: &Staple) -> io::Result<()> {
         self.write(fingerprint, STAPLE, &staple.der)?;
         remove(&self.path(fingerprint, WITHDRAWN));
         Ok(())
     }
 
     /// Saves a response with the status `revoked` or `unknown`, and deletes the staple.
-    pub fn withdraw(&self, fingerprint: &[u8; 32], response: &[u8]) -> io::Result<()> {
+    pub fn withdraw(&self, fingerprint: &Fingerprint, response: &[u8]) -> io::Result<()> {
         let written = self.write(fingerprint, WITHDRAWN, response);
         remove(&self.path(fingerprint, STAPLE));
         written
     }
 
-    fn write(&self, fingerprint: &[u8; 32], extension: &str, response: &[u8]) -> io::Result<()> {
+    fn write(&self, fingerprint: &Fingerprint, extension: &str, response: &[u8]) -> io::Result<()> {
         static COUNTER: AtomicU64 = AtomicU64::new(0);
         fs::create_dir_all(&self.dir)?;
         let count = COUNTER.fetch_add(1, Ordering::Relaxed);
         let temporary = self.dir.join(format!(
             "{}.{}-{count}.tmp",
-            HEXLOWER.encode(fingerprint),
+            HEXLOWER.encode(fingerprint.as_bytes()),
             std::process::id()
         ));
 
@@ -142,9 +143,11 @@ impl Cache {
         }
     }
 
-    fn path(&self, fingerprint: &[u8; 32], extension: &str) -> PathBuf {
-        self.dir
-            .join(format!("{}.{extension}", HEXLOWER.encode(fingerprint)))
+    fn path(&self, fingerprint: &Fingerprint, extension: &str) -> PathBuf {
+        self.dir.join(format!(
+            "{}.{extension}",
+            HEXLOWER.encode(fingerprint.as_bytes())
+        ))
     }
 }
 

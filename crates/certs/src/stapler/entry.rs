@@ -10,7 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use portcullis_base::names::http_url::{HttpUrl, ResponderHost};
+use portcullis_base::names::http_url::{HttpUrl, UrlHost};
 use portcullis_base::outgoing::{ConnectError, is_permitted};
 use rustls_pki_types::CertificateDer;
 
@@ -322,7 +322,7 @@ fn permitted_responder(url: &str, settings: &OcspSettings) -> Result<HttpUrl, St
         .map_err(|error| format!("the responder URL is not allowed: {error}"))?;
 
     // An address in the URL can be checked now, also if a proxy would connect to it.
-    if let ResponderHost::Address(address) = target.host
+    if let UrlHost::Address(address) = target.host
         && !is_permitted(address, &settings.allowed_cidrs)
     {
         return Err(format!(

@@ -6,10 +6,12 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
+use portcullis_base::digests::Fingerprint;
+
 use super::settings::OcspSettings;
 
 /// Fingerprint of the certificate and version of its entry.
-pub type Ticket = ([u8; 32], u64);
+pub type Ticket = (Fingerprint, u64);
 
 /// A slot for one request. Must be returned with [`Queue::release`].
 #[derive(Clone, Debug)]
@@ -191,7 +193,7 @@ mod tests {
             self.queue.push(
                 &namespace.into(),
                 &responder.into(),
-                ([0; 32], number),
+                (Fingerprint([0; 32]), number),
                 false,
             );
         }
@@ -259,7 +261,7 @@ mod tests {
         bench.push("a", "r", 1);
         bench
             .queue
-            .push(&"a".into(), &"r".into(), ([0; 32], 2), true);
+            .push(&"a".into(), &"r".into(), (Fingerprint([0; 32]), 2), true);
         assert_eq!(numbers(&bench.take_all()), [2, 1]);
     }
 

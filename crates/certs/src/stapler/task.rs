@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use portcullis_base::digests::Fingerprint;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
@@ -28,8 +29,6 @@ const LOAD_BATCH: usize = 64;
 
 /// Beyond this limit, withdrawals of unused certificates are dropped.
 const MAX_WITHDRAWALS: usize = 10_000;
-
-type Fingerprint = [u8; 32];
 
 /// The stapler. It does the I/O for the [`OcspEntry`] of each certificate.
 pub struct OcspTask {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use portcullis_ca::authn::impersonation;
-use portcullis_ca::certificate::Certificate;
+use portcullis_ca::certificate::ParsedCertificate;
 use portcullis_ca::key::{KeyAlgorithm, PrivateKey};
 use portcullis_ca::proto::IstioCertificateRequest;
 use portcullis_ca::proto::istio_certificate_service_client::IstioCertificateServiceClient;
@@ -63,7 +63,7 @@ pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::R
     let key = PrivateKey::generate(args.key)?;
     let request = request(&args, &key)?;
 
-    let anchors = roots.iter().map(Certificate::der);
+    let anchors = roots.iter().map(ParsedCertificate::der);
     let sender = client::connect(
         &args.address,
         args.server_name.as_deref(),
@@ -91,7 +91,7 @@ pub async fn csr(context: &Context, args: CsrArgs, output: Printer) -> anyhow::R
         .split_last()
         .context("the CSR service returned no certificate")?;
     let cert_chain = chain.concat();
-    let leaf = Certificate::first_from_pem(cert_chain.as_bytes())?;
+    let leaf = ParsedCertificate::first_from_pem(cert_chain.as_bytes())?;
     anyhow::ensure!(
         leaf.public_key_info == key.public_key_info(),
         "the CSR service returned a certificate for another key"
@@ -152,7 +152,7 @@ fn identity(args: &CsrArgs) -> anyhow::Result<Option<Identity>> {
         return Ok(None);
     };
     let chain =
-        Certificate::from_pem(&read(chain)?).with_context(|| chain.display().to_string())?;
+        ParsedCertificate::from_pem(&read(chain)?).with_context(|| chain.display().to_string())?;
     let key = PrivateKey::from_pem(&read(key)?).with_context(|| key.display().to_string())?;
     let key = key.to_der().context("the key has an unsupported format")?;
     Ok(Some((

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::Args;
 use portcullis_base::state_files;
 use portcullis_ca::authority::TtlPolicy;
-use portcullis_ca::certificate::Certificate;
+use portcullis_ca::certificate::ParsedCertificate;
 use portcullis_ca::csr::PublicKey;
 use portcullis_ca::identity::WorkloadNames;
 use portcullis_ca::key::{KeyAlgorithm, PrivateKey};
@@ -68,7 +68,7 @@ pub async fn issue(
     let ttl = TtlPolicy::default().resolve(seconds)?;
     let key = PrivateKey::generate(args.key)?;
     let issued = authority.issue(&PublicKey::from_own_key(&key), &names, ttl, now())?;
-    let leaf = Certificate::from_der(issued.leaf)?;
+    let leaf = ParsedCertificate::from_der(issued.leaf)?;
 
     let bundle = IssuedBundle {
         certificate: CertificateView::new(&leaf, now()),

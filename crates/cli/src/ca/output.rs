@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use portcullis_base::causes::with_causes;
-use portcullis_ca::certificate::Certificate;
+use portcullis_ca::certificate::ParsedCertificate;
 use serde::Serialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -50,7 +50,7 @@ pub struct CertificateView {
 }
 
 impl CertificateView {
-    pub fn new(certificate: &Certificate, now: OffsetDateTime) -> Self {
+    pub fn new(certificate: &ParsedCertificate, now: OffsetDateTime) -> Self {
         Self {
             subject: certificate.subject_text.clone(),
             serial: certificate.serial.clone(),

@@ -107,7 +107,7 @@ pub async fn init(context: &Context, output: Printer) -> anyhow::Result<ExitCode
         return print(context, output, &authority, None, Readiness::default());
     }
 
-    let root = signing_ca::self_signed(
+    let root = signing_ca::load_self_signed(
         &context.store,
         &CaSource::Store,
         &context.root,
@@ -139,7 +139,7 @@ pub async fn show(context: &Context, args: ShowArgs, output: Printer) -> anyhow:
             warnings: Vec::from_iter(refusal(&stored)),
             ..Readiness::default()
         };
-        let authority = published.continued(
+        let authority = published.with_inherited(
             &Arc::new(stored),
             &RootBundle::default(),
             &context.root,
@@ -310,7 +310,7 @@ fn print(
     }
     warnings.extend(
         authority
-            .concerns(now)
+            .warnings(now)
             .iter()
             .map(|concern| format!("the CA {concern}")),
     );

@@ -14,7 +14,7 @@ use portcullis_base::pod::PodIdentity;
 use portcullis_ca::accounts::AccountOptions;
 use portcullis_ca::authn::impersonation::Impersonation;
 use portcullis_ca::authn::issuers::{FetchedKeys, IssuerOptions, KeySource};
-use portcullis_ca::authority::{Concern, TtlPolicy};
+use portcullis_ca::authority::{TrustWarning, TtlPolicy};
 use portcullis_ca::controller::ControllerOptions;
 use portcullis_ca::hosts::HostOptions;
 use portcullis_ca::identity::CustomDnsNames;
@@ -236,7 +236,7 @@ fn log(problems: &[CaProblem]) {
         match problem {
             // The controller logs it.
             CaProblem::Root(_) => {}
-            CaProblem::Trust(concern) if !matches!(concern, Concern::Revoked(_)) => {
+            CaProblem::Trust(concern) if !matches!(concern, TrustWarning::Revoked(_)) => {
                 tracing::warn!("the CA {problem}")
             }
             _ => tracing::error!("the CA {problem}"),

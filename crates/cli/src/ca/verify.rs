@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use clap::Args;
 use portcullis_base::clock;
 use portcullis_ca::authority;
-use portcullis_ca::certificate::Certificate;
-use portcullis_tls::path::{ChainError, Purpose, Refusal};
+use portcullis_ca::certificate::ParsedCertificate;
+use portcullis_tls::path::{ChainError, ChainRefusal, Purpose};
 use serde::Serialize;
 
 use super::output::{CertificateView, Printer};
@@ -38,7 +38,7 @@ pub async fn verify(
     args: VerifyArgs,
     output: Printer,
 ) -> anyhow::Result<ExitCode> {
-    let chain = Certificate::from_pem(&read(&args.file)?)
+    let chain = ParsedCertificate::from_pem(&read(&args.file)?)
         .with_context(|| args.file.display().to_string())?;
     let (leaf, intermediates) = chain
         .split_first()
@@ -72,7 +72,7 @@ pub async fn verify(
     Ok(exit_code(verification.valid))
 }
 
-fn describe(refusal: &Refusal) -> String {
+fn describe(refusal: &ChainRefusal) -> String {
     let words = match refusal.error {
         ChainError::SelfSigned | ChainError::UnknownIssuer => {
             "the chain is not signed by a trusted root, or an intermediate certificate is missing"

@@ -236,7 +236,7 @@ impl Reading<'_> {
                 self.add_diagnostic(&error.field, Reason::InvalidAuthorization, message);
                 self.documents
                     .authorizations
-                    .push(Arc::new(Authorization::closed(name, Scope::Global, false)));
+                    .push(Arc::new(Authorization::closed(name, Scope::Global)));
             }
         }
     }

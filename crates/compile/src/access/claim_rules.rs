@@ -25,7 +25,7 @@ const USUAL: [&str; 7] = [
 pub(crate) struct AnyTenant;
 
 pub(crate) fn check_tenants(issuer: &str, rules: &ClaimRules) -> Result<(), AnyTenant> {
-    if vendors::is_for_all_tenants(issuer) && !rules.names("tid") {
+    if vendors::is_for_all_tenants(issuer) && !rules.has_rule_for("tid") {
         Err(AnyTenant)
     } else {
         Ok(())
@@ -34,7 +34,7 @@ pub(crate) fn check_tenants(issuer: &str, rules: &ClaimRules) -> Result<(), AnyT
 
 /// Says why probably no token meets the rules.
 pub(crate) fn unmeetable_by_tokens(rules: &ClaimRules) -> Option<String> {
-    if rules.names(EMAIL_DOMAIN) {
+    if rules.has_rule_for(EMAIL_DOMAIN) {
         return Some(format!(
             "{EMAIL_DOMAIN} is computed only for a login, and tokens lack it: name a claim such as hd or tid."
         ));
@@ -44,7 +44,7 @@ pub(crate) fn unmeetable_by_tokens(rules: &ClaimRules) -> Option<String> {
 
 pub(crate) fn about_user_flow(issuer: &str, rules: &ClaimRules) -> Option<String> {
     let advice = "All user flows of the tenant sign with the same keys: add a rule on tfp or acr to accept only this one.";
-    (vendors::is_user_flow(issuer) && !rules.names("tfp") && !rules.names("acr"))
+    (vendors::is_user_flow(issuer) && !rules.has_rule_for("tfp") && !rules.has_rule_for("acr"))
         .then(|| advice.into())
 }
 
@@ -146,14 +146,14 @@ pub(crate) fn about_provider(issuer: &str, rules: &ClaimRules) -> Option<&'stati
         .0
         .iter()
         .any(|rule| rule.name.as_str() == EMAIL_DOMAIN && !is_public(rule));
-    if vendors::is_google(issuer) && names_company && !rules.names("hd") {
+    if vendors::is_google(issuer) && names_company && !rules.has_rule_for("hd") {
         return Some(
             "email_domain also admits a private Google account that was created with a company address: write \
              \"hd = DOMAIN\" instead.",
         );
     }
 
-    (vendors::is_entra(issuer) && (rules.names(EMAIL) || rules.names(EMAIL_DOMAIN))).then_some(
+    (vendors::is_entra(issuer) && (rules.has_rule_for(EMAIL) || rules.has_rule_for(EMAIL_DOMAIN))).then_some(
         "Entra ID marks an address as verified only with the optional claims email and xms_edov, and all users are \
          denied without them: add them to the ID token, or name groups, roles or tid.",
     )

@@ -95,6 +95,6 @@ pub(crate) fn server(
 
     Ok(match &stated.service {
         None => Server::Name(endpoint),
-        Some(backend) => Server::Service(Arc::new(backend.cluster(false)), endpoint),
+        Some(backend) => Server::Service(Arc::new(backend.cluster()), endpoint),
     })
 }

@@ -64,7 +64,7 @@ pub(crate) fn compile_cluster(
     previous: Option<&Arc<Cluster>>,
 ) -> (Option<Arc<Cluster>>, Vec<Diagnostic>) {
     // The store indexes both variants of a backend under the one without `service-upstream`.
-    let indexed = key.reached(false);
+    let indexed = key.via_endpoints();
     let mut users = store
         .routes_to(&indexed)
         .filter(|set| classes.serves(set) && mention(set, key, settings).is_some())
@@ -136,7 +136,7 @@ pub fn of_settings(
         .global_auth_url
         .as_deref()
         .and_then(annotations::service_of_url);
-    let login = login.map(|backend| backend.cluster(false));
+    let login = login.map(|backend| backend.cluster());
     [
         ("default-backend-service", default),
         ("global-auth-url", login),

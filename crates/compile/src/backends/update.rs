@@ -10,8 +10,8 @@ use crate::same;
 pub(crate) fn compile_clusters(input: Input<'_>, out: &mut Output<'_>) {
     for key in &input.scope.clusters {
         // Routes reach a port through its endpoints or, with `service-upstream`, its ClusterIP.
-        for by_service in [false, true] {
-            update_cluster(input, &key.reached(by_service), out);
+        for variant in [key.via_endpoints(), key.via_cluster_ip()] {
+            update_cluster(input, &variant, out);
         }
     }
 }

@@ -49,7 +49,7 @@ impl ClosedBackends {
         let mut keys: Vec<_> = changes
             .clusters
             .iter()
-            .flat_map(|key| [key.reached(false), key.reached(true)])
+            .flat_map(|key| [key.via_endpoints(), key.via_cluster_ip()])
             .map(Arc::new)
             .collect();
         if all {

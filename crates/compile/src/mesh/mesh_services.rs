@@ -132,7 +132,7 @@ fn protocol(port: &ServicePort) -> AppProtocol {
 
 /// The body of a request has no limit. The tunnel determines the backend.
 fn route(settings: &Settings, protocol: BackendProtocol) -> Arc<Route> {
-    let defaults = Effects::default().over(&RouteDefaults::of_gateway_api(settings));
+    let defaults = Effects::default().to_policy(&RouteDefaults::of_gateway_api(settings));
     let policy = Arc::new(RoutePolicy {
         protocol,
         ..defaults

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
-use portcullis_settings::places::TrustLocation;
+use portcullis_settings::locations::TrustLocation;
 use portcullis_store::list_downloads::ANNOTATION;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_store::{REVOCATION_LISTS, ROOT_CERTIFICATES, Store};

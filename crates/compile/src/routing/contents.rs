@@ -198,9 +198,9 @@ fn add_token_auth(
         } else {
             "jwt-required-claims"
         };
-        let doubt = claim_rules::unmeetable_by_tokens(&issuer.required)
+        let warning = claim_rules::unmeetable_by_tokens(&issuer.required)
             .or_else(|| claim_rules::about_user_flow(&issuer.provider.issuer, &issuer.required));
-        if let Some(message) = doubt {
+        if let Some(message) = warning {
             return warn(annotation, Reason::DoubtfulClaimRule, message);
         }
     }

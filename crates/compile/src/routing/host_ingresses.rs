@@ -72,8 +72,9 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
             .flatten()
             .min_by_key(|set| set.owner.age_order());
         let oldest = oldest.or(sets.first().copied());
-        let is_own =
-            |set: &&Arc<RouteSet>| oldest.is_some_and(|oldest| oldest.owner.is_beside(&set.owner));
+        let is_own = |set: &&Arc<RouteSet>| {
+            oldest.is_some_and(|oldest| oldest.owner.shares_namespace_with(&set.owner))
+        };
 
         // The host is an alias if its owner requests that, and has no rules of its own for it.
         let alias = alias.filter(|(_, set)| is_own(set) && !with_rules().any(|set| is_own(&set)));

@@ -350,7 +350,8 @@ impl<'a> Hosts<'a> {
 
         // A guest must not redirect a root that another namespace serves.
         let may_redirect = |set: &&Arc<RouteSet>| {
-            !ingresses.is_guest(set) || root.is_none_or(|root| root.owner.is_beside(&set.owner))
+            !ingresses.is_guest(set)
+                || root.is_none_or(|root| root.owner.shares_namespace_with(&set.owner))
         };
         let deciding = if self.is_nginx() {
             for guest in stating.clone().filter(|set| !may_redirect(set)) {

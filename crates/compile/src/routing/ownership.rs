@@ -26,7 +26,7 @@ pub(crate) struct Ownership<'a> {
 
 impl Ownership<'_> {
     pub fn is_guest(self, object: &Owner) -> bool {
-        !self.oldest.is_beside(object)
+        !self.oldest.shares_namespace_with(object)
     }
 
     /// Reports a conflict to both sides. `consequence` continues "`field` of the guest". The owner gets a warning in

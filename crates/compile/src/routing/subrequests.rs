@@ -24,7 +24,7 @@ use portcullis_snapshot::routing::hosts::{Host, Route, RouteAction};
 use portcullis_snapshot::routing::redirects::RequestedUrl;
 use portcullis_snapshot::routing::subrequests::server::Server;
 use portcullis_snapshot::routing::subrequests::{
-    Fault, MAX_DEPTH, Purpose, Question, Reach, Resolution,
+    MAX_DEPTH, Purpose, Reach, Resolution, ResolutionError, SubrequestTarget,
 };
 use portcullis_store::routes::RouteSet;
 use portcullis_store::{Store, annotations};
@@ -207,7 +207,7 @@ impl Check<'_> {
                 .as_ref()
                 .and_then(|next| about_application(visit, next, purpose));
             if next.is_some_and(|next| self.is_endless(next)) {
-                resolution.target = Err(Fault::Loop);
+                resolution.target = Err(ResolutionError::Loop);
             }
             Some((resolution, application))
         });
@@ -273,7 +273,7 @@ impl Check<'_> {
             headers: &Fields::new(),
         };
         let is_named = *server != Server::Variable;
-        let question = Question {
+        let question = SubrequestTarget {
             from: &visit.route,
             site: visit.site,
             host: Some(&visit.host),
@@ -370,7 +370,7 @@ fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> O
     }
 
     match (&resolution.target, route, resolution.ignored.as_deref()) {
-        (Err(Fault::Loop), Some(route), _) => {
+        (Err(ResolutionError::Loop), Some(route), _) => {
             let message = format!(
                 "The URL leads to {}, which needs the same subrequest or a chain of more than \
                  {MAX_DEPTH}. {consequence} {loop_repair}",
@@ -425,7 +425,9 @@ fn diagnose_other_namespace(
     server: &Server,
     consequence: &str,
 ) -> Option<Finding> {
-    if let (Err(Fault::Displaced), Some(ignored)) = (&resolution.target, &resolution.ignored) {
+    if let (Err(ResolutionError::Displaced), Some(ignored)) =
+        (&resolution.target, &resolution.ignored)
+    {
         let message = format!(
             "The URL matches {}, which is in another namespace and younger than {}. If the name \
              resolves to this gateway, the subrequest fails. If you trust that route, {}.",

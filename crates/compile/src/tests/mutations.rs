@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use portcullis_certs::testing::certificates::Authority;
-use portcullis_settings::places::TrustLocation;
+use portcullis_settings::locations::TrustLocation;
 use portcullis_store::objects::{
     AuthorizationPolicy, Clause, ConfigMap, EndpointPort, EndpointSlice, Ingress, IngressBackend,
     IngressClass, IngressPath, IngressRule, IngressTls, Metadata, Namespace, PeerAuthentication,

@@ -131,7 +131,7 @@ fn options_of_a_guest_for_the_host_affect_only_its_own_paths() {
             location_route: _,
             unmatched: _,
             owner: _,
-            tenure: _,
+            ownership: _,
         } = host(world);
         let options = [
             *has_tls,

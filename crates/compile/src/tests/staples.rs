@@ -191,7 +191,7 @@ fn the_expiry_of_the_certificate_of_a_listener_is_reported() {
 #[test]
 fn the_expiry_of_the_mesh_certificate_is_reported() {
     let name = ObjectName::new("default", "tls");
-    let hbone_certificate = Some(portcullis_settings::places::KeyPairLocation::Secret(
+    let hbone_certificate = Some(portcullis_settings::locations::KeyPairLocation::Secret(
         name.clone(),
     ));
     let secret = of_origin(

@@ -12,13 +12,13 @@ use portcullis_store::list_downloads::{ANNOTATION, ListKey};
 use portcullis_store::objects::Kind;
 use portcullis_store::routes::gateway::ObjectKey;
 use portcullis_tls::client_auth::{ClientAuthorities, ClientCa};
-use portcullis_tls::path::{ChainError, Finding, Purpose};
+use portcullis_tls::path::{BundleWarning, ChainError, Purpose};
 
 /// The revocation lists to download, by the CA bundle that names them.
-pub type WantedLists = OrdMap<Source, Arc<Wanted>>;
+pub type CrlDownloadsByBundle = OrdMap<Source, Arc<CrlDownloads>>;
 
 /// The revocation lists to download for one CA bundle.
-pub struct Wanted {
+pub struct CrlDownloads {
     pub keys: Vec<ListKey>,
     /// One of them must have signed each list.
     pub authorities: Arc<ClientAuthorities>,
@@ -52,7 +52,7 @@ pub(crate) fn examine(
     store: &Store,
     snapshot: &Snapshot,
     source: &Source,
-    wanted: &mut WantedLists,
+    wanted: &mut CrlDownloadsByBundle,
     now: i64,
 ) -> Examined {
     let now = now.max(0).cast_unsigned();
@@ -74,7 +74,7 @@ fn examine_with_downloads(
     store: &Store,
     source: &Source,
     purpose: Purpose,
-    wanted: &mut WantedLists,
+    wanted: &mut CrlDownloadsByBundle,
     now: u64,
 ) -> Examined {
     let mut examined = Examined::default();
@@ -109,7 +109,7 @@ fn examine_with_downloads(
 
 /// An unchanged entry keeps its `Arc`.
 fn request_downloads(
-    wanted: &mut WantedLists,
+    wanted: &mut CrlDownloadsByBundle,
     source: &Source,
     authorities: &Arc<ClientAuthorities>,
     keys: &[ListKey],
@@ -123,7 +123,7 @@ fn request_downloads(
         .get(source)
         .is_some_and(|known| known.keys == keys && known.authorities.is_same(authorities));
     if !is_known {
-        let lists = Wanted {
+        let lists = CrlDownloads {
             keys: keys.to_vec(),
             authorities: authorities.clone(),
         };
@@ -131,7 +131,7 @@ fn request_downloads(
     }
 }
 
-pub(crate) fn stop_downloads(wanted: &mut WantedLists, source: &Source) {
+pub(crate) fn stop_downloads(wanted: &mut CrlDownloadsByBundle, source: &Source) {
     // Removing a missing key would still copy a part of the map.
     if wanted.contains_key(source) {
         wanted.remove(source);
@@ -163,7 +163,10 @@ fn diagnose_download(store: &Store, source: &Source, key: &ListKey) -> Option<Di
     ))
 }
 
-fn diagnose_all(source: &Source, findings: impl IntoIterator<Item = Finding>) -> Vec<Diagnostic> {
+fn diagnose_all(
+    source: &Source,
+    findings: impl IntoIterator<Item = BundleWarning>,
+) -> Vec<Diagnostic> {
     findings
         .into_iter()
         .filter_map(|finding| diagnose(source, finding))
@@ -171,9 +174,9 @@ fn diagnose_all(source: &Source, findings: impl IntoIterator<Item = Finding>) ->
 }
 
 /// Turns a finding about the contents of a bundle into a diagnostic for its object.
-fn diagnose(source: &Source, finding: Finding) -> Option<Diagnostic> {
+fn diagnose(source: &Source, finding: BundleWarning) -> Option<Diagnostic> {
     let (severity, reason, message) = match finding {
-        Finding::Pinned(name) => (
+        BundleWarning::Pinned(name) => (
             Severity::Info,
             Reason::PinnedCertificate,
             format!(
@@ -181,29 +184,31 @@ fn diagnose(source: &Source, finding: Finding) -> Option<Diagnostic> {
             ),
         ),
         // The expiry of the list has its own diagnostic.
-        Finding::Unusable(_, refusal) if refusal.error == ChainError::ListExpired => return None,
-        Finding::Unusable(name, refusal) => (
+        BundleWarning::Unusable(_, refusal) if refusal.error == ChainError::ListExpired => {
+            return None;
+        }
+        BundleWarning::Unusable(name, refusal) => (
             Severity::Warning,
             Reason::CaUnusable,
             format!(
                 "All certificates of the CA {name} are rejected, because {refusal}: replace or remove it."
             ),
         ),
-        Finding::Constrained(name) => (
+        BundleWarning::Constrained(name) => (
             Severity::Info,
             Reason::CaConstrained,
             format!(
                 "The CA {name} is an intermediate here, so the constraints in its chain apply to its certificates."
             ),
         ),
-        Finding::Unlisted(name) => (
+        BundleWarning::Unlisted(name) => (
             Severity::Warning,
             Reason::IssuerCrlMissing,
             format!(
                 "No revocation list covers the intermediate CA {name}: add the list of its issuer."
             ),
         ),
-        Finding::ScopedLists(issuer) => (
+        BundleWarning::ScopedLists(issuer) => (
             Severity::Info,
             Reason::CrlScoped,
             format!(
@@ -211,7 +216,7 @@ fn diagnose(source: &Source, finding: Finding) -> Option<Diagnostic> {
                 quoted(&issuer)
             ),
         ),
-        Finding::UnusedList(issuer, why) => (
+        BundleWarning::UnusedList(issuer, why) => (
             Severity::Warning,
             Reason::CrlUnused,
             format!(

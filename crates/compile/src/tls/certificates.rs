@@ -5,12 +5,12 @@
 //! Secret removes it, after a grace period.
 
 mod claims;
-pub mod doubts;
 mod entries;
 pub(crate) mod gate;
 pub(crate) mod leftovers;
 mod predecessors;
 mod preview;
+pub mod renewal_warnings;
 #[cfg(test)]
 mod tests;
 mod validity;

@@ -186,7 +186,7 @@ impl Builder<'_> {
             return;
         }
         // The host would accept clients that the other namespace wants rejected.
-        if !other.owner.is_beside(&first.owner)
+        if !other.owner.shares_namespace_with(&first.owner)
             && let Some(annotation) = stricter(required, certificates_of(first))
         {
             self.close_guest(other, annotation);

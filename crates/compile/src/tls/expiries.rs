@@ -16,7 +16,7 @@ use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::routes::RouteSet;
 use portcullis_store::routes::gateway::ObjectKey;
 
-use super::bundles::{self, Examined, WantedLists};
+use super::bundles::{self, CrlDownloadsByBundle, Examined};
 use super::certificates::date;
 use crate::backends::backend_tls;
 use crate::mesh::state::MeshState;
@@ -45,7 +45,7 @@ impl ExpiryIndex {
         input: Input<'_>,
         gateways: &GatewayState,
         mesh: &MeshState,
-        wanted: &mut WantedLists,
+        wanted: &mut CrlDownloadsByBundle,
         out: &mut Output<'_>,
     ) {
         let Input { store, now, .. } = input;

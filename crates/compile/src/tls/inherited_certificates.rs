@@ -34,7 +34,11 @@ impl InheritedCertificates {
 }
 
 /// The certificates of `host` that the next generation could not compile from `store`.
-pub(crate) fn last_good(snapshot: &Snapshot, store: &Store, host: &HostPattern) -> Vec<Binding> {
+pub(crate) fn last_good_certificates(
+    snapshot: &Snapshot,
+    store: &Store,
+    host: &HostPattern,
+) -> Vec<Binding> {
     let served = match host {
         HostPattern::Any => Some(&snapshot.certificates.default),
         host => snapshot.certificates.get(host),

@@ -3,7 +3,7 @@
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::map::{Binding, Certificate};
+use portcullis_certs::map::{Binding, ServedCertificate};
 use portcullis_store::Store;
 
 use super::host_certificates::Providers;
@@ -105,7 +105,7 @@ impl Compiled {
         .flatten();
 
         let covers = |binding: &Binding| {
-            let Certificate { pair, secret, .. } = &*binding.certificate;
+            let ServedCertificate { pair, secret, .. } = &*binding.certificate;
             let ingress = binding.ingress.as_ref();
             let is_of_owner = ingress.is_none_or(|ingress| Some(&*ingress.namespace) == owner);
             let is_lasting = binding.missing_since.is_none() && !binding.is_leftover();

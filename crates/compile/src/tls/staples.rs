@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use portcullis_base::diagnostics::{ObjectRef, Reason};
-use portcullis_certs::map::{Certificate, CertificateMap, HostCertificates, Stapling};
+use portcullis_base::digests::{ChainDigest, Fingerprint};
+use portcullis_certs::map::{CertificateMap, HostCertificates, ServedCertificate, Stapling};
 use portcullis_certs::ocsp::{OcspState, OcspStatus, Stapled};
 use portcullis_store::Store;
 use portcullis_store::objects::Kind;
 
-use super::certificates::doubts::{Doubt, Doubts};
+use super::certificates::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use super::certificates::{RenewalGate, validity_at};
 use super::revocation;
 use crate::Compiled;
@@ -21,25 +22,22 @@ use crate::phase::{Input, Output};
 use crate::rechecks::earliest;
 use crate::report::{Finding, Subject};
 
-/// SHA-256 fingerprint of a leaf certificate in DER.
-type Leaf = [u8; 32];
-
 /// Difference to the certificates of the previous compile.
 #[derive(Clone, Debug, Default)]
 pub struct Demand {
     /// New certificates, and those with another Secret or chain; one for each leaf.
-    pub wanted: Vec<Arc<Certificate>>,
+    pub wanted: Vec<Arc<ServedCertificate>>,
     /// Leaf certificates that are no longer in use.
-    pub dropped: Vec<Leaf>,
+    pub dropped: Vec<Fingerprint>,
 }
 
 impl Demand {
     /// Records that the certificate for `leaf` was `old` before this compile, and is `new` now.
     fn record(
         &mut self,
-        leaf: Leaf,
-        old: Option<&Arc<Certificate>>,
-        new: Option<&Arc<Certificate>>,
+        leaf: Fingerprint,
+        old: Option<&Arc<ServedCertificate>>,
+        new: Option<&Arc<ServedCertificate>>,
     ) {
         match (old, new) {
             (Some(_), None) => self.dropped.push(leaf),
@@ -53,12 +51,12 @@ impl Demand {
 /// Certificates in use, except the generated one, by leaf. Copies share structure; a hash trie would take twice the
 /// memory.
 #[derive(Clone, Default)]
-pub(crate) struct Leaves(OrdMap<Leaf, Arc<[Use]>>);
+pub(crate) struct Leaves(OrdMap<Fingerprint, Arc<[Use]>>);
 
 /// A certificate in use. Several Secrets can have the same leaf with different chains.
 #[derive(Clone)]
 struct Use {
-    certificate: Arc<Certificate>,
+    certificate: Arc<ServedCertificate>,
     /// Number of hosts that use it.
     served: usize,
     /// Number of hosts for which it waits for its first staple.
@@ -67,16 +65,16 @@ struct Use {
 
 impl Leaves {
     /// One certificate for each leaf.
-    pub fn wanted(&self) -> impl Iterator<Item = &Arc<Certificate>> {
+    pub fn wanted(&self) -> impl Iterator<Item = &Arc<ServedCertificate>> {
         self.0.values().filter_map(|uses| representative(uses))
     }
 
-    fn uses(&self, leaf: &Leaf) -> &[Use] {
+    fn uses(&self, leaf: &Fingerprint) -> &[Use] {
         self.0.get(leaf).map_or(&[], |uses| uses)
     }
 
     /// Changes the counts of `certificate`, and forgets it when both are zero.
-    fn update(&mut self, certificate: &Arc<Certificate>, change: impl FnOnce(&mut Use)) {
+    fn update(&mut self, certificate: &Arc<ServedCertificate>, change: impl FnOnce(&mut Use)) {
         let leaf = certificate.pair.fingerprint;
         let mut uses = self.uses(&leaf).to_vec();
         let known = uses
@@ -104,12 +102,12 @@ impl Leaves {
 }
 
 /// Whether both have the same chain from the same Secret.
-fn is_same(a: &Certificate, b: &Certificate) -> bool {
+fn is_same(a: &ServedCertificate, b: &ServedCertificate) -> bool {
     a.secret == b.secret && a.pair.digest == b.pair.digest
 }
 
 /// Prefers a certificate with its issuer, which OCSP and CRLs require.
-fn representative(uses: &[Use]) -> Option<&Arc<Certificate>> {
+fn representative(uses: &[Use]) -> Option<&Arc<ServedCertificate>> {
     let with_issuer = uses
         .iter()
         .find(|used| used.certificate.pair.issuer().is_some());
@@ -121,7 +119,7 @@ pub(crate) struct LeafChanges {
     before: Leaves,
     after: Leaves,
     /// The leaves whose staple, revocation status or diagnostics may have changed.
-    touched: BTreeSet<Leaf>,
+    touched: BTreeSet<Fingerprint>,
 }
 
 /// The certificates in use after a compile, and the new work for the tasks that check them.
@@ -153,7 +151,7 @@ impl LeafChanges {
         }
         let is_full_compile = input.scope.gateways || previous.snapshot.revision == 0;
         if is_full_compile {
-            touched.extend(leaves.0.keys().chain(previous.doubts.keys()));
+            touched.extend(leaves.0.keys().chain(previous.renewal_warnings.keys()));
         }
 
         Self {
@@ -193,7 +191,7 @@ impl LeafChanges {
         }
     }
 
-    fn update(&mut self, certificate: &Arc<Certificate>, change: impl FnOnce(&mut Use)) {
+    fn update(&mut self, certificate: &Arc<ServedCertificate>, change: impl FnOnce(&mut Use)) {
         let is_generated = certificate.secret.is_none();
         if !is_generated {
             self.after.update(certificate, change);
@@ -205,12 +203,12 @@ impl LeafChanges {
     pub fn compile_staples(
         mut self,
         gate: &RenewalGate<'_>,
-        doubts: &mut Doubts,
+        renewal_warnings: &mut RenewalWarnings,
         out: &mut Output<'_>,
     ) -> CompiledStaples {
-        for doubt in gate.take_warnings() {
-            self.touched.insert(doubt.leaf);
-            doubts.insert(doubt.leaf, doubt);
+        for warning in gate.take_warnings() {
+            self.touched.insert(warning.leaf);
+            renewal_warnings.insert(warning.leaf, warning);
         }
 
         let mut staple_demand = Demand::default();
@@ -232,8 +230,8 @@ impl LeafChanges {
             change.update_revocation(gate.store, &mut out.snapshot.certificates);
 
             // The report comes last, because it reads both statuses from the snapshot.
-            change.expire_warning(doubts, gate.now);
-            change.report(gate, doubts.get(&leaf), out);
+            change.expire_warning(renewal_warnings, gate.now);
+            change.report(gate, renewal_warnings.get(&leaf), out);
         }
 
         CompiledStaples {
@@ -246,7 +244,7 @@ impl LeafChanges {
 
 /// The uses of one leaf before and after this compile.
 struct LeafChange<'a> {
-    leaf: Leaf,
+    leaf: Fingerprint,
     before: &'a [Use],
     after: &'a [Use],
 }
@@ -258,7 +256,7 @@ impl LeafChange<'_> {
         uses.any(|used| used.certificate.pair.ocsp_responder.is_some())
     }
 
-    fn uses_chain(&self, digest: [u8; 32]) -> bool {
+    fn uses_chain(&self, digest: ChainDigest) -> bool {
         self.after
             .iter()
             .any(|used| used.certificate.pair.digest == digest)
@@ -304,19 +302,24 @@ impl LeafChange<'_> {
     }
 
     /// Removes the gate's warning when its time is over or its chain is no longer in use.
-    fn expire_warning(&self, doubts: &mut Doubts, now: i64) {
-        if let Some(doubt) = doubts.get(&self.leaf)
-            && (now >= doubt.until || !self.uses_chain(doubt.chain))
+    fn expire_warning(&self, renewal_warnings: &mut RenewalWarnings, now: i64) {
+        if let Some(warning) = renewal_warnings.get(&self.leaf)
+            && (now >= warning.until || !self.uses_chain(warning.chain))
         {
-            doubts.remove(&self.leaf);
+            renewal_warnings.remove(&self.leaf);
         }
     }
 
     /// Reports the problems of the leaf on each Secret that has it.
-    fn report(&self, gate: &RenewalGate<'_>, doubt: Option<&Doubt>, out: &mut Output<'_>) {
+    fn report(
+        &self,
+        gate: &RenewalGate<'_>,
+        warning: Option<&RenewalWarning>,
+        out: &mut Output<'_>,
+    ) {
         let map = &out.snapshot.certificates;
         let mut found = Vec::new();
-        let mut recheck_at = doubt.map(|doubt| doubt.until);
+        let mut recheck_at = warning.map(|warning| warning.until);
 
         for used in self.after {
             let pair = &used.certificate.pair;
@@ -333,7 +336,7 @@ impl LeafChange<'_> {
                 let validity = validity_at(pair, gate.now);
                 recheck_at = earliest(recheck_at, validity.next_change);
                 findings.extend(validity.finding);
-                findings.extend(gate.warning(secret, pair, doubt));
+                findings.extend(gate.warning(secret, pair, warning));
             }
 
             for finding in findings {

@@ -53,7 +53,7 @@ impl CertificateFiles {
     }
 
     /// Waits until the files have a usable certificate.
-    pub async fn first(&mut self) -> watch::Receiver<ServiceTls> {
+    pub async fn wait_for_certificate(&mut self) -> watch::Receiver<ServiceTls> {
         loop {
             let pause = self.poll_files().await;
             if let Some(tls) = &self.tls {
@@ -64,7 +64,7 @@ impl CertificateFiles {
     }
 
     /// Reloads the files when they change.
-    pub async fn keep(&mut self) {
+    pub async fn keep_current(&mut self) {
         loop {
             sleep(self.poll_files().await).await;
         }
@@ -146,7 +146,7 @@ mod tests {
             Err(CertificateFilesError::Read(..))
         ));
         write();
-        let mut tls = certificate_files.first().await;
+        let mut tls = certificate_files.wait_for_certificate().await;
         assert_eq!(certificate_files.poll_files().await, REREAD);
         assert!(!tls.has_changed().unwrap());
         write();

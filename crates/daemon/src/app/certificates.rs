@@ -102,8 +102,8 @@ impl Certificates {
         self.revocation.follow(&after.revocation_demand);
 
         let is_first = before.snapshot.revision == 0;
-        if is_first || !after.wanted_lists.ptr_eq(&before.wanted_lists) {
-            self.revocation.follow_lists(&after.wanted_lists, store);
+        if is_first || !after.crl_downloads.ptr_eq(&before.crl_downloads) {
+            self.revocation.follow_lists(&after.crl_downloads, store);
         }
     }
 

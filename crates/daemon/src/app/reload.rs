@@ -6,7 +6,7 @@
 use portcullis_base::clock::now;
 use portcullis_settings::field::display;
 use portcullis_settings::reload::{Applied, Reload};
-use portcullis_settings::{Class, SettingChange};
+use portcullis_settings::{ChangeClass, SettingChange};
 
 use super::{Control, suspects};
 
@@ -58,7 +58,7 @@ impl Control {
 /// The other changes are logged as diagnostics, until a new generation has applied them.
 fn log_dynamic_changes(changes: &[SettingChange]) {
     for change in changes {
-        if change.class == Class::Dynamic {
+        if change.class == ChangeClass::Dynamic {
             let old = display(&change.old);
             let new = display(&change.new);
             tracing::info!(key = change.key, old, new, "setting changed");

@@ -53,5 +53,7 @@ impl Suspects {
 /// Objects that restrict access are never refused after a crash. Without them more would be
 /// allowed, which is worse than another crash.
 pub(super) fn exempt_restricting_objects(settings: &Settings) {
-    crash_marks::exempt(portcullis_sources::kubernetes::restricting(settings));
+    crash_marks::exempt(portcullis_sources::kubernetes::required_config_maps(
+        settings,
+    ));
 }

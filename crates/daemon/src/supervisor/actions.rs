@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant as Clock};
 
-use portcullis_base::crash_marks::{self, Refusal};
+use portcullis_base::crash_marks::{self, RefusedVersion};
 use tokio::time::Instant;
 
 use super::Supervisor;
@@ -121,7 +121,7 @@ impl Supervisor {
     }
 
     /// Versions of objects that the next generation must refuse.
-    fn refusals(&self) -> Option<Vec<Refusal>> {
+    fn refusals(&self) -> Option<Vec<RefusedVersion>> {
         let mut refusals = self.last_good.refusals.clone()?;
         for (number, generation) in &self.generations {
             // A draining generation no longer follows the objects, so its refusals are outdated.

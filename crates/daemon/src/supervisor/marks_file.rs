@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
 use portcullis_base::clock::now;
-use portcullis_base::crash_marks::{self, Exit, Record, Refusal, WORDS};
+use portcullis_base::crash_marks::{self, Exit, Record, RefusedVersion, WORDS};
 use portcullis_base::state_files;
 use portcullis_net::mapped::zeroed_words;
 
@@ -26,7 +26,10 @@ pub struct MarksFile(File);
 
 impl MarksFile {
     /// Installs the marks of this process. Without `inherited` refusals, they come from the files of earlier processes.
-    pub fn install(state_dir: Option<&Path>, inherited: Option<&[Refusal]>) -> io::Result<Self> {
+    pub fn install(
+        state_dir: Option<&Path>,
+        inherited: Option<&[RefusedVersion]>,
+    ) -> io::Result<Self> {
         let folder = state_dir.map(|state_dir| state_dir.join(FOLDER));
         let abandoned = folder
             .as_deref()
@@ -75,14 +78,14 @@ impl MarksFile {
     }
 
     /// The refusals for the next generation, if this one ends with `exit` now.
-    pub fn refusals(&self, exit: Exit) -> Vec<Refusal> {
+    pub fn refusals(&self, exit: Exit) -> Vec<RefusedVersion> {
         self.read()
             .map(|words| Record::new(&words).refusals_after(exit, now()))
             .unwrap_or_default()
     }
 
     /// Replaces the marks of a generation that has ended by their result, for the next supervisor.
-    pub fn settle(self, exit: Exit) -> Vec<Refusal> {
+    pub fn settle(self, exit: Exit) -> Vec<RefusedVersion> {
         let refusals = self.refusals(exit);
         let words = [const { AtomicU64::new(0) }; WORDS];
         Record::new(&words).reset(&refusals);

@@ -6,7 +6,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use portcullis_base::crash_marks::Refusal;
+use portcullis_base::crash_marks::RefusedVersion;
 use portcullis_base::text::SecretText;
 pub use portcullis_net::drain::Closing;
 use portcullis_net::quic::GroupSecret;
@@ -110,7 +110,7 @@ pub struct Start {
     /// Whether the supervisor replies to [`FromGeneration::ListenQuic`].
     pub has_quic: bool,
     /// Versions of objects that earlier generations died of. `None`: it reads them from the state directory.
-    pub refusals: Option<Vec<Refusal>>,
+    pub refusals: Option<Vec<RefusedVersion>>,
 }
 
 /// A listener that a generation wants sockets for.

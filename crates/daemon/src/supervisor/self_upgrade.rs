@@ -10,7 +10,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::time::Instant;
 
-use portcullis_base::crash_marks::Refusal;
+use portcullis_base::crash_marks::RefusedVersion;
 use serde::{Deserialize, Serialize};
 
 use super::channel::{Channel, ChannelError, MAX_DESCRIPTORS};
@@ -49,7 +49,7 @@ struct State {
     certificates: Option<Slot>,
     traffic_state: Option<Slot>,
     published: Progress,
-    refusals: Option<Vec<Refusal>>,
+    refusals: Option<Vec<RefusedVersion>>,
 }
 
 #[derive(Serialize, Deserialize)]

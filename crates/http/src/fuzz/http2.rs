@@ -10,6 +10,7 @@ use tokio::io::AsyncWrite;
 use crate::http2;
 use crate::http2::frame::SETTINGS;
 use crate::response_stream::ResponseStream as _;
+use crate::response_stream::StreamEnd;
 use crate::testing::encoding::frame;
 
 /// Frames of a client after the preface. The server responds to each request with its headers and body.
@@ -42,7 +43,9 @@ pub fn http2_frames(bytes: &[u8]) {
                 .as_ref()
                 .map(|head| head.headers.clone())
                 .unwrap_or_default();
-            let _ = request.response.send_head(StatusCode::OK, &headers, false);
+            let _ = request
+                .response
+                .send_head(StatusCode::OK, &headers, StreamEnd::More);
             requests.push(request);
         });
         for http2::Request { body, response, .. } in &mut requests {
@@ -50,7 +53,7 @@ pub fn http2_frames(bytes: &[u8]) {
                 body.as_mut().map(|body| body.poll_data(cx))
             {
                 let length = data.len();
-                let _ = response.poll_send(cx, &mut data, false);
+                let _ = response.poll_send(cx, &mut data, StreamEnd::More);
                 body.iter_mut().for_each(|body| body.release(length));
             }
         }

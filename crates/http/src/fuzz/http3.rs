@@ -7,7 +7,7 @@ use portcullis_net::deadlines::Deadlines;
 
 use crate::http3::control::{Seen, UniReader};
 use crate::http3::message::{MessageReader, Part};
-use crate::http3::qpack::{Decoder, encode_field};
+use crate::http3::qpack::{Decoder, Indexing, encode_field};
 use crate::http3::quota::Quota;
 
 /// Up to this length no input exceeds the budget for control frames, which counts packets.
@@ -61,7 +61,8 @@ pub fn qpack_block(bytes: &[u8]) {
             continue;
         };
         let mut block = vec![0, 0];
-        encode_field(text, value, value.len().is_multiple_of(2), &mut block);
+        let indexing = [Indexing::Never, Indexing::Allowed][value.len() % 2];
+        encode_field(text, value, indexing, &mut block);
         assert_eq!(
             Decoder::new(&block).expect("a prefix").next_field(),
             Ok(Some((name, value)))

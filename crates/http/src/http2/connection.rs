@@ -117,7 +117,7 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
 
     /// Drives the connection. Calls `accept` for each request.
     pub fn poll(&mut self, cx: &mut Context<'_>, mut accept: impl FnMut(Request)) -> Poll<End> {
-        self.state.borrow_mut().watch(cx);
+        self.state.borrow_mut().register_waker(cx);
         let mut end = match self.poll_flush(cx) {
             Poll::Ready(Err(_)) => Poll::Ready(End::Lost),
             // The client does not read, so no more requests are accepted.

@@ -2,7 +2,7 @@
 
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The length of a frame header, in bytes.
-pub const HEAD: usize = 9;
+pub const HEADER_LENGTH: usize = 9;
 /// Default of SETTINGS_MAX_FRAME_SIZE. Used in both directions.
 pub const MAX_PAYLOAD: usize = 16 * 1024;
 /// The largest stream ID or window. As a mask, it removes the reserved bit before such a value.
@@ -38,7 +38,7 @@ pub struct FrameHeader {
 
 impl FrameHeader {
     #[inline]
-    pub fn parse([a, b, c, kind, flags, stream @ ..]: [u8; HEAD]) -> Self {
+    pub fn parse([a, b, c, kind, flags, stream @ ..]: [u8; HEADER_LENGTH]) -> Self {
         let length = u32::from_be_bytes([0, a, b, c]) as usize;
         Self {
             length,
@@ -54,7 +54,7 @@ impl FrameHeader {
     }
 
     #[inline]
-    pub fn to_bytes(self) -> [u8; HEAD] {
+    pub fn to_bytes(self) -> [u8; HEADER_LENGTH] {
         // Payloads are never longer than `MAX_PAYLOAD`.
         let [_, a, b, c] = (self.length as u32).to_be_bytes();
         let [d, e, f, g] = self.stream.to_be_bytes();

@@ -11,7 +11,7 @@ use portcullis_base::fields::Fields;
 
 use super::frame::{self, ErrorCode};
 use super::state::Http2State;
-use crate::response_stream::{self, Abort, Reset};
+use crate::response_stream::{self, Abort, Reset, StreamEnd};
 
 /// Maximum bytes of a request body that are discarded if it is not read.
 const DISCARD: usize = 256 * 1024;
@@ -132,10 +132,15 @@ impl response_stream::ResponseStream for ResponseStream {
     const VERSION: Version = Version::HTTP_2;
 
     #[inline]
-    fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Reset> {
+    fn send_head(
+        &mut self,
+        status: StatusCode,
+        headers: &Fields,
+        end: StreamEnd,
+    ) -> Result<(), Reset> {
         self.state
             .borrow_mut()
-            .send_head(self.key, status, headers, last)
+            .send_head(self.key, status, headers, end)
             .map_err(|_| Reset)
     }
 
@@ -144,11 +149,11 @@ impl response_stream::ResponseStream for ResponseStream {
         &mut self,
         cx: &mut Context<'_>,
         data: &mut Bytes,
-        last: bool,
+        end: StreamEnd,
     ) -> Poll<Result<usize, Reset>> {
         self.state
             .borrow_mut()
-            .poll_send(self.key, cx, data, last)
+            .poll_send(self.key, cx, data, end)
             .map_err(|_| Reset)
     }
 

@@ -88,9 +88,9 @@ impl Output {
         // known.
         let text = self.text();
         let start = text.len();
-        text.extend_from_slice(&[0; frame::HEAD]);
+        text.extend_from_slice(&[0; frame::HEADER_LENGTH]);
         encode(text);
-        let length = text.len() - start - frame::HEAD;
+        let length = text.len() - start - frame::HEADER_LENGTH;
         if length > frame::MAX_PAYLOAD {
             self.split_headers(flags, stream, start);
             return;
@@ -102,14 +102,14 @@ impl Output {
             flags: flags | frame::END_HEADERS,
             stream,
         };
-        if let Some(place) = text.get_mut(start..start + frame::HEAD) {
+        if let Some(place) = text.get_mut(start..start + frame::HEADER_LENGTH) {
             place.copy_from_slice(&head.to_bytes());
         }
     }
 
     /// Splits the header block after `start` into HEADERS and CONTINUATION frames.
     fn split_headers(&mut self, flags: u8, stream: u32, start: usize) {
-        let block = self.text.split_off(start + frame::HEAD);
+        let block = self.text.split_off(start + frame::HEADER_LENGTH);
         self.text.truncate(start);
 
         let mut pieces = block.chunks(frame::MAX_PAYLOAD).peekable();

@@ -2,7 +2,7 @@
 
 use super::config::ReceiveLimits;
 use super::frame::{
-    self, ErrorCode, FrameHeader, HEAD, MAX_PAYLOAD, PREFACE, Violation, checked, number,
+    self, ErrorCode, FrameHeader, HEADER_LENGTH, MAX_PAYLOAD, PREFACE, Violation, checked, number,
     stream_id, unpadded,
 };
 use super::hpack::Decoder;
@@ -134,18 +134,18 @@ impl Receiver {
             return Ok(None);
         }
 
-        if !self.fill(input, HEAD) {
+        if !self.fill(input, HEADER_LENGTH) {
             return Ok(None);
         }
         let Some(head) = self.partial.first_chunk() else {
             return Ok(None);
         };
         let head = checked(FrameHeader::parse(*head))?;
-        if !self.fill(input, HEAD + head.length) {
+        if !self.fill(input, HEADER_LENGTH + head.length) {
             return Ok(None);
         }
         let frame = std::mem::take(&mut self.partial);
-        self.handle_frame(head, frame.get(HEAD..).unwrap_or_default(), state)
+        self.handle_frame(head, frame.get(HEADER_LENGTH..).unwrap_or_default(), state)
     }
 
     /// Moves bytes from `input` to `partial` up to this length. Returns `false` if more input is needed.

@@ -40,7 +40,7 @@ pub fn announce(config: &Config, state: &mut Http2State) {
 pub fn apply(head: FrameHeader, payload: &[u8], state: &mut Http2State) -> Result<(), Violation> {
     let Some(settings) = read(head, payload)? else {
         // The acknowledgement of our SETTINGS gives the round-trip time.
-        state.path.answered();
+        state.round_trip.record_acknowledgement();
         return Ok(());
     };
 

@@ -13,7 +13,7 @@ use portcullis_net::buffers;
 use portcullis_net::connections::HoldsMemory;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::turns::Priority;
-use portcullis_net::windows::Path;
+use portcullis_net::windows::RoundTrip;
 use slab::Slab;
 
 pub use self::sending::MAX_QUEUED;
@@ -25,7 +25,8 @@ use super::flow::{ReceiveWindow, SendWindow};
 use super::frame::{self, ErrorCode, Reset, Violation};
 use super::hpack::Encoder;
 use super::output::Output;
-use super::stream::{Stream, watch};
+use super::stream::{Stream, register_waker};
+use crate::response_stream::StreamEnd;
 
 /// Maximum number of streams per connection that the server refuses or resets because of client errors
 /// (CVE-2025-8671).
@@ -45,7 +46,7 @@ pub struct Http2State {
     /// `spare` is the part that no stream has borrowed.
     windows: Windows,
     /// Measured by the acknowledgement of SETTINGS.
-    pub path: Path,
+    pub round_trip: RoundTrip,
     pub scheduler: Scheduler,
     pub delivery: Delivery,
     pub streams: Slab<Stream>,
@@ -77,7 +78,7 @@ impl Http2State {
             send_window: SendWindow::default(),
             receive_window: ReceiveWindow::new(config.connection_window(), config.windows.largest),
             windows: config.windows,
-            path: Path::asked(),
+            round_trip: RoundTrip::start_measuring(),
             scheduler: Scheduler::default(),
             delivery: Delivery::default(),
             streams: Slab::new(),
@@ -92,8 +93,8 @@ impl Http2State {
 
     /// Called when the connection is polled. It sends everything that is written until [`Self::end_poll`].
     #[inline]
-    pub fn watch(&mut self, cx: &Context<'_>) {
-        watch(&mut self.task, cx);
+    pub fn register_waker(&mut self, cx: &Context<'_>) {
+        register_waker(&mut self.task, cx);
         self.woken = true;
     }
 
@@ -250,15 +251,15 @@ impl Http2State {
         key: usize,
         status: StatusCode,
         headers: &Fields,
-        last: bool,
+        end: StreamEnd,
     ) -> Result<(), Reset> {
         let stream = self.writable(key)?;
         let encoder = &mut self.encoder;
-        let flags = if last { frame::END_STREAM } else { 0 };
+        let flags = if end.is_last() { frame::END_STREAM } else { 0 };
         self.output.headers(flags, stream, |text| {
             encoder.encode_response(status, headers, text)
         });
-        if last {
+        if end.is_last() {
             self.end_sent(key);
         }
         self.wake();
@@ -297,7 +298,7 @@ impl Http2State {
         match stream.reset {
             Some(code) => Poll::Ready(code),
             None => {
-                stream.watch(cx);
+                stream.register_waker(cx);
                 Poll::Pending
             }
         }
@@ -312,7 +313,7 @@ impl Http2State {
         else {
             return Poll::Ready(());
         };
-        stream.watch(cx);
+        stream.register_waker(cx);
         Poll::Pending
     }
 
@@ -348,7 +349,7 @@ impl Http2State {
             Some(data) => Poll::Ready(Some(Ok(data))),
             None if stream.received => Poll::Ready(None),
             None => {
-                stream.watch(cx);
+                stream.register_waker(cx);
                 Poll::Pending
             }
         }
@@ -361,7 +362,7 @@ impl Http2State {
             let is_read = stream.takes_data() && stream.discard.is_none();
 
             // A distant client needs a window that covers its round trip.
-            if is_read && let Some(round_trip) = self.path.distance() {
+            if is_read && let Some(round_trip) = self.round_trip.distance() {
                 let growth = stream.growth.get_or_insert_default();
                 self.receive_window
                     .resize(stream.receive_window.follow(growth, length, round_trip));

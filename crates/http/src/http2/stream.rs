@@ -3,7 +3,7 @@
 use std::task::{Context, Waker};
 
 use http::HeaderMap;
-use portcullis_net::connections::{BLOCKED, OPEN};
+use portcullis_net::connections::{BLOCKED_BYTES, OPEN_BYTES};
 use portcullis_net::turns::Place;
 use portcullis_net::windows::Growth;
 
@@ -81,8 +81,12 @@ impl Stream {
 
     /// Estimated bytes. The start of a request may wait for its backend, in the gateway or in the kernel.
     pub fn held(&self) -> usize {
-        let response = if self.place.wanted > 0 { BLOCKED } else { 0 };
-        OPEN + self.inbox.len() + self.request_bytes.min(BLOCKED) + response
+        let response = if self.place.wanted > 0 {
+            BLOCKED_BYTES
+        } else {
+            0
+        };
+        OPEN_BYTES + self.inbox.len() + self.request_bytes.min(BLOCKED_BYTES) + response
     }
 
     /// Counts received content. Returns `false` if it contradicts Content-Length, which makes the
@@ -108,8 +112,8 @@ impl Stream {
 
     /// Wakes the task of `cx` when the stream changes.
     #[inline]
-    pub fn watch(&mut self, cx: &Context<'_>) {
-        watch(&mut self.task, cx);
+    pub fn register_waker(&mut self, cx: &Context<'_>) {
+        register_waker(&mut self.task, cx);
     }
 
     /// Whether the client can send data.
@@ -127,7 +131,7 @@ impl Stream {
 
 /// Stores the waker of `cx` in `task`, without a clone if it is already there.
 #[inline]
-pub fn watch(task: &mut Option<Waker>, cx: &Context<'_>) {
+pub fn register_waker(task: &mut Option<Waker>, cx: &Context<'_>) {
     match task {
         Some(task) => task.clone_from(cx.waker()),
         none => *none = Some(cx.waker().clone()),

@@ -10,11 +10,12 @@ use proptest::prelude::*;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 
 use super::frame::{
-    ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, FrameHeader, GOAWAY, HEAD, HEADERS, PADDED,
-    PING, PRIORITY, RST_STREAM, SETTINGS, WINDOW_UPDATE,
+    ACK, CONTINUATION, DATA, END_HEADERS, END_STREAM, FrameHeader, GOAWAY, HEADER_LENGTH, HEADERS,
+    PADDED, PING, PRIORITY, RST_STREAM, SETTINGS, WINDOW_UPDATE,
 };
 use super::*;
 use crate::response_stream::ResponseStream as _;
+use crate::response_stream::StreamEnd;
 use crate::testing::encoding::{block, frame, get};
 use crate::testing::fields::name;
 
@@ -126,7 +127,7 @@ impl Server {
         }
         let mut frames = Vec::new();
         let mut rest = &bytes[..];
-        while let Some((head, after)) = rest.split_first_chunk::<HEAD>() {
+        while let Some((head, after)) = rest.split_first_chunk::<HEADER_LENGTH>() {
             let FrameHeader {
                 length,
                 kind,
@@ -214,13 +215,13 @@ fn serves_a_request() {
     let headers = Fields::from_iter([(name("server"), HeaderValue::from_static("x"))]);
     request
         .response
-        .send_head(StatusCode::OK, &headers, false)
+        .send_head(StatusCode::OK, &headers, StreamEnd::More)
         .unwrap();
     let mut body = Bytes::from_static(b"hello");
     assert!(
         request
             .response
-            .poll_send(&mut context(), &mut body, true)
+            .poll_send(&mut context(), &mut body, StreamEnd::Last)
             .is_ready()
     );
     drop(request.response);
@@ -318,7 +319,7 @@ fn reports_malformed_and_large_heads() {
         assert_eq!(request.head.unwrap_err(), fault, "{name}: {value}");
         request
             .response
-            .send_head(StatusCode::BAD_REQUEST, &Fields::new(), true)
+            .send_head(StatusCode::BAD_REQUEST, &Fields::new(), StreamEnd::Last)
             .unwrap();
         request.response.reject();
         assert_eq!(
@@ -354,7 +355,11 @@ fn discards_unread_bodies() {
     let mut request = server.request(1, &post(), 0);
     request
         .response
-        .send_head(StatusCode::PAYLOAD_TOO_LARGE, &Fields::new(), true)
+        .send_head(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            &Fields::new(),
+            StreamEnd::Last,
+        )
         .unwrap();
     drop(request.body.take());
     let mut sent = 0;
@@ -392,7 +397,7 @@ fn streams_take_turns() {
             while !body.is_empty()
                 && request
                     .response
-                    .poll_send(&mut context(), body, true)
+                    .poll_send(&mut context(), body, StreamEnd::Last)
                     .is_ready()
             {}
         }
@@ -415,7 +420,7 @@ fn reads_while_the_client_does_not() {
     while !body.is_empty()
         && download
             .response
-            .poll_send(&mut context(), &mut body, true)
+            .poll_send(&mut context(), &mut body, StreamEnd::Last)
             .is_ready()
     {}
     for _ in 0..10 {
@@ -432,7 +437,9 @@ fn supports_smaller_windows() {
     let mut request = server.request(1, &get("a.example", "/"), END_STREAM);
     let mut body = Bytes::from_static(&[b'x'; 150]);
     assert!(matches!(
-        request.response.poll_send(&mut context(), &mut body, true),
+        request
+            .response
+            .poll_send(&mut context(), &mut body, StreamEnd::Last),
         Poll::Ready(Ok(100))
     ));
     let _ = server.send(frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 0, 40]));
@@ -440,12 +447,14 @@ fn supports_smaller_windows() {
     assert!(
         request
             .response
-            .poll_send(&mut context(), &mut body, true)
+            .poll_send(&mut context(), &mut body, StreamEnd::Last)
             .is_pending()
     );
     let _ = server.send(frame(WINDOW_UPDATE, 0, 1, &[0, 0, 0, 20]));
     assert!(matches!(
-        request.response.poll_send(&mut context(), &mut body, true),
+        request
+            .response
+            .poll_send(&mut context(), &mut body, StreamEnd::Last),
         Poll::Ready(Ok(20))
     ));
 }
@@ -458,7 +467,7 @@ fn splits_long_header_blocks() {
     let headers = Fields::from_iter([(name("x"), value)]);
     request
         .response
-        .send_head(StatusCode::OK, &headers, true)
+        .send_head(StatusCode::OK, &headers, StreamEnd::Last)
         .unwrap();
     let frames: Vec<_> = server
         .frames()
@@ -509,7 +518,7 @@ fn graceful_shutdown_sends_two_goaways() {
         assert_eq!(server.poll(), Poll::Pending);
         request
             .response
-            .send_head(StatusCode::OK, &Fields::new(), true)
+            .send_head(StatusCode::OK, &Fields::new(), StreamEnd::Last)
             .unwrap();
     }
     assert_eq!(server.poll(), Poll::Ready(End::Finished));
@@ -589,7 +598,7 @@ fn detects_incomplete_header_blocks() {
         // The frame type is known after the header of the first frame.
         assert_eq!(
             server.connection.open_block().is_some(),
-            number >= HEAD,
+            number >= HEADER_LENGTH,
             "{number}"
         );
         let _ = server.send([*byte]);
@@ -648,7 +657,7 @@ proptest! {
         let (mut stream_room, mut room) = (window as usize, 65_535);
         let mut ended = false;
         while !ended {
-            while !ended && let Poll::Ready(sent) = request.response.poll_send(&mut context(), &mut body, true) {
+            while !ended && let Poll::Ready(sent) = request.response.poll_send(&mut context(), &mut body, StreamEnd::Last) {
                 sent.unwrap();
                 ended = body.is_empty();
             }

@@ -98,24 +98,36 @@ pub fn encode(status: Option<StatusCode>, headers: &Fields, output: &mut Vec<u8>
     output.extend([0, 0]);
     match status {
         Some(StatusCode::OK) => output.push(STATUS_200),
-        Some(status) => encode_field(":status", status.as_str().as_bytes(), false, output),
+        Some(status) => encode_field(
+            ":status",
+            status.as_str().as_bytes(),
+            Indexing::Allowed,
+            output,
+        ),
         None => {}
     }
     for (name, value) in headers.iter() {
-        encode_field(
-            name.as_str(),
-            value.as_bytes(),
-            value.is_sensitive(),
-            output,
-        );
+        let indexing = if value.is_sensitive() {
+            Indexing::Never
+        } else {
+            Indexing::Allowed
+        };
+        encode_field(name.as_str(), value.as_bytes(), indexing, output);
     }
 }
 
-/// Appends a literal field line. Intermediaries must not index one that `is_sensitive`.
-pub fn encode_field(name: &str, value: &[u8], is_sensitive: bool, output: &mut Vec<u8>) {
+/// Whether intermediaries may add a field to their dynamic table (RFC 9204, section 7.1.3).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Indexing {
+    Allowed,
+    Never,
+}
+
+/// Appends a literal field line.
+pub fn encode_field(name: &str, value: &[u8], indexing: Indexing, output: &mut Vec<u8>) {
     match static_table::index_of(name) {
         Some(index) => {
-            let form = if is_sensitive {
+            let form = if indexing == Indexing::Never {
                 STATIC_NAME_NEVER_INDEXED
             } else {
                 STATIC_NAME
@@ -123,7 +135,7 @@ pub fn encode_field(name: &str, value: &[u8], is_sensitive: bool, output: &mut V
             encode_integer(form, 4, index, output);
         }
         None => {
-            let form = if is_sensitive {
+            let form = if indexing == Indexing::Never {
                 LITERAL_NAME_NEVER_INDEXED
             } else {
                 LITERAL_NAME

@@ -18,7 +18,7 @@ use portcullis_net::turns::Priority;
 use super::error::ErrorCode;
 use super::frame::{self, DATA, HEADERS};
 use super::qpack;
-use crate::response_stream::{self, Abort, Reset, ResponseStream as _};
+use crate::response_stream::{self, Abort, Reset, ResponseStream as _, StreamEnd};
 
 /// Data up to this length is copied. QUIC keeps it until it is acknowledged, and with it the whole buffer of which
 /// it is a slice.
@@ -80,7 +80,7 @@ impl ResponseStream {
         &mut self,
         status: Option<StatusCode>,
         fields: &Fields,
-        last: bool,
+        end: StreamEnd,
     ) -> Result<(), Reset> {
         if self.is_reset() {
             return Err(Reset);
@@ -89,12 +89,16 @@ impl ResponseStream {
         frame::write(HEADERS, &mut self.collected, |block| {
             qpack::encode(status, fields, block)
         });
-        self.end_frame(last);
+        self.end_frame(end);
         Ok(())
     }
 
-    fn end_frame(&mut self, last: bool) {
-        self.phase = if last { Phase::Ending } else { Phase::Open };
+    fn end_frame(&mut self, end: StreamEnd) {
+        self.phase = if end.is_last() {
+            Phase::Ending
+        } else {
+            Phase::Open
+        };
     }
 
     /// Ready when QUIC has everything that was sent so far.
@@ -130,12 +134,17 @@ impl response_stream::ResponseStream for ResponseStream {
     const VERSION: Version = Version::HTTP_3;
 
     #[inline]
-    fn send_head(&mut self, status: StatusCode, headers: &Fields, last: bool) -> Result<(), Reset> {
+    fn send_head(
+        &mut self,
+        status: StatusCode,
+        headers: &Fields,
+        end: StreamEnd,
+    ) -> Result<(), Reset> {
         // Interim responses must not accumulate for a client that does not read.
         if status.is_informational() && self.collected.len() > MAX_COLLECTED {
             return Ok(());
         }
-        self.send_block(Some(status), headers, last)
+        self.send_block(Some(status), headers, end)
     }
 
     /// Small data is copied behind the frames before it, so that QUIC gets them in one write.
@@ -143,7 +152,7 @@ impl response_stream::ResponseStream for ResponseStream {
         &mut self,
         cx: &mut Context<'_>,
         data: &mut Bytes,
-        last: bool,
+        end: StreamEnd,
     ) -> Poll<Result<usize, Reset>> {
         // The first call for `data` starts one frame for all of it.
         if self.phase == Phase::Open && !data.is_empty() {
@@ -166,13 +175,13 @@ impl response_stream::ResponseStream for ResponseStream {
             mem::take(data).len()
         };
         if data.is_empty() {
-            self.end_frame(last);
+            self.end_frame(end);
         }
         Poll::Ready(Ok(sent))
     }
 
     fn send_trailers(&mut self, trailers: &HeaderMap) -> Result<(), Reset> {
-        self.send_block(None, &trailers.into(), true)
+        self.send_block(None, &trailers.into(), StreamEnd::Last)
     }
 
     #[inline]

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::rc::Rc;
 
 use data_encoding::HEXLOWER;
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::text::SecretText;
@@ -15,7 +16,7 @@ use super::subject::Subject;
 /// An issued certificate. The planner reads its dates without parsing it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StoredCertificate {
-    pub fingerprint: Fingerprint,
+    pub fingerprint: StoredFingerprint,
     pub not_before: i64,
     pub not_after: i64,
     /// Serialized apart, so that certificates share their intermediates.
@@ -32,7 +33,7 @@ impl StoredCertificate {
             ..
         } = *pair;
         Self {
-            fingerprint: Fingerprint(fingerprint),
+            fingerprint: StoredFingerprint(fingerprint),
             not_before,
             not_after,
             pem,
@@ -70,18 +71,18 @@ impl StoredCertificate {
     }
 }
 
-/// SHA-256 of the leaf.
+/// The fingerprint of a leaf in storage, where it is written in hexadecimal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-pub struct Fingerprint(pub [u8; 32]);
+pub struct StoredFingerprint(pub Fingerprint);
 
-impl From<Fingerprint> for String {
-    fn from(fingerprint: Fingerprint) -> Self {
-        HEXLOWER.encode(&fingerprint.0)
+impl From<StoredFingerprint> for String {
+    fn from(fingerprint: StoredFingerprint) -> Self {
+        HEXLOWER.encode(fingerprint.0.as_bytes())
     }
 }
 
-impl TryFrom<String> for Fingerprint {
+impl TryFrom<String> for StoredFingerprint {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
@@ -89,7 +90,10 @@ impl TryFrom<String> for Fingerprint {
             .decode(text.as_bytes())
             .ok()
             .and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Self).ok_or("invalid fingerprint")
+        bytes
+            .map(Fingerprint)
+            .map(Self)
+            .ok_or("invalid fingerprint")
     }
 }
 

@@ -14,7 +14,7 @@ use portcullis_base::text::SecretText;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::certificate::{Confidential, Fingerprint, Pem, StoredCertificate};
+use super::certificate::{Confidential, Pem, StoredCertificate, StoredFingerprint};
 use super::document::{Document, Pause, Place};
 use super::record::{Delay, Entry, Failure, Lease, Record, UNKNOWN_CA, is_default, retry_delay};
 use super::subject::Subject;
@@ -30,7 +30,7 @@ struct Content {
     is_sharded: bool,
     pauses: Vec<Pause>,
     records: BTreeMap<Subject, Record>,
-    pairs: BTreeMap<Fingerprint, Pair>,
+    pairs: BTreeMap<StoredFingerprint, Pair>,
     intermediates: Vec<Rc<str>>,
 }
 

@@ -16,7 +16,7 @@ use issuer::{Issuer, Ticket, Work};
 use name::{Deferral, Name, Step};
 
 use super::accounts::{AccountConfig, Accounts};
-use super::certificate::{Fingerprint, StoredCertificate};
+use super::certificate::{StoredCertificate, StoredFingerprint};
 use super::document::Pause;
 use super::failure::OrderFailure;
 use super::record::{Entry, Record};
@@ -199,7 +199,7 @@ impl Planner {
     }
 
     /// Has certificates replaced at once.
-    pub fn reject(&mut self, is_rejected: impl Fn(&Fingerprint) -> bool) {
+    pub fn reject(&mut self, is_rejected: impl Fn(&StoredFingerprint) -> bool) {
         for (subject, name) in &mut self.names {
             if name.reject(&is_rejected) {
                 self.pending.push(subject.clone());

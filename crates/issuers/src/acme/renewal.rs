@@ -1,8 +1,9 @@
 //! Renewal times, from the lifetime of a certificate or the renewal information of its CA (ARI, RFC 9773).
 
+use portcullis_base::digests::Fingerprint;
 use portcullis_certs::keys::KeyPair;
 
-use super::certificate::{Fingerprint, StoredCertificate};
+use super::certificate::{StoredCertificate, StoredFingerprint};
 use super::record::{Brake, DAY, HOUR};
 use crate::revocation::RenewalInfo;
 
@@ -24,7 +25,7 @@ pub enum Suggestion {
 
 /// What this process knows about the renewal of one certificate.
 pub struct Renewal {
-    pub of: Fingerprint,
+    pub of: StoredFingerprint,
     at: i64,
     /// Suggestions do not move the renewal before this time.
     pub earliest: i64,
@@ -83,7 +84,7 @@ impl Renewal {
 
                 // The offset is uniform over certificates, but equal on all replicas and in each
                 // check.
-                let [a, b, c, d, ..] = certificate.fingerprint.0;
+                let Fingerprint([a, b, c, d, ..]) = certificate.fingerprint.0;
                 let offset =
                     i64::from(u32::from_be_bytes([a, b, c, d])) % (window.end - window.start);
                 self.at = (window.start + offset)

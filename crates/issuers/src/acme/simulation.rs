@@ -12,7 +12,7 @@ use fastrand::Rng;
 use replica::{Process, Step};
 
 use super::accounts::Accounts;
-use super::certificate::{Fingerprint, StoredCertificate};
+use super::certificate::{StoredCertificate, StoredFingerprint};
 use super::document::{Place, Stored};
 use super::record::{DAY, HOUR};
 use super::subject::{Subject, Wanted};
@@ -69,7 +69,7 @@ struct World {
     /// The stored certificate of each name that expires last.
     longest: BTreeMap<Subject, StoredCertificate>,
     /// When each certificate was stored, and when its successor was.
-    history: BTreeMap<Fingerprint, (i64, Option<i64>)>,
+    history: BTreeMap<StoredFingerprint, (i64, Option<i64>)>,
     revoked: Vec<(i64, StoredCertificate)>,
     /// Rare situations that have occurred.
     seen: BTreeSet<&'static str>,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::{now, since_epoch};
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostName;
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
@@ -17,7 +18,7 @@ use tokio::time::Instant;
 
 use super::accounts::Accounts;
 use super::ask::Ask;
-use super::certificate::Fingerprint;
+use super::certificate::StoredFingerprint;
 use super::challenge::Solver;
 use super::document::{Document, Place};
 use super::order::{AccountState, Client};
@@ -35,7 +36,7 @@ const MIN_CLOCK_JUMP: f64 = 2.0;
 /// The link to the checks of all served certificates.
 pub struct Revocations {
     /// Fingerprints of revoked certificates. Those that ACME has issued are replaced at once.
-    pub found: mpsc::UnboundedReceiver<[u8; 32]>,
+    pub found: mpsc::UnboundedReceiver<Fingerprint>,
     /// Receives the renewal information, which may announce a revocation.
     pub checks: mpsc::UnboundedSender<Update>,
 }
@@ -65,7 +66,7 @@ pub struct AcmeTask {
     waiting: BTreeSet<HostName>,
     revocations: Revocations,
     /// Stored certificates that cannot be served, so that they are parsed only once.
-    damaged: BTreeSet<Fingerprint>,
+    damaged: BTreeSet<StoredFingerprint>,
     clock: Clock,
     jobs: JoinSet<Report>,
     challenges: Arc<Challenges>,

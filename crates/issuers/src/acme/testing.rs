@@ -2,9 +2,10 @@
 
 use std::cell::Cell;
 
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::pem::encode;
 
-use super::certificate::{Fingerprint, Pem, StoredCertificate};
+use super::certificate::{Pem, StoredCertificate, StoredFingerprint};
 use super::record::PendingOrder;
 use super::subject::{Request, Subject, Wanted};
 
@@ -31,7 +32,7 @@ pub fn certificate(not_before: i64, not_after: i64) -> StoredCertificate {
             .to_be_bytes(),
     );
     StoredCertificate {
-        fingerprint: Fingerprint(fingerprint),
+        fingerprint: StoredFingerprint(Fingerprint(fingerprint)),
         not_before,
         not_after,
         pem: PEM.with(Pem::clone),

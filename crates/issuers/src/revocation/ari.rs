@@ -16,7 +16,7 @@ use portcullis_base::http_exchange::ExchangeError;
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_certs::fetch::FetchError;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_certs::ocsp::schedule::retry_delay;
 use portcullis_certs::revocation::certificate::RevocationFacts;
 use tokio::sync::Mutex;
@@ -86,7 +86,7 @@ impl Directories {
 
     /// Starts the task that polls the renewal information of `certificate`, if ARI is enabled and
     /// the directory of its CA is known.
-    pub fn watch(&self, certificate: &Certificate, facts: &RevocationFacts) -> Option<Task> {
+    pub fn watch(&self, certificate: &ServedCertificate, facts: &RevocationFacts) -> Option<Task> {
         let pair = certificate.pair.clone();
         let namespace = namespace(certificate);
         // Only the gateway's own certificates have no namespace. The ACME client requests their

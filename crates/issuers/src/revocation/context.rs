@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use portcullis_base::clock;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_certs::revocation::certificate::is_publicly_trusted;
 use rustls_pki_types::CertificateDer;
 use tokio::task::{JoinHandle, spawn_local};
@@ -64,7 +64,7 @@ impl Context {
 }
 
 /// Empty for the gateway's own certificates.
-pub fn namespace(certificate: &Certificate) -> Arc<str> {
+pub fn namespace(certificate: &ServedCertificate) -> Arc<str> {
     certificate
         .secret
         .as_ref()

@@ -13,10 +13,11 @@ use http::StatusCode;
 use http::header::{
     ETAG, HeaderMap, HeaderName, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED,
 };
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::http_exchange::ExchangeError;
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_certs::fetch::FetchError;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_certs::ocsp::schedule::retry_delay;
 use portcullis_certs::revocation::CrlAnswer;
 use portcullis_certs::revocation::certificate::RevocationFacts;
@@ -28,7 +29,6 @@ use tokio::time::{sleep, timeout};
 use super::budget::Turn;
 use super::context::{Context, Task, namespace};
 use super::downloader::{CrlDownloader, CrlRequest};
-use super::results::Leaf;
 
 /// In bytes.
 pub const MAX_LIST: usize = 10 * 1024 * 1024;
@@ -66,7 +66,7 @@ pub struct Lists {
 struct List {
     scope: Scope,
     /// Never empty while the task runs.
-    members: RefCell<HashMap<Leaf, Member>>,
+    members: RefCell<HashMap<Fingerprint, Member>>,
     /// A certificate was added since the last attempt.
     has_new: Cell<bool>,
     joined: Notify,
@@ -80,7 +80,7 @@ struct Member {
 
 /// Keeps a certificate in its list. The task of the list ends with its last member.
 pub struct Membership {
-    leaf: Leaf,
+    leaf: Fingerprint,
     list: Rc<List>,
     running: Weak<Running>,
 }
@@ -112,7 +112,7 @@ impl Lists {
     pub fn join(
         &self,
         url: &str,
-        certificate: &Certificate,
+        certificate: &ServedCertificate,
         facts: &RevocationFacts,
     ) -> Option<Membership> {
         let pair = &certificate.pair;

@@ -4,12 +4,10 @@ use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use portcullis_base::digests::Fingerprint;
 use portcullis_certs::revocation::{Check, CrlAnswer, RevocationStatus};
 use portcullis_store::Event;
 use tokio::sync::Notify;
-
-/// SHA-256 of a leaf certificate in DER.
-pub type Leaf = [u8; 32];
 
 /// Beyond this limit, revocations of certificates that are not served are dropped.
 const MAX_REVOKED: usize = 10_000;
@@ -17,11 +15,11 @@ const MAX_REVOKED: usize = 10_000;
 /// The statuses that the checks write, and from which the events for the store are taken.
 #[derive(Default)]
 pub struct Results {
-    statuses: RefCell<HashMap<Leaf, Arc<RevocationStatus>>>,
+    statuses: RefCell<HashMap<Fingerprint, Arc<RevocationStatus>>>,
     /// Revoked certificates, served or not, because an Ingress can be deleted and created again
     /// while the CRL is unavailable.
-    revoked: RefCell<HashMap<Leaf, CrlAnswer>>,
-    unreported: RefCell<HashSet<Leaf>>,
+    revoked: RefCell<HashMap<Fingerprint, CrlAnswer>>,
+    unreported: RefCell<HashSet<Fingerprint>>,
     changed: Notify,
 }
 
@@ -30,15 +28,15 @@ impl Results {
         self.statuses.borrow().len()
     }
 
-    pub fn inherit(&self, revoked: HashMap<Leaf, CrlAnswer>) {
+    pub fn inherit(&self, revoked: HashMap<Fingerprint, CrlAnswer>) {
         self.revoked.borrow_mut().extend(revoked);
     }
 
-    pub fn is_revoked(&self, leaf: &Leaf) -> bool {
+    pub fn is_revoked(&self, leaf: &Fingerprint) -> bool {
         self.revoked.borrow().contains_key(leaf)
     }
 
-    pub fn edit(&self, leaf: Leaf, edit: impl FnOnce(&mut RevocationStatus)) {
+    pub fn edit(&self, leaf: Fingerprint, edit: impl FnOnce(&mut RevocationStatus)) {
         let mut statuses = self.statuses.borrow_mut();
         let empty = RevocationStatus::default();
         let before = statuses.get(&leaf).map_or(&empty, |status| status);
@@ -58,7 +56,7 @@ impl Results {
     }
 
     /// Edits the result of the CRL, which starts with a known revocation.
-    pub fn edit_crl(&self, leaf: Leaf, edit: impl FnOnce(&mut Check<CrlAnswer>)) {
+    pub fn edit_crl(&self, leaf: Fingerprint, edit: impl FnOnce(&mut Check<CrlAnswer>)) {
         let mut revoked = self.revoked.borrow_mut();
         self.edit(leaf, |status| {
             // The revocation is always taken out, and only put back if it survives the edit.
@@ -80,7 +78,7 @@ impl Results {
         }
     }
 
-    pub fn remove(&self, leaf: Leaf) {
+    pub fn remove(&self, leaf: Fingerprint) {
         self.edit(leaf, |status| *status = RevocationStatus::default());
     }
 

@@ -33,7 +33,7 @@ struct Bench {
     server: Rc<RefCell<Server>>,
     /// Seconds since the start, and URL.
     requests: Rc<RefCell<Vec<(i64, String)>>>,
-    statuses: Rc<RefCell<HashMap<Leaf, Arc<RevocationStatus>>>>,
+    statuses: Rc<RefCell<HashMap<Fingerprint, Arc<RevocationStatus>>>>,
 }
 
 async fn bench(test: impl AsyncFnOnce(Bench)) {
@@ -119,12 +119,12 @@ impl Bench {
         self.send(Update::Options(Options::new(settings, ocsp).into()));
     }
 
-    fn add(&self, namespace: &str, leaf: Builder<'_>) -> Arc<Certificate> {
+    fn add(&self, namespace: &str, leaf: Builder<'_>) -> Arc<ServedCertificate> {
         let (pair, secret) = (
             Arc::new(leaf.issue().parse()),
             Some(ObjectName::new(namespace, "tls")),
         );
-        let certificate = Arc::new(Certificate {
+        let certificate = Arc::new(ServedCertificate {
             pair,
             secret,
             handshakes: Arc::default(),
@@ -139,7 +139,7 @@ impl Bench {
         self.requests.take()
     }
 
-    fn verdict(&self, certificate: &Certificate) -> Verdict {
+    fn verdict(&self, certificate: &ServedCertificate) -> Verdict {
         Verdict::of(
             None,
             self.statuses
@@ -149,7 +149,7 @@ impl Bench {
         )
     }
 
-    fn error(&self, certificate: &Certificate) -> String {
+    fn error(&self, certificate: &ServedCertificate) -> String {
         let RevocationStatus { crl, ari } =
             (*self.statuses.borrow()[&certificate.pair.fingerprint]).clone();
         crl.and_then(|it| it.error)

@@ -10,12 +10,12 @@ use crate::memory::socket_buffers;
 use crate::send_queue::quiet_time;
 
 /// Estimates in bytes: an open connection or stream, with its task and its connection to a backend.
-pub const OPEN: usize = 16 << 10;
+pub const OPEN_BYTES: usize = 16 << 10;
 /// What waits behind a direction that is blocked: a read buffer, and a queue of the socket to the backend.
-pub const BLOCKED: usize = 256 << 10;
+pub const BLOCKED_BYTES: usize = 256 << 10;
 
 /// A connection of this rank has a few requests at most, and little waits on it.
-const SMALL: usize = 4 * OPEN;
+const SMALL: usize = 4 * OPEN_BYTES;
 
 /// A larger one has stalled if it has neither sent nor received data for this long.
 const STALLED: Duration = Duration::from_secs(2);
@@ -49,8 +49,8 @@ impl Footprint {
     pub(super) fn of(socket: Option<RawFd>, held: usize) -> Self {
         let queued = socket.and_then(socket_buffers).unwrap_or(0) as usize;
         // The backend's side of a stalled exchange is full too.
-        let queued = queued + queued.min(BLOCKED);
-        let bytes = OPEN + held + queued;
+        let queued = queued + queued.min(BLOCKED_BYTES);
+        let bytes = OPEN_BYTES + held + queued;
 
         // A small connection never counts as stalled.
         let quiet = match socket {
@@ -65,7 +65,7 @@ impl Footprint {
         Self {
             bytes,
             is_stalled: quiet >= STALLED,
-            rank: OPEN + held + ranked,
+            rank: OPEN_BYTES + held + ranked,
         }
     }
 

@@ -106,7 +106,7 @@ fn a_stalled_socket_ranks_above_an_idle_one_and_below_many_blocked_streams() {
     struct Streams;
     impl HoldsMemory for Streams {
         fn held(&self) -> usize {
-            100 * BLOCKED
+            100 * BLOCKED_BYTES
         }
     }
     let (worker, listener) = (Worker::new(), TcpListener::bind("127.0.0.1:0").unwrap());

@@ -9,7 +9,7 @@ use quinn_proto::{ConnectionError, Dir, Event, StreamEvent, StreamId};
 use super::bundling::Bundling;
 use super::window::ReceiveWindow;
 use crate::buffers;
-use crate::connections::{BLOCKED, HoldsMemory, OPEN};
+use crate::connections::{BLOCKED_BYTES, HoldsMemory, OPEN_BYTES};
 use crate::turns::{Place, Priority, Turns};
 
 /// Bounds of the data that is buffered until the client acknowledges it. Between them the buffer follows the
@@ -60,7 +60,9 @@ impl HoldsMemory for QuicState {
             .count();
         let unread = self.receive_window.reserved(self.readers.len() as u64);
         let unacknowledged = if blocked > 0 { self.send_buffer() } else { 0 };
-        self.open_streams * OPEN + blocked * BLOCKED + (unread + unacknowledged) as usize
+        self.open_streams * OPEN_BYTES
+            + blocked * BLOCKED_BYTES
+            + (unread + unacknowledged) as usize
     }
 }
 

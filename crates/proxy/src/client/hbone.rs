@@ -26,6 +26,7 @@ use portcullis_base::names::object::ObjectName;
 use portcullis_http::http2;
 use portcullis_http::http2::ErrorCode;
 use portcullis_http::response_stream::ResponseStream as _;
+use portcullis_http::response_stream::StreamEnd;
 use portcullis_net::connect::canonical;
 use portcullis_net::drain::DrainWatch;
 use portcullis_snapshot::backends::clusters::ClusterKey;
@@ -48,7 +49,7 @@ use super::service::ClientLimits;
 use super::stream::ClientStream;
 use super::tunnel_stream::TunnelStream;
 use crate::exchange::guards::{ExchangeGuard, Peer, ServiceTunnel};
-use crate::exchange::record::Record;
+use crate::exchange::record::{ClientTransport, Record};
 use crate::exchange::worker_state::WorkerState;
 
 /// How long protocol detection delays a client that waits for the server to speak first.
@@ -111,7 +112,7 @@ impl Connect {
         let sent = self
             .stream
             .send
-            .send_head(StatusCode::OK, &Fields::new(), false);
+            .send_head(StatusCode::OK, &Fields::new(), StreamEnd::More);
         if sent.is_ok() {
             self.record.status = StatusCode::OK;
         }
@@ -167,7 +168,12 @@ impl<S: Services> Hbone<S> {
             return;
         };
 
-        let mut record = Record::new(&self.worker.journal, &request, self.peer.ip(), true);
+        let mut record = Record::new(
+            &self.worker.journal,
+            &request,
+            self.peer.ip(),
+            ClientTransport::Tls,
+        );
         record.tunnel = true;
         if let Some(authority) = request.uri().authority() {
             record.set_host(authority.as_str());
@@ -401,8 +407,12 @@ impl<S: Services> Hbone<S> {
     }
 
     fn log_unread(&self) {
-        let mut record =
-            Record::unread(&self.worker.journal, Version::HTTP_2, self.peer.ip(), true);
+        let mut record = Record::unread(
+            &self.worker.journal,
+            Version::HTTP_2,
+            self.peer.ip(),
+            ClientTransport::Tls,
+        );
         record.tunnel = true;
         record.status = HeadError::HeaderBlock.status();
         record.set_reason(HeadError::HeaderBlock.name());

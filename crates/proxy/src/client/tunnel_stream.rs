@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes};
 use portcullis_http::http2::{RequestStream, ResponseStream};
 use portcullis_http::response_stream::ResponseStream as _;
+use portcullis_http::response_stream::StreamEnd;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Bytes per write: the payload of one frame.
@@ -53,11 +54,11 @@ impl TunnelStream {
         &mut self,
         cx: &mut Context<'_>,
         data: &[u8],
-        last: bool,
+        end: StreamEnd,
     ) -> Poll<io::Result<usize>> {
         let sent = self
             .send
-            .poll_send(cx, &mut Bytes::copy_from_slice(data), last);
+            .poll_send(cx, &mut Bytes::copy_from_slice(data), end);
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }
@@ -90,7 +91,7 @@ impl AsyncWrite for TunnelStream {
         cx: &mut Context<'_>,
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.poll_send(cx, data.get(..CHUNK).unwrap_or(data), false)
+        self.poll_send(cx, data.get(..CHUNK).unwrap_or(data), StreamEnd::More)
     }
 
     /// The task of the connection sends the data.
@@ -100,7 +101,7 @@ impl AsyncWrite for TunnelStream {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !self.is_shut_down {
-            ready!(self.poll_send(cx, &[], true))?;
+            ready!(self.poll_send(cx, &[], StreamEnd::Last))?;
             self.is_shut_down = true;
         }
         // Dropping the stream before the client ends it too would reset it.

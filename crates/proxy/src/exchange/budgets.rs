@@ -13,7 +13,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use portcullis_base::clock;
-use portcullis_net::connections::{BLOCKED, Connections, OPEN};
+use portcullis_net::connections::{BLOCKED_BYTES, Connections, OPEN_BYTES};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::{buffers, windows};
 use portcullis_snapshot::backends::clusters::ClusterKey;
@@ -24,7 +24,7 @@ use portcullis_telemetry::worker_stats::WorkerStats;
 pub use self::backends::InFlight;
 use self::backends::{Backend, Backends};
 use self::files::FileQuota;
-use self::memory::{Pressure, Reading};
+use self::memory::{MemoryUsage, Pressure};
 pub use self::process::ProcessPools;
 use self::shares::{Capacity, Share, Shares};
 
@@ -79,7 +79,7 @@ pub enum EncoderFallback {
 pub struct Budgets {
     pub connections: Connections,
     files: FileQuota,
-    memory: Cell<Reading>,
+    memory: Cell<MemoryUsage>,
     pressure: Cell<Pressure>,
     /// Number of sockets up to which new ones get a long send queue.
     long_queues: Cell<usize>,
@@ -109,7 +109,7 @@ impl Budgets {
         Self {
             connections: Connections::default(),
             files: FileQuota::new(pools.files),
-            memory: Cell::new(Reading::unlimited()),
+            memory: Cell::new(MemoryUsage::unlimited()),
             pressure: Cell::new(Pressure::None),
             long_queues: Cell::new(usize::MAX),
             queue: Cell::new(usize::MAX),
@@ -124,7 +124,7 @@ impl Budgets {
     }
 
     /// `pressure` can be lower than that of `reading`, if the connections of this worker are not its cause.
-    pub fn set_memory(&self, reading: Reading, pressure: Pressure) {
+    pub fn set_memory(&self, reading: MemoryUsage, pressure: Pressure) {
         self.memory.set(reading);
         self.pressure.set(pressure);
         windows::set_budget(reading.fraction(WINDOW_FRACTION));
@@ -227,13 +227,13 @@ impl Budgets {
         let memory = self.memory.get();
         let requests = backend.requests();
         let least = if self.pressure.get() == Pressure::ClosingConnections {
-            requests * OPEN
+            requests * OPEN_BYTES
         } else {
             0
         };
 
         backend.held().max(least) > memory.kept()
-            && requests >= (memory.room() / BLOCKED).max(MIN_REQUESTS)
+            && requests >= (memory.room() / BLOCKED_BYTES).max(MIN_REQUESTS)
     }
 
     /// Records the estimated memory of all requests, so that only the backends that hold much are refused.
@@ -273,7 +273,7 @@ impl Budgets {
         let memory = self.memory.get().fraction(MIRROR_FRACTION);
         let capacity = Capacity {
             worker: MAX_MIRRORS,
-            process: (memory / BLOCKED).max(1),
+            process: (memory / BLOCKED_BYTES).max(1),
         };
         let is_allowed = self.pressure.get() < Pressure::NoMirrors;
         let open = if is_allowed {

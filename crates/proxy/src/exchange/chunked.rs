@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use memchr::{memchr, memchr_iter};
 
-use super::sloppy;
+use super::tolerant_http;
 
 /// Bytes of a chunk size with its extensions.
 const MAX_SIZE_LINE: usize = 4 * 1024;
@@ -201,7 +201,8 @@ impl ChunkDecoder {
     }
 
     fn parse_sloppy(&self, section: &[u8]) -> Result<HeaderMap, ChunkError> {
-        match sloppy::repaired_trailers(section).and_then(|section| parse_trailers(&section)) {
+        match tolerant_http::repaired_trailers(section).and_then(|section| parse_trailers(&section))
+        {
             Some(trailers) if self.is_tolerant => Ok(trailers),
             Some(_) if self.padded => Err(ChunkError(
                 "malformed trailers (tolerant-http accepts them)",

@@ -100,7 +100,7 @@ pub fn strip_request(headers: &mut Fields, underscores: bool) -> Option<HeaderVa
     upgrade
 }
 
-/// Like [`stays_here`] for each name, except `TE`.
+/// Like [`is_hop_by_hop`] for each name, except `TE`.
 #[inline]
 fn has_hop_by_hop(headers: &Fields) -> bool {
     headers.contains(CONNECTION)
@@ -132,7 +132,7 @@ fn strip_hop_by_hop(headers: &mut Fields) -> Option<HeaderValue> {
 }
 
 /// Whether the field is hop-by-hop.
-pub fn stays_here(name: &str) -> bool {
+pub fn is_hop_by_hop(name: &str) -> bool {
     matches!(
         name,
         "connection"
@@ -229,7 +229,7 @@ pub fn strip_response(headers: &mut Fields, status: StatusCode) {
     let protocol = headers.take(UPGRADE);
     strip_connection(headers);
     if let Some(protocol) = protocol
-        && names_protocol(status)
+        && keeps_upgrade_field(status)
     {
         headers.insert(UPGRADE, protocol);
     }
@@ -237,7 +237,7 @@ pub fn strip_response(headers: &mut Fields, status: StatusCode) {
 
 /// Whether `Upgrade` is for the client (RFC 9110, sections 15.2.2 and 15.5.22).
 #[inline]
-pub fn names_protocol(status: StatusCode) -> bool {
+pub fn keeps_upgrade_field(status: StatusCode) -> bool {
     matches!(
         status,
         StatusCode::SWITCHING_PROTOCOLS | StatusCode::UPGRADE_REQUIRED
@@ -259,7 +259,7 @@ pub fn named_by_connection(headers: &Fields) -> impl Iterator<Item = HeaderName>
         .flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
     names
         .filter_map(|name| HeaderName::from_bytes(name.trim_ascii()).ok())
-        .filter(|name| *name != HOST && name != "close" && !stays_here(name.as_str()))
+        .filter(|name| *name != HOST && name != "close" && !is_hop_by_hop(name.as_str()))
 }
 
 fn strip_listed(headers: &mut Fields) {

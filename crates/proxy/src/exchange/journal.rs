@@ -17,7 +17,9 @@ use portcullis_snapshot::backends::clusters::ClusterKey;
 use portcullis_snapshot::routing::hosts::{Route, RouteAction};
 use portcullis_snippets::facts::Upstream;
 use portcullis_telemetry::access_log::custom::Details;
-use portcullis_telemetry::access_log::{AccessLog, AccessLogEntry, Lines, LoggedEndpoint};
+use portcullis_telemetry::access_log::{
+    AccessLog, AccessLogEntry, AccessLogFormat, LoggedEndpoint,
+};
 use portcullis_telemetry::host_events::HostEvents;
 use portcullis_telemetry::route_stats::nginx::Buckets;
 use portcullis_telemetry::worker_stats::WorkerStats;
@@ -54,7 +56,7 @@ pub struct Journal {
 }
 
 struct AccessLogOptions {
-    lines: Lines,
+    lines: AccessLogFormat,
     /// Set for a custom format.
     named: Option<NamedFields>,
     /// Request targets that are not logged.
@@ -135,7 +137,7 @@ impl Journal {
         // The access log uses level info.
         let logged = settings.access_log && settings.log_level >= LogLevel::Info;
         self.logging.replace(logged.then(|| AccessLogOptions {
-            lines: Lines::new(settings),
+            lines: AccessLogFormat::new(settings),
             named: settings.log_line().as_ref().map(NamedFields::new),
             skipped: Matcher::new(&settings.skip_access_log_urls),
             is_nginx: settings.is_nginx(),

@@ -20,7 +20,7 @@ pub struct LastAddresses(Mutex<AHashMap<Name, Entry>>);
 
 struct Entry {
     addresses: Vec<SocketAddr>,
-    outage: Option<Outage>,
+    outage: Option<DnsOutage>,
 }
 
 impl Entry {
@@ -34,7 +34,7 @@ impl Entry {
 
 /// Lookups of a name that have failed in a row. Times are Unix seconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outage {
+pub struct DnsOutage {
     pub error: Arc<str>,
     pub since: i64,
     until: i64,
@@ -83,7 +83,7 @@ impl LastAddresses {
         Some(self.table().get(&Name::new(host, port))?.addresses.clone())
     }
 
-    pub fn outage(&self, host: &EndpointHost, port: u16, now: i64) -> Option<Outage> {
+    pub fn outage(&self, host: &EndpointHost, port: u16, now: i64) -> Option<DnsOutage> {
         self.table()
             .get(&Name::new(host, port))?
             .outage
@@ -105,7 +105,7 @@ impl LastAddresses {
                 .take()
                 .filter(|outage| now < outage.until)
                 .map_or(now, |outage| outage.since);
-            *outage = Some(Outage {
+            *outage = Some(DnsOutage {
                 error: error.into(),
                 since,
                 until: now + OUTAGE_LIFE,

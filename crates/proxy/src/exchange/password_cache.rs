@@ -27,7 +27,8 @@ pub struct PasswordCache {
 }
 
 /// The keyed hash of a password together with its hash in the Secret.
-pub type PasswordDigest = [u8; 32];
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct PasswordDigest([u8; 32]);
 
 struct Key {
     bytes: Zeroizing<[u8; 32]>,
@@ -60,7 +61,10 @@ impl PasswordCache {
             return SecretText::default();
         }
 
-        let bytes = key.bytes.iter().chain(entries.iter().flatten());
+        let bytes = key
+            .bytes
+            .iter()
+            .chain(entries.iter().flat_map(|entry| &entry.0));
         STANDARD
             .encode(Zeroizing::new(bytes.copied().collect::<Vec<_>>()))
             .into()
@@ -75,13 +79,14 @@ impl PasswordCache {
         };
         Self {
             key: OnceLock::from(Some(Key::new(*key))),
-            entries: ArcSwap::from_pointee(entries.iter().copied().collect()),
+            entries: ArcSwap::from_pointee(entries.iter().copied().map(PasswordDigest).collect()),
         }
     }
 
     pub fn entry(&self, hash: &PasswordHash, password: &[u8]) -> Option<PasswordDigest> {
         // The hash contains no line break, so the input is unambiguous.
         self.sign([hash.identity(), b"\n", password])
+            .map(PasswordDigest)
     }
 
     /// Authenticates a nonce of digest authentication. It differs from all entries, because no hash is empty.
@@ -127,7 +132,7 @@ mod tests {
     #[test]
     fn a_full_cache_keeps_most_entries() {
         let entry = |number: usize| -> PasswordDigest {
-            number.to_le_bytes().repeat(4).try_into().unwrap()
+            PasswordDigest(number.to_le_bytes().repeat(4).try_into().unwrap())
         };
         let entries = ArcSwap::from_pointee((1..MAX_ENTRIES).map(entry).collect());
         let cache = PasswordCache {

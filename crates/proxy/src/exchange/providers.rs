@@ -64,7 +64,7 @@ pub struct Fetched {
 
 /// Fetches from a provider that have failed in a row.
 #[derive(Clone)]
-pub struct Outage {
+pub struct ProviderOutage {
     /// The error of the last fetch.
     pub error: String,
     pub since: u64,
@@ -129,7 +129,7 @@ impl Providers {
     }
 
     /// Set if the last fetch failed, with whether there are keys nevertheless.
-    pub fn outage(&self, provider: &Provider) -> Option<(Outage, bool)> {
+    pub fn outage(&self, provider: &Provider) -> Option<(ProviderOutage, bool)> {
         let table = self.lock();
         let entry = table.get(provider)?;
         let documents = entry.documents.as_ref();
@@ -215,7 +215,7 @@ struct Entry {
     documents: Option<Arc<Documents>>,
     /// The end of the last fetch.
     checked: u64,
-    outage: Option<Outage>,
+    outage: Option<ProviderOutage>,
     /// The start of the last fetch for an unknown key.
     searched: u64,
     used: u64,
@@ -270,7 +270,7 @@ impl Entry {
 
     fn store(&mut self, Fetched { documents, error }: Fetched, now: u64) {
         let since = self.outage.as_ref().map_or(now, |outage| outage.since);
-        self.outage = error.map(|error| Outage { error, since });
+        self.outage = error.map(|error| ProviderOutage { error, since });
         self.checked = now;
 
         // Equal documents stay, because replacing them makes the workers verify their cached tokens

@@ -25,6 +25,13 @@ use super::log_fields::{LogFields, LoggedUpstreams};
 use super::nginx_record::NginxRecord;
 use super::trace::Trace;
 
+/// Whether the connection of a request is encrypted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientTransport {
+    Plain,
+    Tls,
+}
+
 /// Counts and logs the request when dropped.
 pub struct Record {
     journal: Rc<Journal>,
@@ -57,8 +64,13 @@ pub struct Record {
 
 impl Record {
     /// Starts the record when the request head has arrived.
-    pub fn new<B>(journal: &Rc<Journal>, request: &Request<B>, client: IpAddr, tls: bool) -> Self {
-        let log = journal.open(request, client, tls);
+    pub fn new<B>(
+        journal: &Rc<Journal>,
+        request: &Request<B>,
+        client: IpAddr,
+        transport: ClientTransport,
+    ) -> Self {
+        let log = journal.open(request, client, transport == ClientTransport::Tls);
         journal.stats.requests.add_one();
         journal.stats.requests_in_flight.enter();
 
@@ -88,13 +100,18 @@ impl Record {
     }
 
     /// Starts the record of a request whose head is invalid.
-    pub fn unread(journal: &Rc<Journal>, version: Version, client: IpAddr, tls: bool) -> Self {
+    pub fn unread(
+        journal: &Rc<Journal>,
+        version: Version,
+        client: IpAddr,
+        transport: ClientTransport,
+    ) -> Self {
         let mut placeholder = Request::new(());
         *placeholder.version_mut() = version;
         // Not a valid method, so that it cannot be mistaken for one that a client sent.
         *placeholder.method_mut() = Method::from_bytes(b"-").unwrap_or_default();
         *placeholder.uri_mut() = Uri::from_static("*");
-        Self::new(journal, &placeholder, client, tls)
+        Self::new(journal, &placeholder, client, transport)
     }
 
     /// Starts the record of a connection that is relayed without HTTP.
@@ -104,12 +121,11 @@ impl Record {
         // Has no path, so that none is logged.
         *placeholder.uri_mut() = Uri::from_static("relayed");
 
-        let mut record = Self::new(
-            journal,
-            &placeholder,
-            client,
-            protocol == LoggedProtocol::Tls,
-        );
+        let transport = match protocol {
+            LoggedProtocol::Tls => ClientTransport::Tls,
+            _ => ClientTransport::Plain,
+        };
+        let mut record = Self::new(journal, &placeholder, client, transport);
         record.tunnel = true;
         if let Some(log) = &mut record.log {
             log.protocol = protocol;

@@ -7,6 +7,7 @@ use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use portcullis_base::digests::Sha256;
 use tokio::sync::watch;
 
 use super::own_cookies::SetCookies;
@@ -20,8 +21,6 @@ const MAX_BYTES: usize = 16 << 20;
 /// What an entry costs besides its session.
 const ENTRY_BYTES: usize = 512;
 
-/// A digest of the session that is renewed.
-pub type Key = [u8; 32];
 /// Receives the result of a renewal, which is `None` while the provider is being asked.
 pub type Pending = watch::Receiver<Option<Renewal>>;
 
@@ -59,7 +58,8 @@ impl Default for Renewals {
 
 #[derive(Default)]
 struct Table {
-    entries: HashMap<Key, Pending>,
+    /// By a digest of the session that is renewed.
+    entries: HashMap<Sha256, Pending>,
     /// One item for each entry, the oldest first.
     order: VecDeque<Added>,
     bytes: usize,
@@ -67,7 +67,7 @@ struct Table {
 
 /// When an entry was added, and the bytes that it counts for.
 struct Added {
-    key: Key,
+    key: Sha256,
     since: u64,
     size: usize,
 }
@@ -84,7 +84,7 @@ impl Renewals {
     /// The renewal of a session of `size` bytes. If there is a sender, the caller must ask the provider.
     pub fn join(
         &self,
-        key: Key,
+        key: Sha256,
         size: usize,
         now: u64,
     ) -> (Pending, Option<watch::Sender<Option<Renewal>>>) {
@@ -115,13 +115,13 @@ impl Renewals {
     }
 
     /// Records a logout.
-    pub fn end(&self, login: Key, now: u64) {
+    pub fn end(&self, login: Sha256, now: u64) {
         if let (_, Some(sender)) = self.join(login, 0, now) {
             sender.send_replace(Some(Renewal::Refused));
         }
     }
 
-    pub fn has_ended(&self, login: Key) -> bool {
+    pub fn has_ended(&self, login: Sha256) -> bool {
         self.table
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn a_session_is_renewed_once_unless_the_provider_was_not_reached() {
         let renewals = Renewals::default();
-        let starts = |now| renewals.join([0; 32], 100, now).1;
+        let starts = |now| renewals.join(Sha256([0; 32]), 100, now).1;
         drop(starts(0).unwrap());
         let first = starts(0).expect("the attempt before was abandoned");
         assert!(starts(0).is_none());
@@ -158,7 +158,7 @@ mod tests {
         starts(RETRY + 1)
             .unwrap()
             .send_replace(Some(Renewal::Granted("next".into())));
-        let (known, sender) = renewals.join([0; 32], 100, MEMORY - 1);
+        let (known, sender) = renewals.join(Sha256([0; 32]), 100, MEMORY - 1);
         assert_eq!(
             (known.borrow().clone(), sender.is_none()),
             (Some(Renewal::Granted("next".into())), true)
@@ -173,7 +173,7 @@ mod tests {
             let mut key = [0; 32];
             key[..4].copy_from_slice(&number.to_be_bytes());
             renewals
-                .join(key, 1000, 0)
+                .join(Sha256(key), 1000, 0)
                 .1
                 .map(|sender| sender.send_replace(Some(Renewal::Refused)))
                 .is_some()

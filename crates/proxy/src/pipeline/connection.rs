@@ -26,6 +26,7 @@ use super::shared::Pipeline;
 use crate::exchange::guards::{ExchangeGuard, Peer, ServiceTunnel};
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::forwarded::{ConnectionInfo, ForwardedInfo};
+use crate::exchange::record::ClientTransport;
 use crate::upstream::bound::BoundConnections;
 
 /// A longer authority is no valid host, and not worth the memory of an idle connection.
@@ -112,16 +113,24 @@ impl ClientConnection {
 
     /// Sets the site at which the connection arrived, if it is not one of the shared ports.
     #[must_use]
-    pub fn at(self, site: SiteKey) -> Self {
+    pub fn at_site(self, site: SiteKey) -> Self {
         Self { site, ..self }
     }
 
     /// Counts the memory of requests towards the connection `counted`.
     #[must_use]
-    pub fn on(self, counted: &Rc<OpenConnection>) -> Self {
+    pub fn counted_on(self, counted: &Rc<OpenConnection>) -> Self {
         Self {
             counted: Some(counted.clone()),
             ..self
+        }
+    }
+
+    #[inline]
+    pub fn transport(&self) -> ClientTransport {
+        match self.tls {
+            Some(_) => ClientTransport::Tls,
+            None => ClientTransport::Plain,
         }
     }
 

@@ -84,7 +84,7 @@ impl<'a> RequestContext<'a> {
     ) -> Self {
         let journal = &connection.pipeline.worker.journal;
         let address = connection.peer.ip();
-        let mut record = Record::new(journal, request, address, connection.tls.is_some());
+        let mut record = Record::new(journal, request, address, connection.transport());
         if let Some(identity) = &connection.tls {
             record.set_tls(identity);
         }

@@ -16,11 +16,11 @@ use portcullis_snippets::request_text::{RequestText, RequestValues};
 use portcullis_snippets::variables::KEPT_BYTE_COST;
 
 use crate::exchange::headers::client_fields::ClientFields;
-use crate::exchange::headers::{is_spelling_of, stays_here};
+use crate::exchange::headers::{is_hop_by_hop, is_spelling_of};
 
 /// Whether the configuration may set a field. Those for the connection and for framing belong to the protocol.
 pub fn is_configurable(name: &HeaderName) -> bool {
-    name != CONTENT_LENGTH && name != EXPECT && !stays_here(name.as_str())
+    name != CONTENT_LENGTH && name != EXPECT && !is_hop_by_hop(name.as_str())
 }
 
 /// The value of `text`, without outer whitespace. `None` if it is empty or no valid field value.

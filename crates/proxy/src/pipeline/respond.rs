@@ -478,7 +478,7 @@ fn add_fields(status: StatusCode, headers: &mut Fields, context: &RequestContext
     }
 
     if let Some(cors) = &context.plan.cors {
-        cors.mark(headers);
+        cors.replace_response_fields(headers);
     }
 
     if let Some(hsts) = &settings.hsts

@@ -10,7 +10,7 @@ use portcullis_snippets::Snippet;
 use portcullis_snippets::header_rules::{HeaderRules, ResponseRule};
 use portcullis_snippets::proxying::ProxyPass;
 use portcullis_snippets::request_text::{Assigned, RequestValues};
-use portcullis_snippets::script::Course;
+use portcullis_snippets::script::ScriptEffects;
 use portcullis_snippets::variables::{Inherited, OwnerVariables};
 
 use super::accel::Redirected;
@@ -33,7 +33,7 @@ pub struct Scripted {
     /// On the route of a guest: the variables of the host's snippet, and the fields of its `if` blocks.
     pub of_owner: Option<(OwnerVariables, Vec<ResponseRule>)>,
     /// The effects of statements on forwarding, such as a `proxy_pass` in an `if` block.
-    pub effects: Course,
+    pub effects: ScriptEffects,
     /// The response header rules of the `if` blocks that were entered.
     pub fields: Vec<ResponseRule>,
     /// The canonical path after a rewrite.
@@ -120,9 +120,9 @@ impl Scripted {
     pub fn leave_route(&mut self) {
         self.locations = Vec::new();
         self.is_final = false;
-        self.effects = Course {
+        self.effects = ScriptEffects {
             written: self.effects.written.take(),
-            ..Course::default()
+            ..ScriptEffects::default()
         };
     }
 

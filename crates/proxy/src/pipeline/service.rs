@@ -22,7 +22,7 @@ impl ClientConnection {
     /// Returns the record of a request with an invalid head.
     fn refused(&self, error: HeadError, version: Version) -> Record {
         let journal = &self.pipeline.worker.journal;
-        let mut record = Record::unread(journal, version, self.peer.ip(), self.tls.is_some());
+        let mut record = Record::unread(journal, version, self.peer.ip(), self.transport());
         record.set_reason(error.name());
         record.status = error.status();
         record

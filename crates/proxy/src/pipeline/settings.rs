@@ -61,7 +61,8 @@ impl RequestSettings {
                 .iter()
                 .filter_map(|name| name.parse().ok())
                 .collect(),
-            logs_response: settings.access_log && logged.iter().any(|(_, text)| text.is_late()),
+            logs_response: settings.access_log
+                && logged.iter().any(|(_, text)| text.reads_response()),
             logged,
             limits: ClientLimits::new(settings),
             retries: Retries::new(settings),

@@ -27,7 +27,7 @@ use portcullis_snapshot::routing::hosts::{
 };
 use portcullis_snapshot::routing::subrequests::server::Server;
 use portcullis_snapshot::routing::subrequests::{
-    Fault, MAX_DEPTH, Purpose, Question, Reach, Target, is_same_resource,
+    MAX_DEPTH, Purpose, Reach, ResolutionError, SubrequestTarget, Target, is_same_resource,
 };
 use tokio::task::spawn_local;
 
@@ -44,6 +44,7 @@ use crate::upstream::SelectedBackend;
 use crate::upstream::admission::admit;
 use crate::upstream::body::{DRAIN_TIME, MAX_DRAINED, ResponseBody};
 use crate::upstream::error::UpstreamError;
+use crate::upstream::resolver::FailingEndpoints;
 use crate::upstream::retries::Retries;
 
 /// A subrequest that is ready to be sent.
@@ -84,7 +85,7 @@ enum Place {
     /// A route of the gateway gets it, on this connection.
     Inside(Box<ClientConnection>),
     /// Inside if the name resolves to an address of this gateway, else outside.
-    Either(Outside, Result<Box<ClientConnection>, Fault>),
+    Either(Outside, Result<Box<ClientConnection>, ResolutionError>),
 }
 
 struct Outside {
@@ -99,7 +100,7 @@ pub enum SubrequestError {
     #[error(transparent)]
     Upstream(#[from] UpstreamError),
     #[error(transparent)]
-    Fault(#[from] Fault),
+    Fault(#[from] ResolutionError),
 }
 
 impl Receiver {
@@ -127,7 +128,7 @@ impl Receiver {
         server: &Server,
         url: &Uri,
         outgoing: &Outgoing,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, ResolutionError> {
         let connection = request.visitor().connection;
         let protocol = match url.scheme_str() {
             Some("https") => BackendProtocol::Https,
@@ -141,9 +142,13 @@ impl Receiver {
                 policy: without_credentials(from, protocol),
             };
             let upstream = &connection.pipeline.upstream;
-            let ejects = snapshot.settings.eject_endpoints;
+            let failing = if snapshot.settings.eject_endpoints {
+                FailingEndpoints::Eject
+            } else {
+                FailingEndpoints::Keep
+            };
             let backend_of =
-                |endpoint| Arc::new(upstream.backend_of(&from.owner, endpoint, ejects));
+                |endpoint| Arc::new(upstream.backend_of(&from.owner, endpoint, failing));
 
             // A Service of the cluster is never a route of the gateway.
             let endpoint = match server {
@@ -164,7 +169,7 @@ impl Receiver {
                 query: url.query(),
                 headers: &outgoing.fields.headers,
             };
-            let question = Question {
+            let question = SubrequestTarget {
                 from,
                 site: connection.site,
                 host: request.host(),
@@ -173,7 +178,12 @@ impl Receiver {
                 is_named: endpoint.is_some(),
                 head,
             };
-            let by_name = || endpoint.map(backend_of).map(outside).ok_or(Fault::NoRoute);
+            let by_name = || {
+                endpoint
+                    .map(backend_of)
+                    .map(outside)
+                    .ok_or(ResolutionError::NoRoute)
+            };
             let Some(found) = snapshot.resolve(&question) else {
                 return by_name().map(Place::Outside);
             };
@@ -189,7 +199,7 @@ impl Receiver {
                 (Reach::Dns, None) => Ok(Place::Either(by_name()?, inside())),
                 (_, Some(passthrough)) => Outside::passed_through(request, passthrough, snapshot)
                     .map(Place::Outside)
-                    .ok_or(Fault::NoRoute),
+                    .ok_or(ResolutionError::NoRoute),
                 (_, None) => inside().map(Place::Inside),
             }
         });
@@ -353,12 +363,12 @@ fn without_credentials(route: &Route, protocol: BackendProtocol) -> Arc<RoutePol
 
 /// The URLs of the subrequests that led to `request`, followed by `url`. Fails if they form a loop.
 #[inline]
-fn extend_chain(request: &ClientRequest<'_>, url: &Uri) -> Result<Vec<Uri>, Fault> {
+fn extend_chain(request: &ClientRequest<'_>, url: &Uri) -> Result<Vec<Uri>, ResolutionError> {
     let parent = request.visitor().connection.subrequest.as_ref();
     let mut chain = parent.map_or_else(Vec::new, |parent| parent.chain.clone());
     let is_repeated = parent.is_some() && is_same_resource(url, &request.url());
     if chain.len() >= MAX_DEPTH || chain.contains(url) || is_repeated {
-        return Err(Fault::Loop);
+        return Err(ResolutionError::Loop);
     }
 
     chain.push(url.clone());
@@ -372,14 +382,14 @@ fn connect(
     target: Target,
     reach: Reach,
     outgoing: &Outgoing,
-) -> Result<Box<ClientConnection>, Fault> {
+) -> Result<Box<ClientConnection>, ResolutionError> {
     let visitor = request.visitor();
     let parent = visitor.connection;
     let chain = extend_chain(request, url)?;
     let host = url
         .host()
         .and_then(|host| HostName::new(host).ok())
-        .ok_or(Fault::NoRoute)?;
+        .ok_or(ResolutionError::NoRoute)?;
 
     // The receiving route sees the client as if a trusted proxy had forwarded the request.
     let is_https = url.scheme_str() == Some("https") || visitor.is_https();
@@ -410,7 +420,7 @@ fn connect(
         ..
     } = target
     else {
-        return Err(Fault::NoRoute);
+        return Err(ResolutionError::NoRoute);
     };
     // A client certificate only counts for the host that it was presented to.
     let certificate = match parent.client_certificate() {
@@ -419,7 +429,7 @@ fn connect(
     };
 
     let mut connection =
-        ClientConnection::new(parent.pipeline.clone(), parent.peer, None, None).at(site);
+        ClientConnection::new(parent.pipeline.clone(), parent.peer, None, None).at_site(site);
     connection.counted = parent.counted.clone();
     connection.subrequest = Some(Box::new(Subrequest {
         certificate,

@@ -12,14 +12,20 @@ use portcullis_snapshot::mesh::policies;
 use super::choice::Attempts;
 use super::error::{FailureReason, UpstreamError, connect_timeout};
 use super::{Admit, Transport, Upstream};
+use crate::upstream::resolver::FailingEndpoints;
 
 /// Finds a backend in the newest snapshot.
 pub type FindCluster = dyn Fn(&Arc<ClusterKey>) -> Option<Arc<Cluster>>;
 
 impl Upstream {
     /// The backend for a URL of `owner`.
-    pub fn backend_of(&self, owner: &ObjectName, endpoint: &Endpoint, ejects: bool) -> Cluster {
-        self.connector.resolver.backend_of(owner, endpoint, ejects)
+    pub fn backend_of(
+        &self,
+        owner: &ObjectName,
+        endpoint: &Endpoint,
+        failing: FailingEndpoints,
+    ) -> Cluster {
+        self.connector.resolver.backend_of(owner, endpoint, failing)
     }
 
     /// `cluster`, or the addresses of its name. A lookup counts as an attempt to connect to the name.
@@ -128,7 +134,7 @@ impl Upstream {
         endpoint: &Endpoint,
         timeout: Duration,
     ) -> Result<Vec<SocketAddr>, UpstreamError> {
-        let cluster = self.backend_of(owner, endpoint, true);
+        let cluster = self.backend_of(owner, endpoint, FailingEndpoints::Eject);
         let live = self
             .live(&cluster, timeout, &|_| Ok(Transport::default()))
             .await?;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
-use portcullis_tls::hbone_client::Via;
+use portcullis_tls::hbone_client::TunnelTls;
 
 use super::Transport;
 use super::error::{FailureReason, UpstreamError};
@@ -72,10 +72,10 @@ pub fn admit(
 }
 
 /// Returns the tunnel if the workload accepts HBONE and the gateway has an identity.
-pub fn tunnel(snapshot: &Snapshot, address: SocketAddr) -> Option<Via> {
+pub fn tunnel(snapshot: &Snapshot, address: SocketAddr) -> Option<TunnelTls> {
     let client = snapshot.hbone_client.as_ref()?;
     let peer = snapshot.workloads.tunnel_to(address.ip())?;
-    Some(Via {
+    Some(TunnelTls {
         client: client.clone(),
         peer: peer.clone(),
     })

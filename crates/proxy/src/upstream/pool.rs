@@ -16,7 +16,7 @@ use portcullis_settings::Settings;
 use portcullis_settings::dialect::Lifetime;
 use portcullis_snapshot::backends::clusters::Endpoint;
 use portcullis_tls::client::ClientTls;
-use portcullis_tls::hbone_client::Via;
+use portcullis_tls::hbone_client::TunnelTls;
 
 use super::http1::connection::{IdleCheck, UpstreamConnection};
 
@@ -39,7 +39,7 @@ pub struct PoolKey {
     pub tls: Option<TlsIdentity>,
     pub protocol: PoolProtocol,
     /// HBONE tunnel.
-    pub via: Option<Via>,
+    pub via: Option<TunnelTls>,
 }
 
 /// TLS configuration and server name of a connection.
@@ -118,9 +118,16 @@ struct Idle {
     keep_alive: Duration,
 }
 
+/// Whether a pool serves all clients, or holds the connections that one client has logged in on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PoolKind {
+    Common,
+    Bound,
+}
+
 impl Pool {
     pub fn new(limits: PoolLimits, deadlines: Deadlines) -> Self {
-        Self::with(limits, deadlines, false)
+        Self::with(limits, deadlines, PoolKind::Common)
     }
 
     pub fn bound(idle_timeout: Duration, deadlines: Deadlines) -> Self {
@@ -131,18 +138,18 @@ impl Pool {
                 lifetime: Lifetime::UNLIMITED,
             },
             deadlines,
-            true,
+            PoolKind::Bound,
         )
     }
 
-    fn with(limits: PoolLimits, deadlines: Deadlines, is_bound: bool) -> Self {
+    fn with(limits: PoolLimits, deadlines: Deadlines, kind: PoolKind) -> Self {
         let shared = Shared {
             limits: Cell::new(limits),
             deadlines,
             idle: Cell::new(0),
             endpoints: Cell::new(0),
             overflowed: Cell::new(false),
-            is_bound,
+            is_bound: kind == PoolKind::Bound,
         };
         Self {
             stacks: RefCell::default(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use portcullis_snapshot::backends::clusters::{Cluster, Endpoint};
 use portcullis_snapshot::routing::hosts::BackendTls;
-use portcullis_tls::hbone_client::Via;
+use portcullis_tls::hbone_client::TunnelTls;
 use tokio::net::UdpSocket;
 
 use super::choice::{Attempts, Choice};
@@ -66,7 +66,7 @@ impl Upstream {
     pub async fn open_address(
         &self,
         address: SocketAddr,
-        via: Option<Via>,
+        via: Option<TunnelTls>,
         timeout: Duration,
     ) -> Result<BackendStream, UpstreamError> {
         let key = PoolKey {

@@ -20,7 +20,7 @@ use portcullis_base::clock;
 use portcullis_base::names::object::{ObjectName, ServicePortRef};
 use portcullis_base::outgoing::lookup::addresses_blocking;
 use portcullis_net::interfaces;
-use portcullis_snapshot::backends::address_rule::{Reserved, judge};
+use portcullis_snapshot::backends::address_rule::{Reserved, check_address};
 use portcullis_snapshot::backends::clusters::balancing::Balancing;
 use portcullis_snapshot::backends::clusters::resolution::{
     Answer, LiveCluster, Resolution, Unresolved,
@@ -67,6 +67,13 @@ pub struct ApiServerAddresses {
 pub type IsProtected = dyn Fn(IpAddr) -> bool;
 type Source = dyn Fn(EndpointHost, u16) -> LocalBoxFuture<'static, Result<Found, LookupError>>;
 
+/// What happens to the addresses of a backend that keep failing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailingEndpoints {
+    Keep,
+    Eject,
+}
+
 /// Resolves the names of backends for one worker. The answers are stored in the shared clusters.
 pub struct NameResolver {
     source: Rc<Source>,
@@ -94,7 +101,12 @@ impl Default for NameResolver {
 
 impl NameResolver {
     /// The backend for a URL of `owner`. Those of one namespace share their addresses.
-    pub fn backend_of(&self, owner: &ObjectName, endpoint: &Endpoint, ejects: bool) -> Cluster {
+    pub fn backend_of(
+        &self,
+        owner: &ObjectName,
+        endpoint: &Endpoint,
+        failing: FailingEndpoints,
+    ) -> Cluster {
         let key = Arc::new(ClusterKey {
             service: owner.clone(),
             port: ServicePortRef::First,
@@ -110,7 +122,7 @@ impl NameResolver {
             .entry((owner.namespace.clone(), endpoint.clone()))
             .or_insert_with(new);
         new().resolved_like(shared).with_balancing(Balancing {
-            ejects,
+            ejects: failing == FailingEndpoints::Eject,
             ..Balancing::default()
         })
     }
@@ -374,7 +386,7 @@ fn permitted(found: Vec<SocketAddr>, api_server: &ApiServerAddresses) -> io::Res
     let mut allowed = Vec::new();
     let mut refusal = None;
     for address in found {
-        match judge(address, &own, &api_server) {
+        match check_address(address, &own, &api_server) {
             Ok(()) => allowed.push(address),
             Err(reserved) => refusal = Some(reserved),
         }

@@ -2,7 +2,7 @@
 
 use http::header::{self, HeaderMap, HeaderName};
 
-use crate::exchange::headers::{dashed, is_managed, stays_here};
+use crate::exchange::headers::{dashed, is_hop_by_hop, is_managed};
 
 /// Fields for framing, routing, authentication or the client address are forbidden in trailers (RFC 9110, section
 /// 6.5.1), because a recipient could merge them into the header.
@@ -34,7 +34,7 @@ pub fn may_trail(name: &HeaderName) -> bool {
 
     let name = dashed(name.as_str());
     !FORBIDDEN.iter().any(|forbidden| *forbidden == *name)
-        && !stays_here(&name)
+        && !is_hop_by_hop(&name)
         && !is_managed(&name)
         && !name.starts_with("x-forwarded-")
 }
@@ -46,7 +46,7 @@ pub fn strip_trailers(trailers: &mut HeaderMap) {
 /// The trailers of a gRPC response are metadata of the application, whatever their names.
 pub fn strip_grpc_trailers(trailers: &mut HeaderMap) {
     keep(trailers, |name| {
-        name != header::CONTENT_LENGTH && !stays_here(name.as_str())
+        name != header::CONTENT_LENGTH && !is_hop_by_hop(name.as_str())
     });
 }
 

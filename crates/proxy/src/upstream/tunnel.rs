@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use http::{Method, StatusCode};
+use portcullis_http::response_stream::StreamEnd;
 use portcullis_net::buffers::limit_unsent;
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::liveness::Probe;
-use portcullis_tls::hbone_client::Via;
+use portcullis_tls::hbone_client::TunnelTls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::error::{FailureReason, UpstreamError};
@@ -41,7 +42,7 @@ pub struct Tunnels {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Key {
     proxy: SocketAddr,
-    via: Via,
+    via: TunnelTls,
 }
 
 /// Byte stream through a tunnel. Dropping it resets the stream, so that the workload does not take the data for complete.
@@ -66,7 +67,7 @@ impl Tunnels {
     pub async fn open(
         &self,
         target: SocketAddr,
-        via: &Via,
+        via: &TunnelTls,
     ) -> Result<BackendTunnel, UpstreamError> {
         let key = Key {
             proxy: SocketAddr::new(target.ip(), HBONE_PORT),
@@ -175,7 +176,7 @@ impl AsyncWrite for BackendTunnel {
             .map_err(broken)?
             .min(data.len());
         let part = Bytes::copy_from_slice(data.get(..length).unwrap_or_default());
-        self.lease.send(part, false).map_err(broken)?;
+        self.lease.send(part, StreamEnd::More).map_err(broken)?;
         self.written += length as u64;
         Poll::Ready(Ok(length))
     }
@@ -187,7 +188,9 @@ impl AsyncWrite for BackendTunnel {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         if !std::mem::replace(&mut self.finished, true) {
-            self.lease.send(Bytes::new(), true).map_err(broken)?;
+            self.lease
+                .send(Bytes::new(), StreamEnd::Last)
+                .map_err(broken)?;
         }
         Poll::Ready(Ok(()))
     }

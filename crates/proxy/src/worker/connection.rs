@@ -216,8 +216,8 @@ pub async fn serve(
     // HTTP/2.
     let Some(tls) = tls else {
         let mut client = ClientConnection::new(worker.pipeline.clone(), peer, port, None)
-            .at(site)
-            .on(connection);
+            .at_site(site)
+            .counted_on(connection);
         // If the client connected to port 443 of the load balancer, TLS was terminated there.
         client.set_secure(port == Some(443));
         client.only_redirects = kind == ListenerKind::Redirect;
@@ -272,7 +272,7 @@ pub async fn serve(
             (
                 ClientStream::Tls(accepted.stream),
                 mesh_client,
-                client.at(site).on(connection),
+                client.at_site(site).counted_on(connection),
                 accepted.http2,
             )
         }

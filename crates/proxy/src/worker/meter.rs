@@ -13,7 +13,7 @@ use portcullis_telemetry::overload::MemoryStats;
 use portcullis_telemetry::worker_stats::WorkerStats;
 use tokio::sync::watch;
 
-use crate::exchange::budgets::memory::{Pressure, Reading};
+use crate::exchange::budgets::memory::{MemoryUsage, Pressure};
 
 /// Bytes per second with which each worker, and the kernel, can fill buffers.
 const FILL_RATE: f64 = (1 << 30) as f64;
@@ -85,7 +85,7 @@ impl Trend {
 pub fn start(
     shared: Shared,
     workers: Vec<Arc<WorkerStats>>,
-) -> io::Result<watch::Receiver<Reading>> {
+) -> io::Result<watch::Receiver<MemoryUsage>> {
     let stats = Arc::<MemoryStats>::default();
     let now = Instant::now();
     for worker in &workers {
@@ -120,7 +120,7 @@ pub fn start(
 }
 
 impl Meter {
-    fn run(&mut self, readings: &watch::Sender<Reading>) {
+    fn run(&mut self, readings: &watch::Sender<MemoryUsage>) {
         while !readings.is_closed() {
             let started = Instant::now();
             let reading = self.measure();
@@ -143,7 +143,7 @@ impl Meter {
     }
 
     /// Updates the statistics, and returns the reading by which the workers shed load.
-    fn measure(&mut self) -> Reading {
+    fn measure(&mut self) -> MemoryUsage {
         let started = Instant::now();
         if started >= self.limit_due {
             self.limit_due = started + MAX_PAUSE;
@@ -166,7 +166,7 @@ impl Meter {
             self.measure_sockets(machine, started);
         }
 
-        let mut reading = Reading {
+        let mut reading = MemoryUsage {
             limit,
             used: self.with_trend(self.stats.used(), limit),
             of_connections: 0,
@@ -189,7 +189,7 @@ impl Meter {
         let last_known = || Some(self.stats.limit.get()).filter(|limit| *limit > 0);
         let configured = self.shared.load().settings.memory_limit;
         let limit = configured.or_else(memory::limit).or_else(last_known);
-        let unlimited = Reading::unlimited().limit;
+        let unlimited = MemoryUsage::unlimited().limit;
         limit.unwrap_or(unlimited).min(unlimited)
     }
 
@@ -238,7 +238,7 @@ impl Meter {
     }
 
     /// The time in which traffic could use half of the memory that is left.
-    fn pause(&self, reading: &Reading, worked: Duration) -> Duration {
+    fn pause(&self, reading: &MemoryUsage, worked: Duration) -> Duration {
         let left = reading.limit.saturating_sub(reading.used) as f64;
         let seconds = left / 2.0 / (FILL_RATE * (reading.workers + 1) as f64);
 
@@ -255,7 +255,7 @@ impl Meter {
             .min(MAX_PAUSE)
     }
 
-    fn log(&mut self, reading: &Reading) {
+    fn log(&mut self, reading: &MemoryUsage) {
         let pressure = reading.pressure();
         let used_mib = self.stats.used() >> 20;
         let limit_mib = reading.limit >> 20;

@@ -71,7 +71,7 @@ fn decide(snapshot: &Snapshot, hello: &Hello<'_>) -> Result<HandshakeParameters,
     {
         return Err(HandshakeError::NoRoute);
     }
-    snapshot.answer(
+    snapshot.answer_client_hello(
         TlsPort::Https,
         SiteKey::Https,
         hello,
@@ -169,7 +169,7 @@ async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
         worker.count_handshake(&tls.identity, tls.resumed, tls.stapled);
         worker.stats().quic.established.add_one();
         let client = ClientConnection::new(worker.pipeline.clone(), peer, None, Some(tls.identity))
-            .on(counted);
+            .counted_on(counted);
         Server::new(
             &worker.state,
             quic,

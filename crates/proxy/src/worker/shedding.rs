@@ -5,12 +5,12 @@ use std::future::pending;
 use std::rc::{Rc, Weak};
 use std::time::{Duration, Instant};
 
-use portcullis_net::connections::{Footprint, OPEN, OpenConnection};
+use portcullis_net::connections::{Footprint, OPEN_BYTES, OpenConnection};
 use portcullis_telemetry::overload::Shedding;
 use tokio::sync::watch;
 
 use super::shared::Worker;
-use crate::exchange::budgets::memory::{Pressure, Reading};
+use crate::exchange::budgets::memory::{MemoryUsage, Pressure};
 
 /// A survey takes a system call per connection. The next one waits this many times as long.
 const REST: u32 = 8;
@@ -38,7 +38,7 @@ struct Closing {
 }
 
 /// Must be part of the root future, which does not wait behind the tasks of a busy worker.
-pub async fn follow(worker: &Worker, mut readings: watch::Receiver<Reading>) -> Infallible {
+pub async fn follow(worker: &Worker, mut readings: watch::Receiver<MemoryUsage>) -> Infallible {
     let mut shedder = Shedder {
         worker,
         candidates: Vec::new(),
@@ -59,7 +59,7 @@ pub async fn follow(worker: &Worker, mut readings: watch::Receiver<Reading>) -> 
 impl Shedder<'_> {
     /// Sets the pressure on this worker. As it rises, idle connections are closed, and finally
     /// those that hold the most memory.
-    fn apply(&mut self, reading: Reading) {
+    fn apply(&mut self, reading: MemoryUsage) {
         let budgets = &self.worker.state.budgets;
         let mut pressure = reading.pressure();
         let kept = reading.kept();
@@ -69,7 +69,7 @@ impl Shedder<'_> {
             self.closing = Vec::new();
             self.held = 0;
         } else {
-            let max_idle = kept / OPEN;
+            let max_idle = kept / OPEN_BYTES;
             self.close_idle(max_idle);
             self.survey(&reading);
             let held_by_others = reading.of_connections.saturating_sub(self.last_reported());
@@ -86,7 +86,7 @@ impl Shedder<'_> {
         budgets.set_memory(reading, pressure);
     }
 
-    /// The bytes that this worker has contributed to [`Reading::of_connections`].
+    /// The bytes that this worker has contributed to [`MemoryUsage::of_connections`].
     fn last_reported(&self) -> u64 {
         self.worker.stats().overload.held.get()
     }
@@ -103,7 +103,7 @@ impl Shedder<'_> {
     }
 
     /// Measures the memory of each connection, unless the last survey is too recent.
-    fn survey(&mut self, reading: &Reading) {
+    fn survey(&mut self, reading: &MemoryUsage) {
         let started = Instant::now();
         let took = self.survey_duration;
         // The last survey cannot close the connections that arrived since.
@@ -130,7 +130,7 @@ impl Shedder<'_> {
 
     /// This worker's share of the bytes above the previous level of pressure. Workers share them in
     /// proportion to what each could close.
-    fn bytes_to_free(&self, reading: &Reading, kept: usize) -> usize {
+    fn bytes_to_free(&self, reading: &MemoryUsage, kept: usize) -> usize {
         let own = (self.held - kept) as u64;
         let of_others = reading
             .closable
@@ -142,7 +142,7 @@ impl Shedder<'_> {
     }
 
     /// Closes connections until this worker has freed its share.
-    fn close_largest(&mut self, reading: &Reading, kept: usize) {
+    fn close_largest(&mut self, reading: &MemoryUsage, kept: usize) {
         // The reading includes a closed connection until free pages are released after its end. Its
         // bytes count as freed, so that no second connection is closed for them.
         let now = Instant::now();

@@ -47,7 +47,7 @@ fn opens_and_closes_listeners_at_runtime() {
         stats: Arc::default(),
         access_log: logs.for_worker(),
         files: portcullis_net::files::FileLimit::of_process().of_worker(1),
-        memory: watch::channel(Reading::unlimited()).1,
+        memory: watch::channel(MemoryUsage::unlimited()).1,
         pools: ProcessPools::default(),
         limiter: Arc::default(),
         password_cache: Arc::default(),

@@ -83,11 +83,11 @@ fn handles_all_settings() {
         assert_eq!(keys(&edit.changes), [field.key]);
         let was = (field.get)(&Settings::default());
         match field.class {
-            Class::Dynamic => {
+            ChangeClass::Dynamic => {
                 assert_eq!(edit.pending, []);
                 assert_eq!((field.get)(&edit.settings), edit.changes[0].new);
             }
-            Class::Restart(_) => {
+            ChangeClass::Restart(_) => {
                 assert_eq!(edit.pending, edit.changes);
                 assert_eq!((field.get)(&edit.settings), was);
             }

@@ -51,7 +51,7 @@ macro_rules! table {
                 }
             },
             doc: concat!($($doc),+).trim_ascii_start(),
-            class: Class::$class $(($reason))?,
+            class: ChangeClass::$class $(($reason))?,
             is_compiled: matches!(stringify!($($mark)?).as_bytes(), []),
             unit: Unit::$unit $(($counted))?,
             example: $example,
@@ -86,9 +86,9 @@ macro_rules! table {
             /// Returns these settings with the dynamic ones from `new`.
             pub fn with_dynamic(&self, new: &Self) -> Self {
                 let Self { $($field,)+ } = self;
-                Self { $($field: match Class::$class $(($reason))? {
-                    Class::Dynamic => new.$field.clone(),
-                    Class::Restart(_) => $field.clone(),
+                Self { $($field: match ChangeClass::$class $(($reason))? {
+                    ChangeClass::Dynamic => new.$field.clone(),
+                    ChangeClass::Restart(_) => $field.clone(),
                 },)+ }
             }
         }

@@ -35,8 +35,8 @@ fn applies_only_dynamic_changes() {
     for field in FIELDS {
         let wanted = mutated(field);
         let expected = match field.class {
-            Class::Dynamic => &wanted,
-            Class::Restart(_) => &running,
+            ChangeClass::Dynamic => &wanted,
+            ChangeClass::Restart(_) => &running,
         };
         assert_eq!(&running.with_dynamic(&wanted), expected, "{}", field.key);
     }
@@ -46,7 +46,7 @@ fn applies_only_dynamic_changes() {
 fn lists_settings_that_require_a_restart() {
     let keys: BTreeSet<_> = FIELDS
         .iter()
-        .filter(|field| field.class != Class::Dynamic)
+        .filter(|field| field.class != ChangeClass::Dynamic)
         .map(|field| field.key)
         .collect();
     let expected = [

@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 use aws_lc_rs::digest::{Context, SHA256};
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
+use portcullis_base::digests::Sha256;
 use portcullis_base::fields::{Fields, Value};
 use portcullis_base::names::object::ObjectName;
 
@@ -49,16 +50,14 @@ impl ApiKeyAuth {
 /// The names of keys by their salted digest. The time of a lookup does not depend on how much of a key is right.
 #[derive(Default, PartialEq, Eq)]
 pub struct ApiKeys {
-    names: HashMap<Digest, HeaderValue>,
+    names: HashMap<Sha256, HeaderValue>,
     /// The number of values that are no valid key, or have several names.
     pub unusable: usize,
 }
 
-type Digest = [u8; 32];
-
 /// Identifies a key in all Secrets, within one process.
 #[derive(Clone, Copy)]
-pub struct KeyId(Digest);
+pub struct ApiKeyId(Sha256);
 
 impl ApiKeys {
     /// From names and keys. Whitespace around a key is ignored, such as the line break of a file.
@@ -92,15 +91,15 @@ impl ApiKeys {
     }
 
     /// The identifier and the name of a valid key.
-    pub fn find(&self, key: &[u8]) -> Option<(KeyId, &HeaderValue)> {
+    pub fn find(&self, key: &[u8]) -> Option<(ApiKeyId, &HeaderValue)> {
         if key.len() > MAX_LENGTH {
             return None;
         }
         let (digest, name) = self.names.get_key_value(&digest(key))?;
-        Some((KeyId(*digest), name))
+        Some((ApiKeyId(*digest), name))
     }
 
-    pub fn contains(&self, key: KeyId) -> bool {
+    pub fn contains(&self, key: ApiKeyId) -> bool {
         self.names.contains_key(&key.0)
     }
 }
@@ -124,7 +123,7 @@ fn name_as_value(name: &str) -> Option<HeaderValue> {
     HeaderValue::from_str(name).ok()
 }
 
-fn digest(key: &[u8]) -> Digest {
+fn digest(key: &[u8]) -> Sha256 {
     static SALT: LazyLock<[u8; 16]> = LazyLock::new(|| {
         let mut salt = [0; 16];
         // Without a salt, a client can still not choose the digest of its guess.
@@ -136,9 +135,7 @@ fn digest(key: &[u8]) -> Digest {
     context.update(&*SALT);
     context.update(key);
 
-    let mut digest = Digest::default();
-    digest.copy_from_slice(context.finish().as_ref());
-    digest
+    Sha256::from_output(context.finish())
 }
 
 #[cfg(test)]

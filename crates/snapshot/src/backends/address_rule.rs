@@ -35,7 +35,7 @@ impl Reserved {
 
 /// Judges an address that a tenant's name resolved to. Only the port of the API server is refused, because its machine
 /// may run backends too.
-pub fn judge(
+pub fn check_address(
     target: SocketAddr,
     own: &[IpAddr],
     api_server: &[SocketAddr],
@@ -95,7 +95,7 @@ mod tests {
     fn check(address: &str, port: u16) -> Result<(), Reserved> {
         let own = ["10.0.0.5", "fd00::5"].map(|it| it.parse().unwrap());
         let api_server = ["10.96.0.1:443", "[::ffff:10.1.0.1]:6443"].map(|it| it.parse().unwrap());
-        judge(
+        check_address(
             SocketAddr::new(address.parse().unwrap(), port),
             &own,
             &api_server,

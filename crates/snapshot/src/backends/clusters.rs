@@ -60,11 +60,20 @@ impl ClusterKey {
         )
     }
 
-    /// The same Service port, reached through its ClusterIP or through its endpoints.
+    /// The same Service port, reached through its endpoints.
     #[must_use]
-    pub fn reached(&self, by_service: bool) -> Self {
+    pub fn via_endpoints(&self) -> Self {
         Self {
-            by_service,
+            by_service: false,
+            ..self.clone()
+        }
+    }
+
+    /// The same Service port, reached through its ClusterIP.
+    #[must_use]
+    pub fn via_cluster_ip(&self) -> Self {
+        Self {
+            by_service: true,
             ..self.clone()
         }
     }
@@ -313,9 +322,9 @@ impl Cluster {
     }
 
     /// The endpoints whose last clients left without a response.
-    pub fn silent(&self) -> impl Iterator<Item = &Endpoint> {
+    pub fn unresponsive_endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         let all = self.endpoints.iter().zip(&self.health);
-        all.filter(|(_, health)| health.silence.is_suspicious())
+        all.filter(|(_, health)| health.abandoned_requests.is_suspicious())
             .map(|(endpoint, _)| &**endpoint)
     }
 

@@ -13,10 +13,10 @@ use http::uri::PathAndQuery;
 use portcullis_base::backoff::Backoff;
 use serde::{Deserialize, Serialize};
 
+use super::abandoned_requests::AbandonedRequests;
 use super::endpoint_ejection::{Ejection, SavedEjection};
 use super::endpoint_load::EndpointLoad;
 pub use super::moment::Moment;
-use super::silence::AbandonedRequests;
 use super::slow_start::SlowStart;
 
 pub const FIRST_PAUSE: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ pub struct EndpointHealth {
     since: AtomicI64,
     pub ejection: Ejection,
     pub start: SlowStart,
-    pub silence: AbandonedRequests,
+    pub abandoned_requests: AbandonedRequests,
     pub load: Arc<EndpointLoad>,
     /// The last request with `Expect` had to send its body without `100 Continue`, and got none later.
     pub ignores_expect: AtomicBool,

@@ -44,13 +44,13 @@ pub struct Authorization {
 
 impl Authorization {
     /// DENY for all connections, in place of an unreadable policy.
-    pub fn closed(name: ObjectName, scope: Scope, dry_run: bool) -> Self {
+    pub fn closed(name: ObjectName, scope: Scope) -> Self {
         Self {
             name,
             scope,
             action: Action::Deny,
             groups: [Group::default()].into(),
-            dry_run,
+            dry_run: false,
         }
     }
 }

@@ -211,7 +211,7 @@ impl Origins {
 
 impl Cors {
     /// Replaces the CORS fields in the response to a request from `origin`.
-    pub fn mark(&self, headers: &mut Fields, origin: Option<Value<'_>>) {
+    pub fn replace_response_fields(&self, headers: &mut Fields, origin: Option<Value<'_>>) {
         for name in RESPONSE_FIELDS {
             headers.remove(name);
         }
@@ -222,9 +222,9 @@ impl Cors {
         }
     }
 
-    /// Adds the allowed methods and fields after [`mark`](Self::mark), as ingress-nginx does for
-    /// every response.
-    pub fn describe(&self, headers: &mut Fields) {
+    /// Adds the allowed methods and fields after [`Self::replace_response_fields`], as
+    /// ingress-nginx does for every response.
+    pub fn add_preflight_fields(&self, headers: &mut Fields) {
         if headers.contains(ACCESS_CONTROL_ALLOW_ORIGIN) {
             headers.insert(ACCESS_CONTROL_ALLOW_METHODS, &self.methods);
             headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, &self.headers);
@@ -434,7 +434,7 @@ mod tests {
             );
             headers.append(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
             headers.insert(VARY, HeaderValue::from_static("Accept"));
-            cors.mark(
+            cors.replace_response_fields(
                 &mut headers,
                 Value::new(origin.as_bytes()).filter(|it| !it.is_empty()),
             );

@@ -8,11 +8,11 @@ use portcullis_base::message::Request;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::{HostName, HostPattern};
 use portcullis_certs::keys::ClientKeys;
-use portcullis_certs::map::{self, Certificate, HostCertificates};
+use portcullis_certs::map::{self, HostCertificates, ServedCertificate};
 use portcullis_tls::policy::TlsPolicy;
 
 use super::host_tree::HostTree;
-use super::hosts::{Host, PassedHost, Passthrough, Route, RoutePolicy, Tenure};
+use super::hosts::{Host, HostOwnership, PassedHost, Passthrough, Route, RoutePolicy};
 use crate::Snapshot;
 use crate::access::auth_filter::AuthService;
 use crate::backends::clusters::ClusterMap;
@@ -178,7 +178,7 @@ impl Listener {
     ///
     /// A wildcard listener also serves names with further labels, which its certificate does not cover.
     pub fn inherits_certificates(&self, sni: Option<&str>) -> bool {
-        let covers = |own: &Arc<Certificate>| {
+        let covers = |own: &Arc<ServedCertificate>| {
             sni.is_none_or(|sni| own.pair.names.iter().any(|name| name.matches(sni)))
         };
         self.uses_default_certificate && !self.candidates(sni).next().is_some_and(covers)
@@ -188,13 +188,13 @@ impl Listener {
     pub fn serving(&self, name: Option<&str>) -> impl Iterator<Item = &Arc<Host>> {
         // The most specific host decides. If it is exclusive, no request falls through to a
         // younger host of another namespace.
-        let mut owner = None::<&Tenure>;
+        let mut owner = None::<&HostOwnership>;
         self.hosts.covering(name).filter(move |&host| {
-            let Some(tenure) = &host.tenure else {
+            let Some(ownership) = &host.ownership else {
                 return true;
             };
-            let owner = *owner.get_or_insert(tenure);
-            !(owner.is_exclusive && owner.outranks(tenure))
+            let owner = *owner.get_or_insert(ownership);
+            !(owner.is_exclusive && owner.outranks(ownership))
         })
     }
 
@@ -208,14 +208,14 @@ impl Listener {
         for wider in hosts {
             // No request falls through such a host, so wider ones cannot be affected.
             if narrower
-                .tenure
+                .ownership
                 .as_ref()
-                .is_some_and(|tenure| tenure.has_all_paths)
+                .is_some_and(|ownership| ownership.has_all_paths)
             {
                 break;
             }
 
-            let is_older = match (&wider.tenure, &chosen.tenure) {
+            let is_older = match (&wider.ownership, &chosen.ownership) {
                 (Some(wider), Some(chosen)) => wider.outranks(chosen),
                 _ => false,
             };
@@ -302,7 +302,7 @@ impl Listener {
         &self,
         sni: Option<&str>,
         client: ClientKeys,
-    ) -> Option<&Arc<Certificate>> {
+    ) -> Option<&Arc<ServedCertificate>> {
         map::select(
             self.candidates(sni),
             |certificate| &certificate.pair,
@@ -312,21 +312,21 @@ impl Listener {
     }
 
     /// The certificates that clients can get for a server name, one for each key algorithm.
-    fn certificates_for(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<Certificate>> {
+    fn certificates_for(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<ServedCertificate>> {
         let mut seen = BTreeSet::new();
         self.candidates(sni)
             .filter(move |certificate| seen.insert(certificate.pair.algorithm))
     }
 
     /// The certificates that cover a server name, otherwise the first one and those for its first name.
-    fn candidates(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<Certificate>> {
+    fn candidates(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<ServedCertificate>> {
         let all = || {
             self.certificates
                 .iter()
                 .flat_map(|bindings| bindings.iter())
                 .map(|binding| &binding.certificate)
         };
-        let covers = move |certificate: &Certificate| {
+        let covers = move |certificate: &ServedCertificate| {
             sni.is_some_and(|sni| certificate.pair.names.iter().any(|name| name.matches(sni)))
         };
 
@@ -334,7 +334,7 @@ impl Listener {
         let mut rest = all().skip(covering.unwrap_or(0));
         let first = rest.next();
 
-        let is_alternative = move |other: &&Arc<Certificate>| match covering {
+        let is_alternative = move |other: &&Arc<ServedCertificate>| match covering {
             Some(_) => covers(other),
             None => first
                 .and_then(|first| first.pair.names.first())
@@ -357,7 +357,7 @@ impl Snapshot {
         &'a self,
         listener: &'a Listener,
         sni: &'a str,
-    ) -> impl Iterator<Item = &'a Arc<Certificate>> {
+    ) -> impl Iterator<Item = &'a Arc<ServedCertificate>> {
         let inherits = listener.inherits_certificates(Some(sni));
         let inherited = inherits.then(|| {
             self.common_certificates(sni)

@@ -162,7 +162,7 @@ pub struct Host {
     /// `None` for the default backend.
     pub owner: Option<HostOwner>,
     /// Only on listeners, where requests can fall through to the host of another namespace.
-    pub tenure: Option<Box<Tenure>>,
+    pub ownership: Option<Box<HostOwnership>>,
 }
 
 /// The namespace that owns a host. Routes of other namespaces are guests.
@@ -176,7 +176,7 @@ pub struct HostOwner {
 }
 
 /// The owner of a host on a listener.
-pub struct Tenure {
+pub struct HostOwnership {
     pub namespace: Arc<str>,
     /// The creation time of its oldest route.
     pub since: i64,
@@ -186,7 +186,7 @@ pub struct Tenure {
     pub has_all_paths: bool,
 }
 
-impl Tenure {
+impl HostOwnership {
     /// Whether `other` belongs to another namespace, and is younger.
     pub(crate) fn outranks(&self, other: &Self) -> bool {
         self.namespace != other.namespace
@@ -214,7 +214,7 @@ impl Host {
             snippet,
             location_route: None,
             owner: None,
-            tenure: None,
+            ownership: None,
         }
     }
 

@@ -265,9 +265,11 @@ impl Location {
                 Piece::Port(port) => filled.extend(port.fill(request)),
                 Piece::OtherVariable(text) => {
                     let is_query = filled.contains(['?', '#']);
-                    let value = values
-                        .map(|values| text.fill_for_url(values, is_query))
-                        .unwrap_or_default();
+                    let value = match values {
+                        Some(values) if is_query => text.fill_for_query(values),
+                        Some(values) => text.fill_for_path(values),
+                        None => String::new(),
+                    };
                     // The value must not form a dot segment, alone or with the text before it.
                     if !is_query {
                         let segment = filled.rsplit('/').next().unwrap_or_default();

@@ -214,9 +214,10 @@ impl Template {
     fn resolved(&self, values: &RequestValues<'_>, part: UrlPart) -> Self {
         let is_query = part == UrlPart::Query;
         let resolve = |piece: &Piece| match piece {
-            Piece::Variable(variable) => {
-                Piece::Text(variable.fill_for_url(values, is_query).into())
+            Piece::Variable(variable) if is_query => {
+                Piece::Text(variable.fill_for_query(values).into())
             }
+            Piece::Variable(variable) => Piece::Text(variable.fill_for_path(values).into()),
             piece => piece.clone(),
         };
         Self {

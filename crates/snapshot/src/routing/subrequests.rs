@@ -36,7 +36,7 @@ pub enum Purpose<'a> {
 }
 
 /// A subrequest whose receiver must be determined.
-pub struct Question<'a> {
+pub struct SubrequestTarget<'a> {
     /// The route that needs the subrequest.
     pub from: &'a Route,
     /// Where the visitor arrived.
@@ -55,7 +55,7 @@ pub struct Resolution {
     pub reach: Reach,
     /// The route that the subrequest leads to, even if it cannot receive it.
     pub route: Option<Arc<Route>>,
-    pub target: Result<Target, Fault>,
+    pub target: Result<Target, ResolutionError>,
     /// The route that a visitor would reach, if that is not the target.
     pub ignored: Option<Arc<Route>>,
 }
@@ -85,7 +85,7 @@ pub struct Target {
 
 /// Why no route can receive a subrequest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Fault {
+pub enum ResolutionError {
     #[error("its route needs the same subrequest")]
     Loop,
     #[error("no route serves it")]
@@ -130,7 +130,7 @@ struct SiteRank {
 /// One resolution of a question.
 struct Search<'a> {
     snapshot: &'a Snapshot,
-    question: &'a Question<'a>,
+    question: &'a SubrequestTarget<'a>,
     url: RequestedUrl<'a>,
     /// The port in the URL, if the author wrote it.
     port: Option<u16>,
@@ -138,7 +138,7 @@ struct Search<'a> {
 
 impl Snapshot {
     /// Finds the route that receives a subrequest. `None` if the URL leads outside this gateway.
-    pub fn resolve(&self, question: &Question<'_>) -> Option<Resolution> {
+    pub fn resolve(&self, question: &SubrequestTarget<'_>) -> Option<Resolution> {
         let url = question.url;
         let host = canonical_host(url.host()?).ok()?;
         let path = canonical_path(url.path()).ok()?;
@@ -201,7 +201,7 @@ impl<'a> Search<'a> {
     /// Whether the URL names the host of the request. The client chooses the host of a wider pattern, and could choose
     /// a name that is meant for DNS.
     fn is_own_host(&self, site: SiteKey) -> bool {
-        let Question {
+        let SubrequestTarget {
             from,
             host,
             is_named,
@@ -355,7 +355,7 @@ impl<'a> Search<'a> {
             return is_own.then_some(Resolution {
                 reach: Reach::OwnHost,
                 route: None,
-                target: Err(Fault::NoRoute),
+                target: Err(ResolutionError::NoRoute),
                 ignored: None,
             });
         };
@@ -378,10 +378,10 @@ impl<'a> Search<'a> {
         };
 
         let target = if is_loop {
-            Err(Fault::Loop)
+            Err(ResolutionError::Loop)
         } else if ignored.is_some_and(|ignored| self.may_be_an_application(route, ignored, is_own))
         {
-            Err(Fault::Displaced)
+            Err(ResolutionError::Displaced)
         } else {
             let listener = found.listener.cloned();
             let passthrough = found.passthrough.cloned();

@@ -1,14 +1,14 @@
 //! Selection of certificate, staple and TLS policy: a pure function of the snapshot and the ClientHello.
 //!
 //! [`Snapshot::passthrough`] says whether the gateway terminates TLS at all. If so,
-//! [`Snapshot::answer`] selects by the rules of a Gateway's listener or by those of Ingresses.
+//! [`Snapshot::answer_client_hello`] selects by the rules of a Gateway's listener or by those of Ingresses.
 //! The lookup by name, with its fallback to wildcards, is in [`portcullis_certs::map`].
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use portcullis_base::names::HostName;
-use portcullis_certs::map::{self, Certificate, HostCertificates};
+use portcullis_certs::map::{self, Fallback, HostCertificates, ServedCertificate};
 use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
 use portcullis_tls::policy::TlsPolicy;
 
@@ -57,7 +57,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// The settings reject unknown names, or the mesh has no root certificates yet.
-    pub fn answer(
+    pub fn answer_client_hello(
         &self,
         port: TlsPort,
         site: SiteKey,
@@ -106,9 +106,13 @@ impl Snapshot {
 
         // An expired certificate gives way to a valid one that covers the name.
         let preferred = self.certificates.select(certificates, sni, keys);
-        let certificate =
-            self.certificates
-                .or_valid(preferred, (sni, keys), false, now.cast_signed());
+        let certificate = self.certificates.valid_or_fallback(
+            preferred,
+            sni,
+            keys,
+            Fallback::Any,
+            now.cast_signed(),
+        );
 
         let choice = Choice {
             certificate: certificate.clone(),
@@ -162,9 +166,13 @@ impl Snapshot {
 
         // A listener that names its Secrets presents only those, even if they have expired.
         if listener.uses_default_certificate {
-            certificate =
-                self.certificates
-                    .or_valid(certificate, (sni, keys), true, now.cast_signed());
+            certificate = self.certificates.valid_or_fallback(
+                certificate,
+                sni,
+                keys,
+                Fallback::NotFromIngress,
+                now.cast_signed(),
+            );
         }
 
         let choice = Choice {
@@ -235,7 +243,7 @@ impl Snapshot {
 
 /// The certificate and policy selected for a handshake.
 struct Choice {
-    certificate: Arc<Certificate>,
+    certificate: Arc<ServedCertificate>,
     /// The server name has no certificate of its own.
     default: bool,
     /// The server name is configured.

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 
-use portcullis_base::crash_marks::{self, Refusal};
+use portcullis_base::crash_marks::{self, RefusedVersion};
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::Part;
@@ -34,7 +34,7 @@ pub struct Content {
     /// A part is invalid. It may contain any of the previous objects, so none of them is deleted.
     pub broken: bool,
     /// Parts that an earlier generation died of. They count as invalid.
-    pub refusals: Vec<Refusal>,
+    pub refusals: Vec<RefusedVersion>,
     /// Replacements for refused and unreadable objects.
     pub stand_ins: Vec<Defined>,
     /// Stand-ins whose name is unreadable, each with the digest of its document.
@@ -254,7 +254,7 @@ fn decode_text(text: &str, hasher: &impl BuildHasher) -> Content {
 }
 
 /// Marks the text of a document while it is parsed.
-fn admit(text: &str) -> Result<Option<crash_marks::Mark>, Refusal> {
+fn admit(text: &str) -> Result<Option<crash_marks::Mark>, RefusedVersion> {
     // Compiled policies have no `apiVersion`, and no outline that could deny.
     let may_refuse = text.len() >= MIN_REFUSED_TEXT && text.contains("apiVersion");
     if !may_refuse {
@@ -310,13 +310,18 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
         }
     }
 
-    fn refuse_text(&mut self, line: u64, text: &str, refusal: Refusal) {
+    fn refuse_text(&mut self, line: u64, text: &str, refusal: RefusedVersion) {
         let mut diagnostic = refusals::diagnostic(&refusal);
         diagnostic.message = format!("document at line {line}: {}", diagnostic.message);
         self.refuse_outline(text, Some(refusal), diagnostic);
     }
 
-    fn refuse_outline(&mut self, text: &str, refusal: Option<Refusal>, mut diagnostic: Diagnostic) {
+    fn refuse_outline(
+        &mut self,
+        text: &str,
+        refusal: Option<RefusedVersion>,
+        mut diagnostic: Diagnostic,
+    ) {
         let stand_ins = refusals::stand_ins_of_text(text);
         if let [object] = &stand_ins[..] {
             diagnostic.object = Some(ObjectRef::new(object.kind(), &object.metadata().name));
@@ -326,7 +331,7 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
 
     fn refuse(
         &mut self,
-        refusal: Option<Refusal>,
+        refusal: Option<RefusedVersion>,
         diagnostic: Diagnostic,
         stand_ins: impl IntoIterator<Item = Object>,
         digest: u64,

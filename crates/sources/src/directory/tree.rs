@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use ahash::AHashMap;
-use portcullis_base::crash_marks::Refusal;
+use portcullis_base::crash_marks::RefusedVersion;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
 use portcullis_base::few::Few;
 use portcullis_base::text::SecretText;
@@ -115,7 +115,7 @@ pub struct Tree {
     objects: Claims<ObjectId, Place>,
     unknown: Claims<Unknown, Place>,
     /// The versions that are refused after a crash, for the units that have any.
-    refusals: AHashMap<Arc<Place>, Vec<Refusal>>,
+    refusals: AHashMap<Arc<Place>, Vec<RefusedVersion>>,
     /// The invalid units, with the Secrets that they have not defined again.
     stale: AHashMap<Arc<Place>, Vec<ObjectName>>,
     /// The last reported summary of `stale`.

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ahash::AHashMap;
-use portcullis_certs::keys::{FileContents, KeyId};
+use portcullis_base::digests::KeyId;
+use portcullis_certs::keys::FileContents;
 
 use super::unit::Place;
 

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use super::aggregator::Aggregator;
 use super::cache_handle::CacheHandle;
 use super::poller::Poller;
-use super::references::{MAX_WATCHED, NamedObject, named_by, restricting};
+use super::references::{MAX_WATCHED, NamedObject, named_by, required_config_maps};
 use super::target::{WatchTarget, named_partition};
 use super::watch::TargetWatch;
 use super::{Requirement, Resource};
@@ -42,7 +42,7 @@ pub(super) async fn follow(
         api,
         aggregator,
         cache_handle,
-        restricting: BTreeSet::new(),
+        required_config_maps: BTreeSet::new(),
         watches: HashMap::new(),
         poller: Poller::new(),
     };
@@ -53,7 +53,7 @@ pub(super) async fn follow(
         {
             let settings = settings.borrow_and_update();
             aggregator.set_named_by_settings(named_by(&settings));
-            named.restricting = restricting(&settings);
+            named.required_config_maps = required_config_maps(&settings);
         }
 
         // Missing Secrets are only known after all TLS Secrets were listed.
@@ -107,7 +107,7 @@ struct Named<'a> {
     api: &'a Api,
     aggregator: &'a Rc<Aggregator>,
     cache_handle: Option<&'a CacheHandle>,
-    restricting: BTreeSet<NamedObject>,
+    required_config_maps: BTreeSet<NamedObject>,
     /// One task for each watched object.
     watches: HashMap<NamedObject, JoinSet<()>>,
     poller: Poller,
@@ -213,7 +213,7 @@ impl Named<'_> {
 
     fn new_watch(&self, reference: &NamedObject) -> Option<(NamedObject, TargetWatch)> {
         let mut target = WatchTarget::one(Resource::of(reference.0)?, &reference.1);
-        if self.restricting.contains(reference) {
+        if self.required_config_maps.contains(reference) {
             target.requirement = Requirement::Required;
         }
         let watch = TargetWatch::new(

@@ -205,7 +205,7 @@ impl Poller {
             }
             Err(error) => {
                 self.is_unavailable = true;
-                self.due = Instant::now() + self.backoff.next(error).max(MIN_PAUSE);
+                self.due = Instant::now() + self.backoff.delay_after(error).max(MIN_PAUSE);
             }
         }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_settings::Settings;
-use portcullis_settings::places::{KeyPairLocation, TrustLocation};
+use portcullis_settings::locations::{KeyPairLocation, TrustLocation};
 use portcullis_store::annotations::AnnotationOptions;
 use portcullis_store::ingress::named_objects;
 use portcullis_store::objects::{Kind, Object, ObjectName};
@@ -216,7 +216,7 @@ fn id_of(object: &Object) -> NamedObject {
 
 /// The ConfigMaps without which more would be allowed: settings, header rules that remove or add protective fields, and
 /// revocation lists. The initial sync waits for them. The absence of any other object closes what depends on it.
-pub fn restricting(settings: &Settings) -> BTreeSet<NamedObject> {
+pub fn required_config_maps(settings: &Settings) -> BTreeSet<NamedObject> {
     let lists = if follows_mesh(settings) {
         settings.mesh_trust_bundle.lists()
     } else {

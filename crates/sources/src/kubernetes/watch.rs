@@ -31,7 +31,7 @@ impl TargetWatch {
         let cache_handle = cache_handle.map(|cache| cache.of(target.partition.clone()));
         if let Some(version) = cache_handle.as_ref().and_then(|cache| cache.restorable()) {
             list = list.with_first_list_timeout(FIRST_LIST_TIMEOUT);
-            list.saw(&version);
+            list.record_version(&version);
         }
         Self {
             list,

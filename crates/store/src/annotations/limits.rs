@@ -44,7 +44,7 @@ const KEY: Reader<LimitKey> = Reader {
         }
         _ if value.text.is_empty() => Err(Invalid::Value),
         _ => match RequestText::parse_with_own(value.text, value.variables)? {
-            key if key.is_late() => Err(Invalid::Value),
+            key if key.reads_response() => Err(Invalid::Value),
             key => Ok(LimitKey::Text(key, value.text.into())),
         },
     },

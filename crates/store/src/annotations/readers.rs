@@ -144,11 +144,7 @@ pub const ROUTE_SECRET: Reader<Result<ObjectName, SecretNameError>> = Reader {
     expects: "the name of a Secret in the namespace of the Ingress, or `NAMESPACE/NAME` with the setting \
               `allow-cross-namespace-resources`",
     read: |value| {
-        let secret = named_object(
-            &value.owner.namespace,
-            value.text,
-            value.allows_other_namespaces,
-        );
+        let secret = named_object(&value.owner.namespace, value.text, value.namespaces());
         let reference = |name: &ObjectName| Reference {
             kind: Kind::Secret,
             name: name.clone(),
@@ -163,12 +159,8 @@ pub const CONFIG_MAP: Reader<ObjectName> = Reader {
     expects: "the name of a ConfigMap in the namespace of the Ingress, or `NAMESPACE/NAME` with the setting \
               `allow-cross-namespace-resources`",
     read: |value| {
-        let name = named_object(
-            &value.owner.namespace,
-            value.text,
-            value.allows_other_namespaces,
-        )
-        .map_err(|_| Invalid::Value)?;
+        let name = named_object(&value.owner.namespace, value.text, value.namespaces())
+            .map_err(|_| Invalid::Value)?;
         value.references.push(Reference {
             kind: Kind::ConfigMap,
             name: name.clone(),

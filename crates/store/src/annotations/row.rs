@@ -10,6 +10,7 @@ use portcullis_snippets::{SnippetError, places};
 
 use super::stated::Stated;
 use crate::routes::Reference;
+use crate::routes::references::Namespaces;
 
 /// An annotation that has an effect.
 pub struct Annotation {
@@ -123,6 +124,14 @@ impl<'a> AnnotationValue<'a> {
             references: Vec::new(),
             without_effect: Vec::new(),
             variables: &[],
+        }
+    }
+
+    pub fn namespaces(&self) -> Namespaces {
+        if self.allows_other_namespaces {
+            Namespaces::Any
+        } else {
+            Namespaces::Own
         }
     }
 

@@ -60,7 +60,7 @@ fn effects(annotations: &Annotations) -> Effects {
 }
 
 fn policy(annotations: &Annotations, settings: &Settings) -> RoutePolicy {
-    effects(annotations).over(&RouteDefaults::of_settings(settings))
+    effects(annotations).to_policy(&RouteDefaults::of_settings(settings))
 }
 
 fn policy_of(name: &str, value: &str) -> RoutePolicy {

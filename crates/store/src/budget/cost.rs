@@ -2,7 +2,7 @@
 
 use std::ops::{Index, IndexMut};
 
-use super::{FileBudget, MAX_ROUTES, Refusal};
+use super::{FileBudget, MAX_ROUTES, ObjectRefusal};
 use crate::routes::path_patterns::MAX_PATTERN_TEXT;
 use portcullis_base::diagnostics::Reason;
 
@@ -79,14 +79,14 @@ impl Measure {
 }
 
 impl Limit {
-    fn refusal(&self, subject: &str, limit: usize) -> Refusal {
+    fn refusal(&self, subject: &str, limit: usize) -> ObjectRefusal {
         let unit = self.unit;
         let number = limit / self.unit_size;
         let message = format!(
             "{subject} exceeds the limit of {number} {unit}. {}",
             self.repair
         );
-        Refusal {
+        ObjectRefusal {
             reason: Reason::OverBudget,
             field: self.field,
             message,
@@ -99,7 +99,7 @@ impl Limit {
 pub(crate) struct Cost([usize; Measure::ALL.len()]);
 
 impl Cost {
-    pub fn check_object(self) -> Result<(), Refusal> {
+    pub fn check_object(self) -> Result<(), ObjectRefusal> {
         for measure in Measure::ALL {
             let limit = measure.limit();
             if self[measure] > limit.object {
@@ -109,15 +109,15 @@ impl Cost {
         Ok(())
     }
 
-    pub fn check_namespace(self) -> Result<(), Refusal> {
+    pub fn check_namespace(self) -> Result<(), ObjectRefusal> {
         self.check_sum("With this object, its namespace", |amount| amount)
     }
 
-    pub fn check_file(self, file: FileBudget) -> Result<(), Refusal> {
+    pub fn check_file(self, file: FileBudget) -> Result<(), ObjectRefusal> {
         self.check_sum("With this object, its file", |amount| file.limit(amount))
     }
 
-    fn check_sum(self, subject: &str, scale: impl Fn(usize) -> usize) -> Result<(), Refusal> {
+    fn check_sum(self, subject: &str, scale: impl Fn(usize) -> usize) -> Result<(), ObjectRefusal> {
         for measure in Measure::ALL {
             let limit = measure.limit();
             if let Some(amount) = limit.namespace.map(&scale)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ahash::HashMap;
 
-use super::Refusal;
+use super::ObjectRefusal;
 use super::cost::Cost;
 use crate::objects::Kind;
 use crate::routes::gateway::ObjectKey;
@@ -155,7 +155,7 @@ impl Files {
         }
     }
 
-    pub fn check(&self, key: &ObjectKey, old: Cost, new: Cost) -> Result<(), Refusal> {
+    pub fn check(&self, key: &ObjectKey, old: Cost, new: Cost) -> Result<(), ObjectRefusal> {
         let Some(account) = self.account(key) else {
             return Ok(());
         };

@@ -8,7 +8,7 @@ use ahash::HashMap;
 use super::cost::Cost;
 use super::files::{Files, SharedFile};
 use super::removed::RemovedGuard;
-use super::{Refusal, Version};
+use super::{ObjectRefusal, Version};
 use crate::routes::gateway::ObjectKey;
 use crate::routes::path_patterns::SharedPatterns;
 
@@ -20,7 +20,7 @@ pub(crate) struct Ledger {
     pub(super) files: Files,
     /// Namespaces with a new waiting version, or with new room.
     unsettled: BTreeSet<Arc<str>>,
-    refusals: HashMap<ObjectKey, Refusal>,
+    refusals: HashMap<ObjectKey, ObjectRefusal>,
     pub(super) patterns: SharedPatterns,
     /// Stand-ins that wait for the end of the batch, when the last good version is known.
     pub(crate) closing: BTreeMap<ObjectKey, Version>,
@@ -60,12 +60,16 @@ impl Account {
 }
 
 impl Ledger {
-    pub fn refusal(&self, key: &ObjectKey) -> Option<&Refusal> {
+    pub fn refusal(&self, key: &ObjectKey) -> Option<&ObjectRefusal> {
         self.refusals.get(key)
     }
 
     /// Returns the previous one.
-    pub fn set_refusal(&mut self, key: &ObjectKey, refusal: Option<Refusal>) -> Option<Refusal> {
+    pub fn set_refusal(
+        &mut self,
+        key: &ObjectKey,
+        refusal: Option<ObjectRefusal>,
+    ) -> Option<ObjectRefusal> {
         match refusal {
             Some(refusal) => self.refusals.insert(key.clone(), refusal),
             None => self.refusals.remove(key),
@@ -82,7 +86,7 @@ impl Ledger {
     }
 
     /// Whether the namespace and the file of an object have room for a new version.
-    pub(super) fn check_room(&self, key: &ObjectKey, cost: Cost) -> Result<(), Refusal> {
+    pub(super) fn check_room(&self, key: &ObjectKey, cost: Cost) -> Result<(), ObjectRefusal> {
         let account = self.accounts.get(&key.1.namespace);
         let (total, old) = account
             .map(|account| (account.total, account.cost_of(key)))

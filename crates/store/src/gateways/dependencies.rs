@@ -79,7 +79,7 @@ pub(super) fn clusters_of_listeners(listeners: &[Arc<ListenerSpec>]) -> BTreeSet
     listeners
         .iter()
         .flat_map(|listener| &listener.filters)
-        .filter_map(|filter| filter.backend.cluster(false))
+        .filter_map(|filter| filter.backend.cluster())
         .collect()
 }
 
@@ -102,7 +102,7 @@ pub(super) fn clusters_of_gateway(gateway: &Gateway) -> BTreeSet<ClusterKey> {
 fn clusters_of_annotations(effects: &Effects) -> impl Iterator<Item = ClusterKey> {
     let others = effects
         .other_services()
-        .map(|(_, backend)| backend.cluster(false));
+        .map(|(_, backend)| backend.cluster());
     others.chain(
         effects
             .backend

@@ -71,7 +71,10 @@ impl ReadyPolicy {
         )];
         let object = match reach(element) {
             Some((scope, dry_run)) => {
-                let policy = Arc::new(Authorization::closed(name.clone(), scope, dry_run));
+                let policy = Arc::new(Authorization {
+                    dry_run,
+                    ..Authorization::closed(name.clone(), scope)
+                });
                 Object::ReadyPolicy(Self {
                     metadata,
                     policy,

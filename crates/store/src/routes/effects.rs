@@ -459,7 +459,7 @@ impl Effects {
 
     /// The options of a route with the defaults of its Gateway. `own` are the names of its annotations.
     #[must_use]
-    pub fn under(&self, gateway: &Arc<Self>, own: &[&str]) -> Self {
+    pub fn with_gateway_defaults(&self, gateway: &Arc<Self>, own: &[&str]) -> Self {
         let mut all = Self {
             gateway: Some(gateway.clone()),
             ..self.clone()
@@ -496,7 +496,7 @@ impl Effects {
     }
 
     /// Combines the options with `defaults`. `compile` adds the contents of other objects.
-    pub fn over(&self, defaults: &RouteDefaults) -> RoutePolicy {
+    pub fn to_policy(&self, defaults: &RouteDefaults) -> RoutePolicy {
         let Self {
             sources,
             downloads,

@@ -128,7 +128,10 @@ impl GatewayRoute {
 
     /// `None` if the backend is not a port of a Service.
     pub fn cluster(&self, backend: &BackendRef) -> Option<ClusterKey> {
-        backend.cluster(self.effects().backend.by_service == Some(true))
+        Some(ClusterKey {
+            by_service: self.effects().backend.by_service == Some(true),
+            ..backend.cluster()?
+        })
     }
 }
 
@@ -339,7 +342,7 @@ impl BackendRef {
     }
 
     /// `None` if it is not a port of a Service.
-    pub fn cluster(&self, by_service: bool) -> Option<ClusterKey> {
+    pub fn cluster(&self) -> Option<ClusterKey> {
         if !self.is_service() {
             return None;
         }
@@ -348,7 +351,7 @@ impl BackendRef {
         Some(ClusterKey {
             service: self.name.clone(),
             port,
-            by_service,
+            by_service: false,
         })
     }
 }

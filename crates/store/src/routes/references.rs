@@ -32,11 +32,18 @@ pub enum SecretNameError {
     OtherNamespace,
 }
 
+/// The namespaces that a reference may point into.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Namespaces {
+    Own,
+    Any,
+}
+
 /// Parses `NAME` or `NAMESPACE/NAME`. `namespace` is that of the referring object.
 pub fn named_object(
     namespace: &Arc<str>,
     text: &str,
-    allows_others: bool,
+    allowed: Namespaces,
 ) -> Result<ObjectName, SecretNameError> {
     let (other, name) = text.split_once('/').unwrap_or((namespace, text));
     if !is_subdomain(name) {
@@ -46,7 +53,7 @@ pub fn named_object(
         return Ok(ObjectName::new(namespace.clone(), name));
     }
 
-    if !allows_others {
+    if allowed == Namespaces::Own {
         return Err(SecretNameError::OtherNamespace);
     }
     if !is_subdomain(other) {

@@ -192,7 +192,7 @@ impl StreamService {
     }
 
     pub fn cluster(&self) -> ClusterKey {
-        self.backend.cluster(false)
+        self.backend.cluster()
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
+use portcullis_base::digests::Sha256;
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::choices::TlsVersion;
 use rustls::client::danger::ServerCertVerifier;
@@ -12,7 +13,7 @@ use rustls::{CertificateError, Error};
 
 use super::{AnyServer, ClientTls, ConfigTemplate, default_roots};
 use crate::client_auth::ClientAuthorities;
-use crate::path::{ChainError, PathCertificate, Purpose, Refusal, Trust};
+use crate::path::{ChainError, ChainRefusal, PathCertificate, Purpose, Trust};
 use crate::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 use crate::policy::{self, TlsPolicyError};
 
@@ -93,18 +94,18 @@ impl ClientTls {
 
 impl BackendTlsOptions<'_> {
     /// A digest of the options.
-    fn id(&self) -> [u8; 32] {
+    fn id(&self) -> Sha256 {
         let mut context = Context::new(&SHA256);
-        context.update(&self.own.map_or([0; 32], |own| own.digest));
+        context.update(&self.own.map_or([0; 32], |own| own.digest.0));
         match &self.accepted {
             BackendTrust::Any => context.update(b"any"),
             BackendTrust::Public => context.update(b"public"),
             BackendTrust::IssuedBy(authorities, max_intermediates) => {
-                context.update(authorities.id());
+                context.update(authorities.id().as_bytes());
                 context.update(&max_intermediates.to_be_bytes());
             }
             BackendTrust::Named(authorities, names) => {
-                context.update(authorities.id());
+                context.update(authorities.id().as_bytes());
                 context.update(format!("{names:?}").as_bytes());
             }
         }
@@ -112,9 +113,7 @@ impl BackendTlsOptions<'_> {
             format!("{:?} {:?} {}", self.versions, self.ciphers, self.sends_name).as_bytes(),
         );
 
-        let mut id = [0; 32];
-        id.copy_from_slice(context.finish().as_ref());
-        id
+        Sha256::from_output(context.finish())
     }
 }
 
@@ -141,7 +140,7 @@ impl ExpectedPeer for IssuedBy {
     fn admits(&self, chain: &PresentedChain<'_>) -> Result<(), Error> {
         let refusal = match self.trust.admits(chain, Purpose::Server) {
             Ok(path) if path.intermediates <= self.max_intermediates => return Ok(()),
-            Ok(_) => Refusal::about(ChainError::TooLong, chain.leaf),
+            Ok(_) => ChainRefusal::about(ChainError::TooLong, chain.leaf),
             Err(refusal) => refusal,
         };
         tracing::info!(cause = %refusal, "server certificate rejected");

@@ -4,7 +4,7 @@
 use std::sync::{Arc, LazyLock};
 
 use portcullis_certs::crypto::provider;
-use portcullis_certs::roots::{OF_MACHINE, PUBLIC};
+use portcullis_certs::roots::{PUBLIC, SYSTEM};
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -18,7 +18,7 @@ use crate::peer_verifier::{ExpectedPeer, PeerVerifier, PresentedChain};
 static PRIVATE: LazyLock<Option<IssuedBy>> = LazyLock::new(|| issued_by(&[]));
 
 fn issued_by(further: &[CertificateDer<'static>]) -> Option<IssuedBy> {
-    let roots = OF_MACHINE
+    let roots = SYSTEM
         .iter()
         .chain(further)
         .filter(|der| PathCertificate::parse(der).is_some());

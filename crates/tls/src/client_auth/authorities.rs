@@ -5,13 +5,14 @@ use std::fmt;
 use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError, Weak};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use portcullis_base::digests::{BundleId, Sha256};
 use portcullis_base::pem;
 use portcullis_certs::lifetime::Dated;
 use rustls::DistinguishedName;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 
 use super::{ChainTrust, Verification};
-use crate::path::{Profile, Purpose, Refusal, RevocationList, Trust, TrustError};
+use crate::path::{ChainRefusal, Profile, Purpose, RevocationList, Trust, TrustError};
 
 /// Maximum total size of the authority names in a CertificateRequest; with more, none are sent. A handshake message is
 /// limited to 64 KiB.
@@ -55,7 +56,7 @@ impl AuthoritiesError {
 impl ClientCa {
     /// Returns the shared instance for these contents, so that equal bundles are parsed only once.
     pub fn new(certificates: &[u8], lists: Option<&[u8]>) -> Arc<Self> {
-        static KNOWN: LazyLock<Mutex<HashMap<[u8; 32], Weak<ClientCa>>>> =
+        static KNOWN: LazyLock<Mutex<HashMap<Sha256, Weak<ClientCa>>>> =
             LazyLock::new(Mutex::default);
 
         let id = digest([
@@ -118,7 +119,7 @@ pub struct ClientAuthorities {
     hints: Vec<DistinguishedName>,
     /// The `nextUpdate` of each current list, in Unix seconds.
     list_ends: Vec<u64>,
-    id: [u8; 32],
+    id: BundleId,
 }
 
 impl ClientAuthorities {
@@ -126,11 +127,11 @@ impl ClientAuthorities {
     pub fn none() -> Option<Self> {
         Some(Self::new(
             Trust::new(Profile::Edge, &[], &[[]; 0]).ok()?,
-            [0; 32],
+            BundleId([0; 32]),
         ))
     }
 
-    fn new(trust: Trust, id: [u8; 32]) -> Self {
+    fn new(trust: Trust, id: BundleId) -> Self {
         let mut hints = trust.subjects(0);
         // Each name is sent with a length of two bytes.
         let encoded_size: usize = hints.iter().map(|hint| hint.as_ref().len() + 2).sum();
@@ -147,11 +148,11 @@ impl ClientAuthorities {
     }
 
     fn read(certificates: &[u8], lists: Option<&[u8]>) -> Result<Self, AuthoritiesError> {
-        let certificates = match pem::saved::<CertificateDer>(certificates) {
+        let certificates = match pem::parse_saved_file::<CertificateDer>(certificates) {
             Ok(certificates) if !certificates.is_empty() => certificates,
             _ => return Err(AuthoritiesError::NoCertificate),
         };
-        let lists = match lists.map(pem::saved::<CertificateRevocationListDer>) {
+        let lists = match lists.map(pem::parse_saved_file::<CertificateRevocationListDer>) {
             None => Vec::new(),
             Some(Ok(lists)) if !lists.is_empty() => lists,
             Some(_) => return Err(AuthoritiesError::NoList),
@@ -165,15 +166,19 @@ impl ClientAuthorities {
 
         let parts = certificates.iter().map(|der| &**der).chain([&b"lists"[..]]);
         let id = digest(parts.chain(lists.iter().map(|list| &**list)));
-        Ok(Self::new(trust, id))
+        Ok(Self::new(trust, id.into()))
     }
 
     /// See [`Trust::with_lists`].
     #[must_use]
     pub fn with_lists(&self, lists: Vec<Arc<RevocationList>>, awaits_list: bool) -> Self {
-        let ids = lists.iter().map(|list| &list.id[..]);
-        let id = digest([&self.id[..], &[awaits_list.into()]].into_iter().chain(ids));
-        Self::new(self.trust.with_lists(lists, awaits_list), id)
+        let ids = lists.iter().map(|list| list.id.as_bytes());
+        let id = digest(
+            [self.id.as_bytes(), &[awaits_list.into()]]
+                .into_iter()
+                .chain(ids),
+        );
+        Self::new(self.trust.with_lists(lists, awaits_list), id.into())
     }
 
     pub fn trust(&self) -> &Trust {
@@ -185,7 +190,7 @@ impl ClientAuthorities {
         self.id == other.id
     }
 
-    pub(crate) fn id(&self) -> &[u8; 32] {
+    pub(crate) fn id(&self) -> &BundleId {
         &self.id
     }
 
@@ -222,12 +227,12 @@ impl ClientAuthorities {
 
     /// Verifies a client certificate chain. `now` is in Unix seconds.
     pub(super) fn verify(&self, chain: &[CertificateDer<'_>], now: u64) -> Verification {
-        let rejected = |refusal: Refusal| Verification {
+        let rejected = |refusal: ChainRefusal| Verification {
             trust: ChainTrust::Bad(refusal.error),
             until: u64::MAX,
         };
         let Some((leaf, above)) = chain.split_first() else {
-            return rejected(Refusal::unreadable());
+            return rejected(ChainRefusal::unreadable());
         };
 
         match self.trust.validate(leaf, above, Purpose::Client, now) {
@@ -245,11 +250,11 @@ impl ClientAuthorities {
     }
 }
 
-pub(super) fn log(refusal: &Refusal, leaf: &CertificateDer<'_>) {
-    let reason = refusal.error.failed().trim_start_matches("FAILED:");
+pub(super) fn log(refusal: &ChainRefusal, leaf: &CertificateDer<'_>) {
+    let reason = refusal.error.verify_header().trim_start_matches("FAILED:");
     tracing::info!(
         reason,
-        client = %Refusal::about(refusal.error, leaf).certificate,
+        client = %ChainRefusal::about(refusal.error, leaf).certificate,
         cause = %refusal,
         "client certificate failed verification"
     );
@@ -267,13 +272,11 @@ impl fmt::Debug for ClientCa {
     }
 }
 
-fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> [u8; 32] {
+fn digest<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Sha256 {
     let mut context = Context::new(&SHA256);
     for part in parts {
         context.update(&u64::try_from(part.len()).unwrap_or(u64::MAX).to_be_bytes());
         context.update(part);
     }
-    let mut id = [0; 32];
-    id.copy_from_slice(context.finish().as_ref());
-    id
+    Sha256::from_output(context.finish())
 }

@@ -113,12 +113,12 @@ impl ProducesTickets for BoundTickets {
     fn encrypt(&self, plain: &[u8]) -> Option<Vec<u8>> {
         let verification = VERIFICATION.try_with(Cell::get).ok().flatten()?;
         match verification.trust {
-            ChainTrust::Good { .. } => self.tickets.seal(plain, self.authorities.id()),
+            ChainTrust::Good { .. } => self.tickets.seal(plain, self.authorities.id().as_bytes()),
             ChainTrust::Bad(_) => None,
         }
     }
 
     fn decrypt(&self, cipher: &[u8]) -> Option<Vec<u8>> {
-        self.tickets.open(cipher, self.authorities.id())
+        self.tickets.open(cipher, self.authorities.id().as_bytes())
     }
 }

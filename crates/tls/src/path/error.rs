@@ -12,7 +12,7 @@ macro_rules! chain_errors {
 
         impl ChainError {
             /// Value of the `ssl-client-verify` header, in the words of OpenSSL, which nginx passes to backends.
-            pub fn failed(self) -> &'static str {
+            pub fn verify_header(self) -> &'static str {
                 match self {
                     $(Self::$name => concat!("FAILED:", $openssl),)+
                 }
@@ -72,13 +72,13 @@ impl ChainError {
 /// Why a chain is rejected, and which of its certificates is the cause.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the certificate {certificate} {}", error.predicate())]
-pub struct Refusal {
+pub struct ChainRefusal {
     pub error: ChainError,
     /// Subject and serial number of the certificate that causes it, which may be that of a CA. In printable ASCII.
     pub certificate: String,
 }
 
-impl Refusal {
+impl ChainRefusal {
     pub(crate) fn new(error: ChainError, certificate: &PathCertificate) -> Self {
         Self {
             error,

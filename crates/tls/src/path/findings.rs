@@ -2,18 +2,18 @@
 
 use super::bundle::Trusted;
 use super::search::Search;
-use super::{ChainError, Purpose, Refusal, RevocationList, Trust};
+use super::{ChainError, ChainRefusal, Purpose, RevocationList, Trust};
 
 /// Certificates of one bundle that are examined. A longer one is public, and has only anchors.
 const MAX_EXAMINED: usize = 64;
 
 /// A property of a bundle that may surprise its operator. Each string describes a certificate.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Finding {
+pub enum BundleWarning {
     /// It is no CA, so it vouches only for itself.
     Pinned(String),
     /// No certificate of this CA is valid.
-    Unusable(String, Refusal),
+    Unusable(String, ChainRefusal),
     /// The constraints of its issuer on names or policies apply to its certificates too.
     Constrained(String),
     /// Lists are required, but none covers this intermediate, so its own revocation would go unnoticed.
@@ -26,7 +26,7 @@ pub enum Finding {
 
 impl Trust {
     /// `now` is in Unix seconds. The expiry of a certificate or list is no finding, except for the CAs below it.
-    pub fn findings(&self, purpose: Purpose, now: u64) -> Vec<Finding> {
+    pub fn findings(&self, purpose: Purpose, now: u64) -> Vec<BundleWarning> {
         let current = self
             .bundle
             .iter()
@@ -42,10 +42,10 @@ impl Trust {
         found
     }
 
-    fn finding_about_list(&self, list: &RevocationList, now: u64) -> Option<Finding> {
+    fn finding_about_list(&self, list: &RevocationList, now: u64) -> Option<BundleWarning> {
         let issuer = || list.issuer_text.clone();
         if let Some(fault) = list.fault_in(&self.bundle) {
-            return Some(Finding::UnusedList(issuer(), fault));
+            return Some(BundleWarning::UnusedList(issuer(), fault));
         }
         if !self.needs_lists || list.is_delta {
             return None;
@@ -57,20 +57,23 @@ impl Trust {
             .iter()
             .filter(|other| other.issuer == list.issuer && !other.is_delta);
         if !siblings.clone().any(|other| other.has_started(now)) {
-            return Some(Finding::UnusedList(issuer(), "it starts in the future"));
+            return Some(BundleWarning::UnusedList(
+                issuer(),
+                "it starts in the future",
+            ));
         }
         if siblings.all(|other| other.has_point()) {
-            return Some(Finding::ScopedLists(issuer()));
+            return Some(BundleWarning::ScopedLists(issuer()));
         }
         None
     }
 
     /// Finds the reasons why a certificate of the bundle may not work as its operator expects.
-    fn findings_about(&self, trusted: &Trusted, purpose: Purpose, now: u64) -> Vec<Finding> {
+    fn findings_about(&self, trusted: &Trusted, purpose: Purpose, now: u64) -> Vec<BundleWarning> {
         let certificate = &trusted.certificate;
         let name = || trusted.certificate.describe();
         if !certificate.is_ca() && !certificate.may_sign_certificates(trusted.is_anchor()) {
-            return vec![Finding::Pinned(name())];
+            return vec![BundleWarning::Pinned(name())];
         }
 
         // Paths can end at the anchor, so the problems of its cross-signed copy do not matter.
@@ -82,7 +85,7 @@ impl Trust {
         if let Err(refusal) = Search::new(self, &[], purpose, now).of_authority(trusted)
             && refusal.error != ChainError::TooComplex
         {
-            return vec![Finding::Unusable(name(), refusal)];
+            return vec![BundleWarning::Unusable(name(), refusal)];
         }
         if trusted.is_anchor() {
             return Vec::new();
@@ -90,14 +93,14 @@ impl Trust {
 
         let mut findings = Vec::new();
         if self.is_constrained(trusted) {
-            findings.push(Finding::Constrained(name()));
+            findings.push(BundleWarning::Constrained(name()));
         }
         let is_listed = self
             .lists
             .iter()
             .any(|list| list.issuer == certificate.issuer && list.covers(certificate));
         if self.needs_lists && !self.lists.is_empty() && !is_listed {
-            findings.push(Finding::Unlisted(name()));
+            findings.push(BundleWarning::Unlisted(name()));
         }
         findings
     }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use portcullis_base::digests::{CrlId, Sha256};
 use portcullis_certs::lifetime::{self, Dated};
 use x509_parser::prelude::{ASN1Time, FromDer, X509Name};
 
@@ -23,7 +24,7 @@ const MAX_SIGNERS: usize = 8;
 pub struct RevocationList {
     pub(super) signed: SignedBytes,
     /// SHA-256 of the list.
-    pub id: [u8; 32],
+    pub id: CrlId,
     pub(super) issuer: Name,
     /// The short name of the issuer, for messages.
     pub(super) issuer_text: String,
@@ -101,9 +102,9 @@ impl RevocationList {
 
         let mut list = Self {
             signed: SignedBytes::new(der),
-            id: digest(&SHA256, der).as_ref().try_into().ok()?,
+            id: Sha256::from_output(digest(&SHA256, der)).into(),
             issuer: Name::read(issuer)?,
-            issuer_text: lifetime::short(&X509Name::from_der(issuer).ok()?.1),
+            issuer_text: lifetime::short_name(&X509Name::from_der(issuer).ok()?.1),
             issuer_key_id: None,
             this_update,
             next_update: match next_update {

@@ -1,5 +1,6 @@
 //! Distinguished names and general names (RFC 5280, sections 4.1.2.4 and 4.2.1.6).
 
+use portcullis_base::digests::Sha256;
 use portcullis_certs::keys::NameId;
 use rustls_pki_types::{IpAddr, ServerName};
 use x509_parser::prelude::FromDer;
@@ -27,7 +28,7 @@ const RELATIVE_NAME: u8 = 0xa1;
 
 /// A distinguished name, equal for all its spellings: a digest of each relative distinguished name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Name(Box<[[u8; 32]]>);
+pub struct Name(Box<[Sha256]>);
 
 impl Name {
     pub fn of(name: &X509Name<'_>) -> Self {

@@ -7,7 +7,7 @@ use super::bundle::Trusted;
 use super::checks::Checks;
 use super::link::Link;
 use super::signature::SignatureBudget;
-use super::{ChainError, MAX_LENGTH, PathCertificate, Purpose, Refusal, Trust, ValidPath};
+use super::{ChainError, ChainRefusal, MAX_LENGTH, PathCertificate, Purpose, Trust, ValidPath};
 
 // The limits of one search, for all its paths together.
 const MAX_CANDIDATES: usize = 256;
@@ -53,26 +53,26 @@ impl<'a> Search<'a> {
         mut self,
         leaf: &'a PathCertificate,
         presented_at: u64,
-    ) -> Result<ValidPath, Refusal> {
+    ) -> Result<ValidPath, ChainRefusal> {
         self.checks.presented_at = presented_at;
         self.run(Link::Leaf(leaf))
     }
 
     /// Judges the part that all leaves of `authority` have in common.
-    pub fn of_authority(self, authority: &'a Trusted) -> Result<ValidPath, Refusal> {
+    pub fn of_authority(self, authority: &'a Trusted) -> Result<ValidPath, ChainRefusal> {
         self.run(Link::Trusted(authority))
     }
 
-    fn run(mut self, start: Link<'a>) -> Result<ValidPath, Refusal> {
+    fn run(mut self, start: Link<'a>) -> Result<ValidPath, ChainRefusal> {
         if let Some(valid) = self.extend(&mut vec![start]) {
             return Ok(valid);
         }
 
         let start = start.certificate();
         Err(match self.failure {
-            Some((error, certificate)) => Refusal::new(error, certificate),
-            None if start.is_self_issued() => Refusal::new(ChainError::SelfSigned, start),
-            None => Refusal::new(ChainError::UnknownIssuer, start),
+            Some((error, certificate)) => ChainRefusal::new(error, certificate),
+            None if start.is_self_issued() => ChainRefusal::new(ChainError::SelfSigned, start),
+            None => ChainRefusal::new(ChainError::UnknownIssuer, start),
         })
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rustls::{CertificateError, Error, OtherError};
 
-use super::{ChainError, Purpose, Refusal, Trust, ValidPath};
+use super::{ChainError, ChainRefusal, Purpose, Trust, ValidPath};
 use crate::peer_verifier::PresentedChain;
 
 impl Trust {
@@ -12,14 +12,14 @@ impl Trust {
         &self,
         chain: &PresentedChain<'_>,
         purpose: Purpose,
-    ) -> Result<ValidPath, Refusal> {
+    ) -> Result<ValidPath, ChainRefusal> {
         self.validate(chain.leaf, chain.above, purpose, chain.now.as_secs())
     }
 }
 
 /// The alert to the peer depends on the variant.
-impl From<Refusal> for Error {
-    fn from(refusal: Refusal) -> Self {
+impl From<ChainRefusal> for Error {
+    fn from(refusal: ChainRefusal) -> Self {
         Self::InvalidCertificate(match refusal.error {
             ChainError::SelfSigned | ChainError::UnknownIssuer => CertificateError::UnknownIssuer,
             ChainError::Expired => CertificateError::Expired,

@@ -8,7 +8,9 @@ use serde_json::json;
 use super::cluster::{API_KEY, DIGEST, DIGEST_HOST};
 use super::model::{Credentials, Expectation, Password, Site, Tokens, forged};
 use crate::oidc::provider::Provider;
-use crate::properties::client::{Certificate, Client, OFFICE, Outcome, PASSWORD, Probe, Protocol};
+use crate::properties::client::{
+    Client, OFFICE, Outcome, PASSWORD, PresentedCertificate, Probe, Protocol,
+};
 use crate::properties::{one_in, pick};
 
 pub struct Visit {
@@ -52,7 +54,7 @@ pub struct Known<'a> {
 /// Logs in at `site` as a member of `group`, and returns the cookie.
 pub fn log_in(client: &mut Client, provider: &Provider, site: &Site, group: &str) -> String {
     let mut probe = Probe::new(Protocol::Http1, &site.host, "/enter");
-    (probe.peer.source, probe.peer.certificate) = (OFFICE, Some(Certificate::Trusted));
+    (probe.peer.source, probe.peer.certificate) = (OFFICE, Some(PresentedCertificate::Trusted));
     probe.field("x-badge", "valid");
     let mut send = |probe: &Probe| {
         let response = client.send(probe).response.unwrap();
@@ -152,7 +154,7 @@ fn visit(
         probe.peer.source = OFFICE;
     }
     if has.certificate {
-        probe.peer.certificate = Some(Certificate::Trusted);
+        probe.peer.certificate = Some(PresentedCertificate::Trusted);
     }
     let tokens = site
         .tokens
@@ -255,7 +257,7 @@ fn disguise(rng: &mut Rng, probe: &mut Probe, site: &Site, other_host: &str) {
             probe.peer.sni = other_host.into()
         }
         6 if probe.peer.certificate.is_none() => {
-            probe.peer.certificate = Some(Certificate::Untrusted)
+            probe.peer.certificate = Some(PresentedCertificate::Untrusted)
         }
         _ => {}
     }

@@ -5,7 +5,7 @@ use portcullis::testing::certificates::Authority;
 use serde_json::Value;
 
 use crate::properties::client::{
-    Certificate, OFFICE, OFFICE_NETWORK, PASSWORD, Probe, Protocol, USERS,
+    OFFICE, OFFICE_NETWORK, PASSWORD, PresentedCertificate, Probe, Protocol, USERS,
 };
 use crate::properties::objects::{Namespace, Route, gateway_class, listeners, parent};
 use crate::properties::servers::Servers;
@@ -257,7 +257,8 @@ impl Owner {
             .map(|(path, server)| (protocol, path, server));
         for (protocol, path, server) in requests.chain([(Protocol::Plain, "/app", "api")]) {
             let mut user = Probe::new(protocol, &self.host, path);
-            (user.peer.source, user.peer.certificate) = (OFFICE, Some(Certificate::Trusted));
+            (user.peer.source, user.peer.certificate) =
+                (OFFICE, Some(PresentedCertificate::Trusted));
             user.field("authorization", PASSWORD)
                 .field("cookie", "sid=ann");
             let needs_https =

@@ -7,7 +7,7 @@ use http::header::CONTENT_LENGTH;
 use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_proxy::dry_run::{Admission, Forwarding, LocalResponse, Routing};
 use portcullis_snapshot::access::auth_filter::AuthService;
 use portcullis_snapshot::access::authentication::AuthRule;
@@ -139,7 +139,7 @@ impl<'a> Steps<'a> {
     }
 
     /// Describes a completed handshake. There is no certificate for plain HTTP or passthrough.
-    pub fn explain_handshake(&mut self, certificate: Option<&Arc<Certificate>>) {
+    pub fn explain_handshake(&mut self, certificate: Option<&Arc<ServedCertificate>>) {
         let Some(certificate) = certificate else {
             if self.question.is_tls {
                 self.add(

@@ -198,7 +198,7 @@ impl Checks<'_> {
     }
 
     fn unresponsive(&self, cluster: &Cluster) -> Option<Problem> {
-        let endpoint = cluster.silent().next()?;
+        let endpoint = cluster.unresponsive_endpoints().next()?;
         let service = &cluster.key.service;
         Some(Problem {
             state: State::Degraded,

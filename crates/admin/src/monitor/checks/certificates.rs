@@ -8,7 +8,7 @@ use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::ClientKeys;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::{Fallback, ServedCertificate};
 use portcullis_certs::revocation::Verdict;
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::Snapshot;
@@ -40,7 +40,7 @@ pub enum TlsState {
 /// The result of checking the certificates of a host.
 pub struct Tls {
     pub state: TlsState,
-    pub certificate: Option<Arc<Certificate>>,
+    pub certificate: Option<Arc<ServedCertificate>>,
     pub problem: Option<Problem>,
     /// When the first of the certificates that were checked expires, in Unix seconds.
     pub valid_until: i64,
@@ -60,7 +60,7 @@ impl Tls {
 impl TlsState {
     /// For [`HostPattern::Any`], the names of the certificate do not matter.
     pub fn of(
-        certificate: &Certificate,
+        certificate: &ServedCertificate,
         host: &HostPattern,
         snapshot: &Snapshot,
         now: i64,
@@ -117,16 +117,17 @@ impl Checks<'_> {
         }
 
         let snapshot = &self.configuration.snapshot;
-        let client = (Some(name), ClientKeys::ALL);
         let mut results = Vec::new();
         for mut certificate in snapshot.certificates_of(listener, name) {
             if listener.uses_default_certificate {
                 // As in a handshake, a valid certificate replaces an invalid one, but none of an Ingress.
-                let only_common = true;
-                certificate =
-                    snapshot
-                        .certificates
-                        .or_valid(certificate, client, only_common, self.now);
+                certificate = snapshot.certificates.valid_or_fallback(
+                    certificate,
+                    Some(name),
+                    ClientKeys::ALL,
+                    Fallback::NotFromIngress,
+                    self.now,
+                );
             }
             results.push(self.check_certificate(&host.pattern, Some(certificate), Some(listener)));
         }
@@ -165,10 +166,14 @@ impl Checks<'_> {
         };
 
         // As in a handshake, any valid certificate for the name replaces an invalid one.
-        let only_common = false;
-        let client = (Some(name), ClientKeys::ALL);
         let mut tls = worst(certificates.iter().map(|bound| {
-            let presented = map.or_valid(&bound.certificate, client, only_common, self.now);
+            let presented = map.valid_or_fallback(
+                &bound.certificate,
+                Some(name),
+                ClientKeys::ALL,
+                Fallback::Any,
+                self.now,
+            );
             self.check_certificate(pattern, Some(presented), None)
         }))?;
         tls.problem = self.not_issued(host, None, tls.state).or(tls.problem);
@@ -179,7 +184,7 @@ impl Checks<'_> {
     pub fn check_certificate(
         &self,
         host: &HostPattern,
-        certificate: Option<&Arc<Certificate>>,
+        certificate: Option<&Arc<ServedCertificate>>,
         listener: Option<&Listener>,
     ) -> Tls {
         let snapshot = &self.configuration.snapshot;
@@ -263,7 +268,11 @@ impl Checks<'_> {
     }
 
     /// The certificate in use is revoked, or its chain is outside its validity period.
-    fn invalid_certificate(&self, state: TlsState, certificate: &Certificate) -> Option<Problem> {
+    fn invalid_certificate(
+        &self,
+        state: TlsState,
+        certificate: &ServedCertificate,
+    ) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
         let pair = &certificate.pair;
         let from = pair.accepted_from;
@@ -307,7 +316,7 @@ impl Checks<'_> {
     }
 
     /// The certificate is from the last good version of its file.
-    fn invalid_file(&self, certificate: &Certificate) -> Option<Problem> {
+    fn invalid_file(&self, certificate: &ServedCertificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
         let object = ObjectRef::new(Kind::Secret, secret);
         let of_leaf = self
@@ -325,7 +334,7 @@ impl Checks<'_> {
     }
 
     /// The gate serves the certificate, although clients may reject it.
-    fn gate_warning(&self, certificate: &Certificate) -> Option<Problem> {
+    fn gate_warning(&self, certificate: &ServedCertificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
         let object = Some(ObjectRef::new(Kind::Secret, secret));
         let mut diagnostics = self
@@ -361,7 +370,7 @@ impl Checks<'_> {
     }
 
     /// The certificate is still valid, but its CA requests a new one.
-    fn renewal_requested(&self, certificate: &Certificate) -> Option<Problem> {
+    fn renewal_requested(&self, certificate: &ServedCertificate) -> Option<Problem> {
         let secret = certificate.secret.as_ref()?;
         let answer = self
             .configuration

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::Reason;
-use portcullis_proxy::exchange::providers::Outage;
+use portcullis_proxy::exchange::providers::ProviderOutage;
 use portcullis_snapshot::access::providers::Provider;
 
 use super::Checks;
@@ -38,7 +38,7 @@ impl Checks<'_> {
         provider: &Arc<Provider>,
         prefix: &str,
     ) -> Option<Problem> {
-        let (Outage { error, since }, has_keys) =
+        let (ProviderOutage { error, since }, has_keys) =
             self.configuration.providers.as_ref()?.outage(provider)?;
         let (state, symptom, consequence) = if has_keys {
             (

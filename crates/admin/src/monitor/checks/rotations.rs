@@ -6,7 +6,7 @@ use portcullis_base::diagnostics::{ObjectRef, Reason};
 use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
-use portcullis_certs::map::Certificate;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_telemetry::host_events::HandshakeCounts;
 use portcullis_telemetry::reasons::Cause;
 
@@ -18,7 +18,7 @@ use crate::monitor::rotations::{Rotation, Rotations, id};
 
 impl Checks<'_> {
     /// The certificates that clients of the host can get, except the generated default certificate.
-    pub fn presented(&self, host: &ServedHost) -> Few<Arc<Certificate>> {
+    pub fn presented(&self, host: &ServedHost) -> Few<Arc<ServedCertificate>> {
         let snapshot = &self.configuration.snapshot;
         let name = host.pattern.to_string();
         let map = &snapshot.certificates;
@@ -59,7 +59,7 @@ impl Checks<'_> {
     pub fn check_rotation(
         &self,
         host: &HostPattern,
-        certificate: &Certificate,
+        certificate: &ServedCertificate,
         history: &History,
         rotations: &Rotations,
     ) -> Option<Problem> {

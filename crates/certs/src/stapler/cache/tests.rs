@@ -11,7 +11,7 @@ struct Fixture {
     cache: Cache,
     ca: Ca,
     leaf: Issued,
-    id: [u8; 32],
+    id: Fingerprint,
     staple: Staple,
 }
 
@@ -127,11 +127,11 @@ fn only_expired_and_orphaned_files_are_deleted() {
         name
     };
     let orphan = put(
-        format!("{}.1-1.tmp", HEXLOWER.encode(&fixture.id)),
+        format!("{}.1-1.tmp", HEXLOWER.encode(fixture.id.as_bytes())),
         2 * ORPHAN_AGE,
     );
     let at_work = put(
-        format!("{}.1-2.tmp", HEXLOWER.encode(&fixture.id)),
+        format!("{}.1-2.tmp", HEXLOWER.encode(fixture.id.as_bytes())),
         Duration::ZERO,
     );
     let foreign = put("notes.tmp".to_owned(), 2 * ORPHAN_AGE);

@@ -183,7 +183,7 @@ pub fn session_starts_again(case: &Case<'_>) -> Option<String> {
         has_subsets
             || served.route.backends().iter().any(|key| {
                 case.store
-                    .routes_to(&key.reached(false))
+                    .routes_to(&key.via_endpoints())
                     .any(|other| sessions_conflict(case.set, other))
             })
     })
@@ -238,7 +238,7 @@ pub fn service_upstream_of_own_paths(case: &Case<'_>) -> Option<String> {
         let RouteAction::Forward(key) = &served.route.action else {
             return false;
         };
-        let filed = key.reached(false);
+        let filed = key.via_endpoints();
         let users = case
             .store
             .routes_to(&filed)

@@ -5,7 +5,7 @@ use portcullis_base::text::printable;
 
 use super::{Report, verdict_of};
 use crate::migrate::verdict::Compatibility;
-use crate::output::{Text, Tone};
+use crate::output::{Colors, Text, Tone};
 
 const WIDTH: usize = 120;
 /// The width of the first column.
@@ -13,7 +13,7 @@ const MARGIN: usize = 11;
 
 impl Report {
     /// The report for a terminal, with the summary in the last line.
-    pub fn to_text(&self, colors: bool) -> Text {
+    pub fn to_text(&self, colors: Colors) -> Text {
         let mut page = Page {
             text: Text::default(),
             colors,
@@ -71,7 +71,7 @@ impl Compatibility {
 
 struct Page {
     text: Text,
-    colors: bool,
+    colors: Colors,
 }
 
 impl Page {

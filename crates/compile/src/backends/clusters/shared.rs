@@ -19,7 +19,7 @@ pub(super) fn of(
         return None;
     }
 
-    let indexed = key.reached(false);
+    let indexed = key.via_endpoints();
     let stating = store.routes_to(&indexed).filter(|set| {
         let effects = &set.effects;
         (effects.affinity.is_some()

@@ -35,7 +35,7 @@ impl AuthServices<'_> {
             let port = backends::port(self.store, parent, &filter.backend)?;
             let cluster = filter
                 .backend
-                .cluster(false)
+                .cluster()
                 .ok_or_else(|| backends::without_port(&filter.backend))?;
             self.resolve(filter, cluster, port)
         };

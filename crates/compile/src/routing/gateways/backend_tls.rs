@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use portcullis_base::diagnostics::Reason;
+use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
@@ -23,7 +24,7 @@ type CompiledTls = Result<Arc<BackendTls>, GatewayProblem>;
 #[derive(Default)]
 pub(super) struct TlsPolicies {
     /// By policy and digest of the client certificate.
-    compiled: HashMap<(ObjectName, Option<[u8; 32]>), CompiledTls>,
+    compiled: HashMap<(ObjectName, Option<ChainDigest>), CompiledTls>,
     /// By Service and name of the port.
     applying: HashMap<(ObjectName, Option<String>), Option<Arc<BackendTlsPolicy>>>,
 }

@@ -7,7 +7,7 @@ use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::keys::KeyPair;
-use portcullis_certs::map::{Binding, Certificate, HostCertificates};
+use portcullis_certs::map::{Binding, HostCertificates, ServedCertificate};
 use portcullis_store::Store;
 use portcullis_store::objects::reference_grant::Referent;
 use portcullis_store::routes::gateway::ObjectKey;
@@ -76,7 +76,7 @@ impl Certificates {
                 (Some(same.clone()), Ok(()))
             }
             (Ok(pair), _) => {
-                let certificate = Certificate {
+                let certificate = ServedCertificate {
                     pair,
                     secret: Some(secret.name.clone()),
                     handshakes: Arc::default(),

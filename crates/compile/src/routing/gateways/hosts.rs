@@ -11,7 +11,7 @@ use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_snapshot::Snapshot;
 use portcullis_snapshot::routing::closure::Cause;
-use portcullis_snapshot::routing::hosts::{Host, Passthrough, Route, Tenure};
+use portcullis_snapshot::routing::hosts::{Host, HostOwnership, Passthrough, Route};
 use portcullis_snapshot::routing::paths::PathMatch;
 use portcullis_store::Store;
 use portcullis_store::routes::gateway::GatewayRoute;
@@ -314,9 +314,11 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
                 oldest: &keeper.owner,
             };
             let consequence = "does not get its requests: use another hostname";
-            for route in
-                routes().filter(|route| claims.iter().all(|set| !set.owner.is_beside(route)))
-            {
+            for route in routes().filter(|route| {
+                claims
+                    .iter()
+                    .all(|set| !set.owner.shares_namespace_with(route))
+            }) {
                 self.found.extend(ownership.report(
                     route.object(),
                     HOSTNAMES,
@@ -333,7 +335,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
                 "does not get its requests on the ports of the Gateway: use another host";
             for set in claims
                 .iter()
-                .filter(|set| routes().all(|route| !route.is_beside(&set.owner)))
+                .filter(|set| routes().all(|route| !route.shares_namespace_with(&set.owner)))
             {
                 self.found.extend(ownership.report(
                     set.object(),
@@ -391,7 +393,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
                 let mut backend = self.passthrough(target, first);
                 if let Some(refused) = closed
                     .iter()
-                    .find(|owner| owner.is_beside(&first.route.owner))
+                    .find(|owner| owner.shares_namespace_with(&first.route.owner))
                 {
                     backend
                         .closed_by
@@ -433,7 +435,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         }
         self.recheck_at = earliest(self.recheck_at, options.recheck_at);
 
-        let tenure = self.tenure(ownership, routes);
+        let host_ownership = self.host_ownership(ownership, routes);
 
         let routes = self.paths(
             RuleTarget {
@@ -458,13 +460,17 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             tls: options.tls,
             location_route,
             owner: options.owner,
-            tenure: tenure.map(Box::new),
+            ownership: host_ownership.map(Box::new),
             ..Host::new(target.host.clone(), routes, client_auth, options.snippet)
         }
     }
 
     /// The owner's claim to the host. Routes that only solve ACME challenges make none.
-    fn tenure(&self, ownership: Ownership<'_>, routes: &[&GatewayRoute]) -> Option<Tenure> {
+    fn host_ownership(
+        &self,
+        ownership: Ownership<'_>,
+        routes: &[&GatewayRoute],
+    ) -> Option<HostOwnership> {
         if routes.iter().all(|route| sharing::is_solver_route(route)) {
             return None;
         }
@@ -475,7 +481,7 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
                 && &*matched.path == "/"
                 && matched.conditions.is_empty()
         });
-        Some(Tenure {
+        Some(HostOwnership {
             namespace: ownership.oldest.name.namespace.clone(),
             since: ownership.oldest.age_order().0,
             is_exclusive: !self.snapshot.settings.allow_shared_hosts,

@@ -84,7 +84,9 @@ fn keeping_route<'a>(
 
     // The namespace of the route or of its Gateway may move the host.
     let route = &keeper.route.owner;
-    if holder.object.is_beside(&parent.object) || route.is_beside(&parent.object) {
+    if holder.object.shares_namespace_with(&parent.object)
+        || route.shares_namespace_with(&parent.object)
+    {
         return None;
     }
 
@@ -99,7 +101,8 @@ fn keeping_route<'a>(
         .filter(|attached| attached.listener == narrower.id);
     let has_claim = on_narrower.any(|rival| {
         let owner = &rival.route.owner;
-        owner.is_beside(route) || (rival.hostname == *host && owner.age_order().0 < since)
+        owner.shares_namespace_with(route)
+            || (rival.hostname == *host && owner.age_order().0 < since)
     });
     (!has_claim).then_some(keeper)
 }

@@ -11,7 +11,7 @@ use portcullis_snapshot::tls::client_auth::{ClientAuth, ClientCheck, VerifyClien
 use portcullis_store::Store;
 use portcullis_store::objects::gateway::{ClientValidation, ListenerSpec};
 use portcullis_store::routes::gateway::{GROUP, ObjectKey};
-use portcullis_tls::policy::TlsPolicy;
+use portcullis_tls::policy::{ClientCertificateMode, TlsPolicy};
 
 use super::addresses::Placement;
 use super::assessments::{ConditionResult, GatewayProblem};
@@ -202,8 +202,12 @@ impl Clients {
 
         // Without a usable CA, all clients are refused.
         let check = authorities.clone().ok().and_then(|authorities| {
-            let is_required = !validation.is_optional;
-            let policy = tls.with_client_validation(&authorities, is_required).ok()?;
+            let mode = if validation.is_optional {
+                ClientCertificateMode::Optional
+            } else {
+                ClientCertificateMode::Required
+            };
+            let policy = tls.with_client_validation(&authorities, mode).ok()?;
             Some(ClientCheck {
                 verify: if validation.is_optional {
                     VerifyClient::Unenforced

@@ -211,7 +211,7 @@ impl<'a> RouteBuilder<'a> {
             .or_insert_with(|| {
                 route
                     .effects()
-                    .under(gateway.effects(), route.own_annotations())
+                    .with_gateway_defaults(gateway.effects(), route.own_annotations())
                     .into()
             })
             .clone()

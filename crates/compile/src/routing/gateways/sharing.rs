@@ -63,12 +63,14 @@ pub(super) fn keeper<'a>(
     // `prefer-gateway-api` moves a host to the other API, not to another namespace.
     let is_migration = attachments
         .iter()
-        .any(|attached| attached.route.owner.is_beside(&first.owner))
-        && claims.iter().any(|set| set.owner.is_beside(route));
+        .any(|attached| attached.route.owner.shares_namespace_with(&first.owner))
+        && claims
+            .iter()
+            .any(|set| set.owner.shares_namespace_with(route));
 
     claims.iter().copied().find(|set| {
         // Against another namespace, a route is no older than its listener.
-        let since = if set.owner.is_beside(route) {
+        let since = if set.owner.shares_namespace_with(route) {
             route.age_order().0
         } else {
             oldest.since(parent)

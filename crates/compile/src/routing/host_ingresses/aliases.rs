@@ -75,7 +75,7 @@ impl<'a> Aliases<'a, '_> {
         // The namespace of the set must own both its host and the alias.
         if let Some(host) = first
             && let Some(oldest) = self.oldest(host)
-            && !oldest.owner.is_beside(&set.owner)
+            && !oldest.owner.shares_namespace_with(&set.owner)
         {
             let consequence = format!("has no effect: add rules for {alias} instead");
             let ownership = Ownership {
@@ -124,7 +124,7 @@ impl<'a> Aliases<'a, '_> {
         };
         let mut aliasing = self.store.routes_aliasing(host).into_iter();
         let first = aliasing.find(|other| {
-            self.classes.serves_as_main(other) && other.owner.is_beside(&oldest.owner)
+            self.classes.serves_as_main(other) && other.owner.shares_namespace_with(&oldest.owner)
         });
         first.is_some_and(|first| first.name() == set.name())
     }
@@ -194,7 +194,7 @@ pub(super) fn too_many_routes(
     origin: &HostPattern,
     settings: &Settings,
 ) -> Diagnostic {
-    let (field, consequence) = if set.owner.is_beside(&requester.owner) {
+    let (field, consequence) = if set.owner.shares_namespace_with(&requester.owner) {
         let consequence =
             "Requests for the aliases get 503: use a wildcard, or fewer aliases or paths";
         (

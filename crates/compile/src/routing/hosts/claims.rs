@@ -253,7 +253,8 @@ impl<'a> Hosts<'a> {
 fn may_be_canary(set: &RouteSet, ingresses: &HostIngresses<'_, '_>) -> bool {
     let mut others = ingresses.sets.iter();
     set.role == Role::Unreadable
-        && others.any(|other| other.role == Role::Main && other.owner.is_beside(&set.owner))
+        && others
+            .any(|other| other.role == Role::Main && other.owner.shares_namespace_with(&set.owner))
 }
 
 /// The valid paths of a host, to find out who would get the requests for an invalid one.
@@ -285,7 +286,7 @@ impl<'c, 'a> ServedPaths<'c, 'a> {
 
     /// Whether another namespace serves `path`, so that an invalid rule of `set` must not close it.
     fn stays_with_other_namespace(&self, path: &str, set: &RouteSet) -> bool {
-        let is_own = |claim: &PathClaim<'_>| claim.set.owner.is_beside(&set.owner);
+        let is_own = |claim: &PathClaim<'_>| claim.set.owner.shares_namespace_with(&set.owner);
         let Some(winner) = self.all.find(path) else {
             return false;
         };

@@ -47,7 +47,7 @@ impl PolicyDefaults {
             headers: header_fields::defaults(store, settings),
             ..options
         };
-        let policy = Effects::default().over(&options).into();
+        let policy = Effects::default().to_policy(&options).into();
         Arc::new(Self {
             plain: Resolved {
                 policy,
@@ -207,9 +207,9 @@ impl<'a> RoutePolicies<'a> {
                 snippet: None,
                 ..effects.clone()
             };
-            without_snippet.over(defaults)
+            without_snippet.to_policy(defaults)
         } else {
-            effects.over(defaults)
+            effects.to_policy(defaults)
         };
         let missing = contents::resolve(effects, self.store, self.settings, &mut policy).err();
         let mut refusal = effects.refusal.or(missing.map(Cause::Annotation));

@@ -351,7 +351,13 @@ pub(crate) fn fit_cookie_path(
 }
 
 fn forward(backend: &ServiceBackend, by_service: bool, clusters: &ClusterMap) -> RouteAction {
-    RouteAction::Forward(shared_key(backend.cluster(by_service), clusters))
+    RouteAction::Forward(shared_key(
+        ClusterKey {
+            by_service,
+            ..backend.cluster()
+        },
+        clusters,
+    ))
 }
 
 /// The backend that is used while the rule's Service has no endpoints.

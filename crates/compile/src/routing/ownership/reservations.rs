@@ -58,7 +58,10 @@ pub(crate) fn reserve<'a>(
     let mut holders: Vec<_> = paths.iter().map(|(_, held)| held.holder).collect();
     holders.sort_by_key(|holder| seniority(ownership, holder));
     let mut runs = HashMap::default();
-    for (run, holders) in holders.chunk_by(|a, b| a.is_beside(b)).enumerate() {
+    for (run, holders) in holders
+        .chunk_by(|a, b| a.shares_namespace_with(b))
+        .enumerate()
+    {
         for holder in holders {
             runs.insert(seniority(ownership, holder), run);
         }
@@ -102,7 +105,7 @@ impl<'a> Reserved<'a> {
     ) -> Option<Self> {
         let precedes = |(other_stem, other): &&Stemmed<'a>| {
             let is_longer_prefix = other.pattern.is_none() && other_stem != stem;
-            !other.holder.is_beside(guest.holder)
+            !other.holder.shares_namespace_with(guest.holder)
                 && (is_longer_prefix
                     || seniority(ownership, other.holder) < seniority(ownership, guest.holder))
         };

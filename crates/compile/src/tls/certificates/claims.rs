@@ -12,7 +12,7 @@ use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::{Choice, Flaw};
 use portcullis_certs::keys::{Algorithm, KeyPair};
-use portcullis_certs::map::{Awaited, Binding, Certificate, Hold, HostCertificates};
+use portcullis_certs::map::{Awaited, Binding, Hold, HostCertificates, ServedCertificate};
 use portcullis_store::objects::{Kind, SecretOrigin};
 use portcullis_store::routes::RouteSet;
 
@@ -189,7 +189,7 @@ impl<'a> ClaimResolver<'a> {
     fn was_served(&self, claim: &Claim<'_>) -> bool {
         match &claim.secret {
             Some(secret) => self.served(secret).next().is_some(),
-            None => !self.last_good(claim).is_empty(),
+            None => !self.last_good_certificates(claim).is_empty(),
         }
     }
 
@@ -228,7 +228,7 @@ impl<'a> ClaimResolver<'a> {
         }
 
         // Only a certificate that clients still accept can hold back its successor.
-        let mut kept = self.last_good(claim);
+        let mut kept = self.last_good_certificates(claim);
         kept.retain(|binding| self.gate.is_good(binding));
         let choice = if kept.is_empty() {
             self.choose_beside_others(claim, secret, pair)
@@ -392,7 +392,7 @@ impl<'a> ClaimResolver<'a> {
             .find(|known| known.secret.is_none() && Arc::ptr_eq(&known.pair, pair));
         let certificate = match known {
             Some(known) => known.clone(),
-            None => Arc::new(Certificate {
+            None => Arc::new(ServedCertificate {
                 pair: pair.clone(),
                 secret: None,
                 handshakes: Arc::default(),
@@ -468,7 +468,7 @@ impl<'a> ClaimResolver<'a> {
             handshakes = Some(&known.handshakes);
         }
 
-        let certificate = Certificate {
+        let certificate = ServedCertificate {
             pair: pair.clone(),
             secret: claim.secret.clone(),
             handshakes: handshakes.cloned().unwrap_or_default(),
@@ -478,7 +478,7 @@ impl<'a> ClaimResolver<'a> {
 
     /// Returns the previous certificates of a claim whose Secret cannot be used, and reports why.
     fn fall_back(&mut self, claim: &Claim<'_>, error: &LookupError) -> Vec<Binding> {
-        let mut kept = self.last_good(claim);
+        let mut kept = self.last_good_certificates(claim);
 
         // By accepting the new certificate, the operator confirms that it drops this host.
         if error.cause == Cause::OtherHost
@@ -603,7 +603,7 @@ impl<'a> ClaimResolver<'a> {
 
     /// Fallback certificates: the previous one of the same Secret, otherwise those that the claimant, or an Ingress
     /// of its namespace that has left the host, referred to before.
-    fn last_good(&self, claim: &Claim<'_>) -> Vec<Binding> {
+    fn last_good_certificates(&self, claim: &Claim<'_>) -> Vec<Binding> {
         let mut good: Vec<_> = claim
             .secret
             .iter()
@@ -648,7 +648,7 @@ impl<'a> ClaimResolver<'a> {
         }
     }
 
-    fn is_served(&self, certificate: &Arc<Certificate>) -> bool {
+    fn is_served(&self, certificate: &Arc<ServedCertificate>) -> bool {
         self.bindings()
             .any(|binding| Arc::ptr_eq(&binding.certificate, certificate))
     }
@@ -674,7 +674,7 @@ impl<'a> ClaimResolver<'a> {
     }
 
     /// Reports an expired or expiring certificate, and schedules the next check.
-    fn watch_validity(&mut self, certificate: &Certificate) {
+    fn watch_validity(&mut self, certificate: &ServedCertificate) {
         let Some(secret) = &certificate.secret else {
             return;
         };

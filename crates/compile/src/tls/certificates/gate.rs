@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
-use portcullis_certs::gate::{self, Candidate, Choice, Flaw};
+use portcullis_certs::gate::{self, Candidate, Choice, Flaw, Strictness};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{Binding, CertificateMap, HostCertificates};
 use portcullis_settings::Settings;
@@ -15,7 +15,7 @@ use portcullis_snapshot::Snapshot;
 use portcullis_store::Store;
 use portcullis_store::objects::{ACCEPT_CERTIFICATE, SecretOrigin};
 
-use super::doubts::{Doubt, Doubts};
+use super::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use super::validity::date;
 use crate::report::Finding;
 
@@ -32,22 +32,27 @@ pub struct RenewalGate<'a> {
     pub now: i64,
     pub(super) previous: Option<&'a Snapshot>,
     /// The warnings of earlier compiles.
-    doubts: Doubts,
+    renewal_warnings: RenewalWarnings,
     /// The warnings of this compile.
-    new_warnings: RefCell<Vec<Doubt>>,
+    new_warnings: RefCell<Vec<RenewalWarning>>,
     /// All hosts with routes. Listing them is linear in their number, so it is done on demand.
     routed: OnceCell<BTreeSet<HostPattern>>,
 }
 
 impl<'a> RenewalGate<'a> {
-    /// `doubts` are those of the previous compile.
-    pub fn new(store: &'a Store, settings: &'a Settings, doubts: Doubts, now: i64) -> Self {
+    /// `renewal_warnings` are those of the previous compile.
+    pub fn new(
+        store: &'a Store,
+        settings: &'a Settings,
+        renewal_warnings: RenewalWarnings,
+        now: i64,
+    ) -> Self {
         Self {
             store,
             settings,
             now,
             previous: None,
-            doubts,
+            renewal_warnings,
             new_warnings: RefCell::default(),
             routed: OnceCell::new(),
         }
@@ -94,10 +99,14 @@ impl<'a> RenewalGate<'a> {
         // clients accepted before. So it is neither held for that change nor warned about.
         let reverts = pairs
             .iter()
-            .filter_map(|served| self.doubts.get(&served.fingerprint))
-            .any(|doubt| Flaw::between(&doubt.before, &pair.lineage).is_none());
-        let is_strict = self.settings.strict_renewals && !reverts;
-        match gate::choose(&pairs, candidate, is_strict, self.now) {
+            .filter_map(|served| self.renewal_warnings.get(&served.fingerprint))
+            .any(|warning| Flaw::between(&warning.before, &pair.lineage).is_none());
+        let strictness = if self.settings.strict_renewals && !reverts {
+            Strictness::Strict
+        } else {
+            Strictness::Lenient
+        };
+        match gate::choose(&pairs, candidate, strictness, self.now) {
             Choice::Serve(_) if reverts => Choice::Serve(None),
             choice => choice,
         }
@@ -108,11 +117,11 @@ impl<'a> RenewalGate<'a> {
         let mut warnings = self.new_warnings.borrow_mut();
         // The hosts of one certificate mostly follow each other.
         if warnings.last().is_none_or(|last| last.chain != pair.digest) {
-            warnings.push(Doubt::new(flaw, before, pair, self.now));
+            warnings.push(RenewalWarning::new(flaw, before, pair, self.now));
         }
     }
 
-    pub(crate) fn take_warnings(&self) -> Vec<Doubt> {
+    pub(crate) fn take_warnings(&self) -> Vec<RenewalWarning> {
         self.new_warnings.take()
     }
 
@@ -157,19 +166,19 @@ impl<'a> RenewalGate<'a> {
         &self,
         secret: &ObjectName,
         pair: &KeyPair,
-        doubt: Option<&Doubt>,
+        warning: Option<&RenewalWarning>,
     ) -> Option<Finding> {
-        let doubt = doubt.filter(|doubt| doubt.chain == pair.digest);
-        let flaw = Flaw::inherent(pair).or(doubt.map(|doubt| doubt.flaw))?;
+        let warning = warning.filter(|warning| warning.chain == pair.digest);
+        let flaw = Flaw::inherent(pair).or(warning.map(|warning| warning.flaw))?;
         if self.accepts(secret, pair) {
             return None;
         }
 
         let what = flaw.predicate();
         let advice = self.advice(secret);
-        let end = match doubt {
-            Some(doubt) if doubt.flaw == flaw => {
-                format!(". The warning ends on {}", date(doubt.until))
+        let end = match warning {
+            Some(warning) if warning.flaw == flaw => {
+                format!(". The warning ends on {}", date(warning.until))
             }
             _ => String::new(),
         };

@@ -189,7 +189,12 @@ impl World {
     }
 
     fn compile(&mut self) -> Outcome {
-        let gate = RenewalGate::new(&self.store, &SETTINGS, doubts::Doubts::new(), self.now);
+        let gate = RenewalGate::new(
+            &self.store,
+            &SETTINGS,
+            renewal_warnings::RenewalWarnings::new(),
+            self.now,
+        );
         let compile = |previous| {
             let mut all = self.store.routes_for(&self.host);
             all.retain(|set| !set.tls.is_empty());
@@ -495,7 +500,12 @@ fn ingresses_of_other_classes_are_ignored() {
     world
         .secret("s", &pair(1, &["www.foo.test"]))
         .ingress("i", 1, &[(&[], "s")]);
-    let gate = RenewalGate::new(&world.store, &SETTINGS, doubts::Doubts::new(), NOW);
+    let gate = RenewalGate::new(
+        &world.store,
+        &SETTINGS,
+        renewal_warnings::RenewalWarnings::new(),
+        NOW,
+    );
     let outcome = compile_host_certificates(
         &gate,
         &world.host,
@@ -702,7 +712,12 @@ fn the_default_certificate_can_be_rotated() {
             default_ssl_certificate: default.cloned(),
             ..Settings::default()
         };
-        let gate = RenewalGate::new(&world.store, &settings, doubts::Doubts::new(), world.now);
+        let gate = RenewalGate::new(
+            &world.store,
+            &settings,
+            renewal_warnings::RenewalWarnings::new(),
+            world.now,
+        );
         let outcome = compile_default_certificate(&gate, &generated, world.served.as_ref());
         let again = compile_default_certificate(&gate, &generated, Some(&outcome.certificates));
         assert!(Arc::ptr_eq(&outcome.certificates, &again.certificates));

@@ -10,13 +10,14 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use portcullis_base::diagnostics::Reason;
+use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::HostPattern;
 use portcullis_base::text::SecretText;
 use portcullis_base::{pem, state_files};
 use portcullis_certs::keys::{CaCertificate, KeyPair};
-use portcullis_certs::map::{Binding, Certificate, Hold};
+use portcullis_certs::map::{Binding, Hold, ServedCertificate};
 use portcullis_compile::Compiled;
-use portcullis_compile::tls::certificates::doubts::{Doubt, Doubts};
+use portcullis_compile::tls::certificates::renewal_warnings::{RenewalWarning, RenewalWarnings};
 use portcullis_settings::Settings;
 use portcullis_store::objects::ObjectName;
 use portcullis_store::{Event, Store};
@@ -31,7 +32,7 @@ pub(crate) struct GateState {
     by_host: BTreeMap<HostPattern, Vec<Binding>>,
     /// The certificates that stay in use on Gateways, each with the ID of its listener.
     of_gateways: Vec<(String, Binding)>,
-    doubts: Doubts,
+    renewal_warnings: RenewalWarnings,
     intermediates: Vec<(Arc<str>, CaCertificate)>,
     /// The file has the current state.
     is_stored: bool,
@@ -85,7 +86,7 @@ struct File {
 /// The certificates that were restored, so that their hosts share one copy.
 #[derive(Default)]
 pub(crate) struct Restored {
-    all: BTreeMap<(ObjectName, [u8; 32]), Arc<Certificate>>,
+    all: BTreeMap<(ObjectName, ChainDigest), Arc<ServedCertificate>>,
     /// An entry without PEM text refers to the pair of the entry before it.
     last: Option<Arc<KeyPair>>,
 }
@@ -94,12 +95,12 @@ impl GateState {
     /// Makes it available to the first compile.
     pub fn apply_to(&self, compiled: &mut Compiled, store: &mut Store) {
         for (listener, binding) in &self.of_gateways {
-            compiled.hand_on_to_gateways(listener.clone(), binding.clone());
+            compiled.inherit_listener_certificate(listener.clone(), binding.clone());
         }
         for (host, bindings) in &self.by_host {
-            compiled.hand_on(host.clone(), bindings.clone());
+            compiled.inherit_certificates(host.clone(), bindings.clone());
         }
-        compiled.doubts = self.doubts.clone();
+        compiled.renewal_warnings = self.renewal_warnings.clone();
 
         for (namespace, certificate) in &self.intermediates {
             store.apply(Event::Intermediates(
@@ -119,16 +120,21 @@ impl GateState {
         let mut has_changed = false;
 
         if !self.has_same_gateways(compiled) {
-            self.of_gateways = compiled.last_good_of_gateways().cloned().collect();
+            self.of_gateways = compiled
+                .last_good_listener_certificates()
+                .cloned()
+                .collect();
             has_changed = true;
         }
 
         for host in hosts {
-            has_changed |= self.set_host(host, compiled.last_good(store, host));
+            has_changed |= self.set_host(host, compiled.last_good_certificates(store, host));
         }
 
-        if self.doubts != compiled.doubts || self.intermediates != store.used_intermediates() {
-            self.doubts = compiled.doubts.clone();
+        if self.renewal_warnings != compiled.renewal_warnings
+            || self.intermediates != store.used_intermediates()
+        {
+            self.renewal_warnings = compiled.renewal_warnings.clone();
             self.intermediates = store.used_intermediates().to_vec();
             has_changed = true;
         }
@@ -140,7 +146,7 @@ impl GateState {
     }
 
     fn has_same_gateways(&self, compiled: &Compiled) -> bool {
-        let mut current = compiled.last_good_of_gateways();
+        let mut current = compiled.last_good_listener_certificates();
         for (old_listener, old) in &self.of_gateways {
             match current.next() {
                 Some((listener, new)) if listener == old_listener && old.is_same(new) => {}
@@ -205,9 +211,9 @@ impl GateState {
         };
         SavedMemory {
             doubts: self
-                .doubts
+                .renewal_warnings
                 .values()
-                .filter_map(|doubt| serde_json::to_value(doubt).ok())
+                .filter_map(|warning| serde_json::to_value(warning).ok())
                 .collect(),
             intermediates: self.intermediates.iter().map(encoded).collect(),
         }
@@ -215,8 +221,8 @@ impl GateState {
 
     pub fn restore_memory(&mut self, saved: SavedMemory) {
         for value in saved.doubts {
-            if let Ok(doubt) = serde_json::from_value::<Doubt>(value) {
-                self.doubts.insert(doubt.leaf, doubt);
+            if let Ok(warning) = serde_json::from_value::<RenewalWarning>(value) {
+                self.renewal_warnings.insert(warning.leaf, warning);
             }
         }
 
@@ -252,7 +258,7 @@ impl GateState {
 
         let known = restored.all.entry((secret.clone(), pair.digest));
         let certificate = known.or_insert_with(|| {
-            Certificate {
+            ServedCertificate {
                 pair,
                 secret: Some(secret),
                 handshakes: Arc::default(),

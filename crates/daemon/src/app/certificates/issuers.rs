@@ -10,6 +10,7 @@ use std::time::Duration;
 use portcullis_base::causes::with_causes;
 use portcullis_base::clock::now;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::fair_queue::one_pass;
 use portcullis_base::names::domains::is_for_development;
 use portcullis_base::names::{HostName, HostPattern};
@@ -55,7 +56,7 @@ pub(crate) struct Issuers {
 /// The control loop's handle of the ACME task.
 struct Acme {
     hosts: watch::Sender<Wanted>,
-    revoked: mpsc::UnboundedSender<[u8; 32]>,
+    revoked: mpsc::UnboundedSender<Fingerprint>,
     issued: watch::Receiver<Issued>,
     /// `None` without the setting `acme-dns`.
     dns: Option<Rc<Solver>>,
@@ -233,7 +234,7 @@ impl Issuers {
     }
 
     /// Has a certificate replaced if ACME issued it.
-    pub fn replace_if_revoked(&self, fingerprint: [u8; 32], verdict: Verdict) {
+    pub fn replace_if_revoked(&self, fingerprint: Fingerprint, verdict: Verdict) {
         if let (Some(acme), Verdict::Revoked) = (&self.acme, verdict) {
             // The task runs until the process exits.
             let _ = acme.revoked.send(fingerprint);
@@ -256,7 +257,7 @@ impl Issuers {
         hosts.extend(changes.hosts.iter().cloned());
         hosts.extend(changes.certificates.iter().cloned());
         hosts.extend(compiled.recertified.iter().cloned());
-        hosts.extend(compiled.hosts_of_listeners.iter().cloned());
+        hosts.extend(compiled.changed_certificate_requests.iter().cloned());
 
         // A wildcard or default certificate can cover hosts that did not change themselves, so it
         // decides whether they need one of their own.
@@ -265,7 +266,7 @@ impl Issuers {
             .iter()
             .any(|host| !matches!(host, HostPattern::Exact(_)))
             || compiled
-                .hosts_of_listeners
+                .changed_certificate_requests
                 .iter()
                 .any(|host| matches!(host, HostPattern::Wildcard(_)));
         let has_new_settings = !Arc::ptr_eq(&before.snapshot.settings, &compiled.snapshot.settings);

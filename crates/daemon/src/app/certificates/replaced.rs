@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use portcullis_base::diagnostics::ObjectRef;
+use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
-use portcullis_certs::map::{Binding, Certificate, CertificateMap, HostCertificates};
+use portcullis_certs::map::{Binding, CertificateMap, HostCertificates, ServedCertificate};
 use portcullis_compile::Compiled;
 use portcullis_controller::status::Rotation;
 use portcullis_snapshot::Snapshot;
@@ -19,13 +20,13 @@ use time::format_description::well_known::Rfc3339;
 
 /// The certificates that a compile has put into service, by their Secret and digest.
 #[derive(Default)]
-pub(crate) struct NewCertificates<'a>(BTreeMap<(&'a Option<ObjectName>, [u8; 32]), New<'a>>);
+pub(crate) struct NewCertificates<'a>(BTreeMap<(&'a Option<ObjectName>, ChainDigest), New<'a>>);
 
 #[derive(Debug)]
 struct New<'a> {
-    certificate: &'a Certificate,
+    certificate: &'a ServedCertificate,
     /// `None` for the first certificate of its hosts.
-    previous: Option<&'a Certificate>,
+    previous: Option<&'a ServedCertificate>,
     /// The first host.
     host: &'a HostPattern,
     hosts: usize,
@@ -182,7 +183,7 @@ fn bindings_of_listener(listener: &Listener) -> Vec<&Binding> {
         .collect()
 }
 
-fn not_after(certificate: &Certificate) -> Option<String> {
+fn not_after(certificate: &ServedCertificate) -> Option<String> {
     OffsetDateTime::from_unix_timestamp(certificate.pair.not_after)
         .ok()?
         .format(&Rfc3339)
@@ -233,7 +234,7 @@ mod tests {
             .issue()
             .parse();
         let secret = Some(ObjectName::new("default", secret));
-        let certificate = Arc::new(Certificate {
+        let certificate = Arc::new(ServedCertificate {
             pair: Arc::new(pair),
             secret,
             handshakes: Arc::default(),

@@ -3,9 +3,10 @@
 
 use std::collections::HashMap;
 
+use portcullis_base::digests::Fingerprint;
 use portcullis_certs::ocsp::{OcspState, OcspStatus};
 use portcullis_certs::revocation::CrlAnswer;
-use portcullis_compile::tls::bundles::WantedLists;
+use portcullis_compile::tls::bundles::CrlDownloadsByBundle;
 use portcullis_compile::tls::staples::Demand;
 use portcullis_issuers::chain_completion::ChainCompletion;
 use portcullis_issuers::list_downloads::ListDownloads;
@@ -31,7 +32,7 @@ pub(crate) struct RevocationChecks {
 
 impl RevocationChecks {
     /// `revoked` is from the previous generation, by the SHA-256 digest of the certificate.
-    pub fn new(settings: &Settings, revoked: HashMap<[u8; 32], CrlAnswer>) -> Self {
+    pub fn new(settings: &Settings, revoked: HashMap<Fingerprint, CrlAnswer>) -> Self {
         let (updates, inbox) = mpsc::unbounded_channel();
         let options = Options::new(settings, ocsp_settings(settings));
         let checks = Self {
@@ -79,7 +80,7 @@ impl RevocationChecks {
     }
 
     /// Sets the revocation lists to download, each with the CAs that may have signed it.
-    pub fn follow_lists(&mut self, wanted: &WantedLists, store: &Store) {
+    pub fn follow_lists(&mut self, wanted: &CrlDownloadsByBundle, store: &Store) {
         let all = wanted.values().flat_map(|bundle| {
             bundle
                 .keys

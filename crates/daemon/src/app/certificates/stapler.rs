@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use portcullis_base::clock;
-use portcullis_certs::map::Certificate;
+use portcullis_base::digests::Fingerprint;
+use portcullis_certs::map::ServedCertificate;
 use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
 use portcullis_certs::stapler::{
     Cache, Environment, HttpFetch, OcspSettings, StapleEvent, StapleRequest, Update, run,
@@ -33,7 +34,7 @@ pub struct Stapler {
     roots: Option<PathBuf>,
     cache: Option<Cache>,
     /// Revoked and unknown certificates of the previous generation.
-    inherited: HashMap<[u8; 32], Withdrawal>,
+    inherited: HashMap<Fingerprint, Withdrawal>,
     pub metrics: OcspMetrics,
     updates: mpsc::UnboundedSender<Update>,
     /// `None` after the start.
@@ -60,7 +61,7 @@ impl Stapler {
 
     /// Restores revoked and unknown certificates of the previous generation, by the SHA-256 digest of the certificate.
     /// Must be called first.
-    pub fn inherit(&mut self, withdrawals: HashMap<[u8; 32], Withdrawal>) {
+    pub fn inherit(&mut self, withdrawals: HashMap<Fingerprint, Withdrawal>) {
         self.send(Update::Withdrawn(withdrawals.clone()));
         self.inherited = withdrawals;
     }
@@ -117,7 +118,7 @@ impl Stapler {
     /// restart is stapled. Reads the disk synchronously.
     pub fn restore<'a>(
         &self,
-        certificates: impl Iterator<Item = &'a Arc<Certificate>>,
+        certificates: impl Iterator<Item = &'a Arc<ServedCertificate>>,
     ) -> Vec<Event> {
         if !self.settings.enabled {
             return Vec::new();
@@ -131,7 +132,7 @@ impl Stapler {
     }
 
     /// Combines what the cache on disk and the previous generation know about a certificate.
-    fn known_status(&self, certificate: &Certificate, now: u64) -> Option<OcspStatus> {
+    fn known_status(&self, certificate: &ServedCertificate, now: u64) -> Option<OcspStatus> {
         let request = staple_request(certificate)?;
         let fingerprint = request.fingerprint;
         let issuer = request.issuer?;
@@ -183,7 +184,7 @@ pub(crate) fn ocsp_settings(settings: &Settings) -> OcspSettings {
     }
 }
 
-fn staple_request(certificate: &Certificate) -> Option<StapleRequest> {
+fn staple_request(certificate: &ServedCertificate) -> Option<StapleRequest> {
     let namespace = certificate
         .secret
         .as_ref()

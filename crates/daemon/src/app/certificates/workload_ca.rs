@@ -17,7 +17,7 @@ use portcullis_base::pod::PodIdentity;
 use portcullis_base::text;
 use portcullis_ca::accounts::{AccountOptions, ENABLE_BY_DEFAULT};
 use portcullis_ca::authn::issuers::{FetchedKeys, IssuerOptions, KeySource};
-use portcullis_ca::authority::{Concern, TtlPolicy};
+use portcullis_ca::authority::{TrustWarning, TtlPolicy};
 use portcullis_ca::bundle::RootBundle;
 use portcullis_ca::controller::ControllerOptions;
 use portcullis_ca::distribution::RootConfigMaps;
@@ -225,7 +225,7 @@ fn describe(problem: &CaProblem) -> Diagnostic {
     let (severity, reason) = match problem {
         CaProblem::Waiting(_) => (Severity::Error, Reason::WorkloadCaWaiting),
         CaProblem::Election { .. } => (Severity::Error, Reason::WorkloadCaLeaseUnavailable),
-        CaProblem::Root(_) | CaProblem::Trust(Concern::Revoked(_)) => {
+        CaProblem::Root(_) | CaProblem::Trust(TrustWarning::Revoked(_)) => {
             (Severity::Error, Reason::WorkloadCaRootUnavailable)
         }
         CaProblem::PodCertificates(_) => (Severity::Error, Reason::PodCertificatesUnavailable),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use portcullis_base::text::SecretText;
 use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
@@ -33,8 +34,8 @@ pub(crate) struct SuccessorState {
     gate: GateState,
     lists: KeptLists,
     /// OCSP's "revoked" and "unknown" answers, by the SHA-256 digest of the certificate.
-    withdrawals: BTreeMap<[u8; 32], Withdrawal>,
-    revocations: BTreeMap<[u8; 32], CrlAnswer>,
+    withdrawals: BTreeMap<Fingerprint, Withdrawal>,
+    revocations: BTreeMap<Fingerprint, CrlAnswer>,
     manifests: Vec<LastGood>,
     /// The supervisor has the current state.
     is_sent: bool,
@@ -52,7 +53,7 @@ struct Entry {
     manifest: Option<Manifest>,
     /// The fingerprint of a certificate that its CRL lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    revoked: Option<([u8; 32], CrlAnswer)>,
+    revoked: Option<(Fingerprint, CrlAnswer)>,
     /// A certificate of a Gateway or ListenerSet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     gateway: Option<SavedBinding>,
@@ -72,7 +73,7 @@ struct Manifest {
 /// OCSP response that a certificate is revoked or unknown.
 #[derive(Serialize, Deserialize)]
 struct Withdrawn {
-    fingerprint: [u8; 32],
+    fingerprint: Fingerprint,
     #[serde(flatten)]
     withdrawal: Withdrawal,
 }
@@ -166,7 +167,7 @@ impl SuccessorState {
     }
 
     /// Revoked and unknown certificates, by the SHA-256 digest of the certificate.
-    pub fn withdrawals(&self) -> impl Iterator<Item = ([u8; 32], Withdrawal)> {
+    pub fn withdrawals(&self) -> impl Iterator<Item = (Fingerprint, Withdrawal)> {
         self.withdrawals
             .iter()
             .map(|(fingerprint, withdrawal)| (*fingerprint, *withdrawal))
@@ -189,13 +190,13 @@ impl SuccessorState {
     }
 
     /// Certificates that their CRLs list, by the SHA-256 digest of the certificate.
-    pub fn revocations(&self) -> impl Iterator<Item = ([u8; 32], CrlAnswer)> {
+    pub fn revocations(&self) -> impl Iterator<Item = (Fingerprint, CrlAnswer)> {
         self.revocations
             .iter()
             .map(|(fingerprint, answer)| (*fingerprint, *answer))
     }
 
-    fn record_crl_status(&mut self, fingerprint: [u8; 32], status: &RevocationStatus) {
+    fn record_crl_status(&mut self, fingerprint: Fingerprint, status: &RevocationStatus) {
         let Some(&answer) = status.crl_answer() else {
             return;
         };
@@ -356,7 +357,10 @@ mod tests {
             revoked: true,
             this_update: 7,
         };
-        let (state, of_leaf) = (OcspState::Revoked, OcspStatus::pending([9; 32]));
+        let (state, of_leaf) = (
+            OcspState::Revoked,
+            OcspStatus::pending(Fingerprint([9; 32])),
+        );
         let revoked = OcspStatus {
             withdrawal: Some(withdrawal),
             state,
@@ -373,16 +377,16 @@ mod tests {
         let successor = SuccessorState::from_json(&text).unwrap();
         assert_eq!(
             successor.withdrawals().collect::<Vec<_>>(),
-            [([9; 32], withdrawal)]
+            [(Fingerprint([9; 32]), withdrawal)]
         );
         assert_eq!(successor.gate.hosts().count(), 0);
         successor_state.is_sent = true;
         successor_state.record_ocsp_status(&revoked);
-        successor_state.record_ocsp_status(&OcspStatus::pending([9; 32]));
+        successor_state.record_ocsp_status(&OcspStatus::pending(Fingerprint([9; 32])));
         assert!(successor_state.is_sent, "nothing changed");
         successor_state.record_ocsp_status(&OcspStatus {
             state: OcspState::Good,
-            ..OcspStatus::pending([9; 32])
+            ..OcspStatus::pending(Fingerprint([9; 32]))
         });
         assert!(!successor_state.is_sent && successor_state.withdrawals().next().is_none());
     }

@@ -11,7 +11,7 @@ use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_proxy::exchange::headers::forwarded::is_private;
 use portcullis_settings::field::display;
 use portcullis_settings::load::Notice;
-use portcullis_settings::{Class, SettingChange, Settings};
+use portcullis_settings::{ChangeClass, SettingChange, Settings};
 use portcullis_sources::mesh_files::MeshPaths;
 use portcullis_store::objects::{Kind, ObjectName};
 use portcullis_telemetry::logging::Logging;
@@ -62,7 +62,7 @@ impl Edits {
         let mut found = Vec::new();
 
         for change in pending {
-            let Class::Restart(why) = change.class else {
+            let ChangeClass::Restart(why) = change.class else {
                 continue;
             };
             let old = display(&change.old);

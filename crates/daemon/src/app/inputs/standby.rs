@@ -47,7 +47,7 @@ pub(crate) async fn wait_for(
         let mut backoff = Retries::default();
         loop {
             admin.report(name, &error);
-            sleep(backoff.next(&error)).await;
+            sleep(backoff.delay_after(&error)).await;
             match read_config_map(api, name).await {
                 Ok(config_map) => return config_map,
                 Err(next) => error = next,

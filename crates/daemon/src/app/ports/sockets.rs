@@ -9,6 +9,7 @@ use portcullis_ca::instance::Listeners;
 use portcullis_net::listen;
 use portcullis_proxy::worker::{ListenerKind, WorkerListener};
 use portcullis_settings::Settings;
+use portcullis_settings::listeners::RunsIn;
 use portcullis_tls::accept::TlsPort;
 
 use crate::supervisor::link::Link;
@@ -141,7 +142,11 @@ fn listeners(settings: &Settings, workers: usize) -> Vec<SocketRequest> {
 }
 
 pub(crate) fn admin_port(settings: &Settings) -> Vec<SocketRequest> {
-    let addresses = settings.admin_addresses(PodIdentity::from_environment().pod().is_some());
+    let runs_in = match PodIdentity::from_environment().pod() {
+        Some(_) => RunsIn::Pod,
+        None => RunsIn::Machine,
+    };
+    let addresses = settings.admin_addresses(runs_in);
     addresses
         .map(|address| request(settings, Port::AdminPort, address, 1))
         .collect()

@@ -147,17 +147,19 @@ enum CertificateSource {
 }
 
 impl CertificateSource {
-    async fn first(&mut self) -> watch::Receiver<ServiceTls> {
+    async fn wait_for_certificate(&mut self) -> watch::Receiver<ServiceTls> {
         match self {
-            Self::Issued(identity) => identity.first().await,
-            Self::CertificateFiles(certificate_files) => certificate_files.first().await,
+            Self::Issued(identity) => identity.wait_for_certificate().await,
+            Self::CertificateFiles(certificate_files) => {
+                certificate_files.wait_for_certificate().await
+            }
         }
     }
 
-    async fn keep(&mut self) {
+    async fn keep_current(&mut self) {
         match self {
-            Self::Issued(identity) => identity.keep().await,
-            Self::CertificateFiles(certificate_files) => certificate_files.keep().await,
+            Self::Issued(identity) => identity.keep_current().await,
+            Self::CertificateFiles(certificate_files) => certificate_files.keep_current().await,
         }
     }
 }
@@ -171,7 +173,7 @@ async fn serve(
     mut stop: Stop,
 ) {
     let tls = tokio::select! {
-        tls = certificate.first() => tls,
+        tls = certificate.wait_for_certificate() => tls,
         () = stopped(&mut stop) => return,
     };
 
@@ -196,7 +198,7 @@ async fn serve(
 
     let renew = async {
         tokio::select! {
-            () = certificate.keep() => {}
+            () = certificate.keep_current() => {}
             () = stopped(&mut stop) => {}
         }
     };

@@ -11,6 +11,7 @@ use portcullis_net::turns::Turns;
 
 use super::Http2State;
 use crate::http2::frame::{self, MAX_PAYLOAD, Reset};
+use crate::response_stream::StreamEnd;
 
 /// Streams cannot send DATA while the queues of the connection hold this much.
 pub const MAX_QUEUED: usize = 64 * 1024;
@@ -64,13 +65,13 @@ impl Scheduler {
 
 impl Http2State {
     /// Sends at most one DATA frame from the start of `data`, and returns its length. Pending while
-    /// the stream lacks a turn or window. `last` ends the stream with the end of `data`.
+    /// the stream lacks a turn or window. [`StreamEnd::Last`] ends the stream with the end of `data`.
     pub fn poll_send(
         &mut self,
         key: usize,
         cx: &Context<'_>,
         data: &mut Bytes,
-        last: bool,
+        end: StreamEnd,
     ) -> Poll<Result<usize, Reset>> {
         let id = self.writable(key)?;
         let Some(stream) = self.streams.get_mut(key) else {
@@ -104,7 +105,7 @@ impl Http2State {
 
         // An empty frame that ends the stream needs no window (RFC 9113, section 6.9.1).
         if length == 0 && !data.is_empty() {
-            stream.watch(cx);
+            stream.register_waker(cx);
             // A stream whose own window is closed waits for that alone.
             if stream.send_window.room() > 0 && !stream.waits {
                 stream.waits = true;
@@ -130,7 +131,7 @@ impl Http2State {
 
         let piece = data.split_to(length);
         stream.place.wanted = data.len();
-        let ends = last && data.is_empty();
+        let ends = end.is_last() && data.is_empty();
         self.output
             .data(if ends { frame::END_STREAM } else { 0 }, id, piece);
         self.budget.add_sent();
@@ -248,7 +249,7 @@ impl Http2State {
         }
 
         if let Some(stream) = self.streams.get_mut(key) {
-            stream.watch(cx);
+            stream.register_waker(cx);
         }
         if !self.scheduler.delivering.contains(&key) {
             self.scheduler.delivering.push(key);

@@ -73,7 +73,7 @@ fn allows_frequent_window_updates() {
         assert!(
             request
                 .response
-                .poll_send(&mut context(), &mut data, false)
+                .poll_send(&mut context(), &mut data, StreamEnd::More)
                 .is_ready(),
             "{number}"
         );

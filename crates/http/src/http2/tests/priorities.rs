@@ -22,7 +22,7 @@ fn order(fields: [Option<&str>; 2], before: &[u8], after: &[u8]) -> Vec<u32> {
         assert!(
             first
                 .response
-                .poll_send(&mut context(), &mut filling, true)
+                .poll_send(&mut context(), &mut filling, StreamEnd::Last)
                 .is_ready()
         );
     }
@@ -42,7 +42,7 @@ fn order(fields: [Option<&str>; 2], before: &[u8], after: &[u8]) -> Vec<u32> {
             while !body.is_empty()
                 && request
                     .response
-                    .poll_send(&mut context(), body, true)
+                    .poll_send(&mut context(), body, StreamEnd::Last)
                     .is_ready()
             {}
         }
@@ -109,13 +109,13 @@ fn a_stream_that_does_not_use_its_turn_delays_no_other() {
     let mut body = Bytes::from(vec![0; 200_000]);
     while urgent
         .response
-        .poll_send(&mut context(), &mut body, true)
+        .poll_send(&mut context(), &mut body, StreamEnd::Last)
         .is_ready()
     {}
     assert!(
         other
             .response
-            .poll_send(&mut context(), &mut body, true)
+            .poll_send(&mut context(), &mut body, StreamEnd::Last)
             .is_pending()
     );
     let _ = server.send(frame(WINDOW_UPDATE, 0, 0, &100_000u32.to_be_bytes()));
@@ -123,7 +123,7 @@ fn a_stream_that_does_not_use_its_turn_delays_no_other() {
     assert!(
         other
             .response
-            .poll_send(&mut context(), &mut body, true)
+            .poll_send(&mut context(), &mut body, StreamEnd::Last)
             .is_ready()
     );
 }

@@ -63,7 +63,7 @@ fn the_window_of_the_connection_covers_all_streams_and_no_more() {
         // A stream that has ended no longer counts as concurrent.
         request
             .response
-            .send_head(StatusCode::OK, &Fields::new(), true)
+            .send_head(StatusCode::OK, &Fields::new(), StreamEnd::Last)
             .unwrap();
         (upload(&mut server, stream, 10, END_STREAM), request)
     };

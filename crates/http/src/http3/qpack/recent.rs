@@ -91,6 +91,7 @@ mod tests {
 
     use super::super::encode_field;
     use super::*;
+    use crate::http3::qpack::Indexing;
 
     fn decode(recent: &mut RecentFields, block: &[u8]) -> Vec<(Field, usize)> {
         let mut fields = Vec::new();
@@ -111,7 +112,7 @@ mod tests {
             for lines in blocks {
                 let mut block = vec![0, 0];
                 for (name, length) in lines {
-                    encode_field([":path", "age", "a", "A"][name], &b"v".repeat(length), false, &mut block);
+                    encode_field([":path", "age", "a", "A"][name], &b"v".repeat(length), Indexing::Allowed, &mut block);
                 }
                 prop_assert_eq!(decode(&mut recent, &block), decode(&mut RecentFields::default(), &block));
                 let kept: usize = recent.0.iter().flatten().map(|line| line.size).sum();

@@ -7,7 +7,7 @@ use time::format_description::well_known::Rfc3339;
 
 use super::Arrival;
 use super::issuer::{Issuer, Lane, Ticket, Work};
-use crate::acme::certificate::{Fingerprint, StoredCertificate};
+use crate::acme::certificate::{StoredCertificate, StoredFingerprint};
 use crate::acme::failure::OrderFailure;
 use crate::acme::record::{DAY, EARLY_PER_WEEK, Entry, Failure, Record, WEEK};
 use crate::acme::renewal::{Renewal, Suggestion};
@@ -34,7 +34,7 @@ pub struct Name {
     /// The renewal schedule of the current certificate.
     renewal: Option<Renewal>,
     /// Certificates that are revoked or damaged.
-    rejected: Vec<Fingerprint>,
+    rejected: Vec<StoredFingerprint>,
     /// A certificate that disappeared from the storage stays in use until it is replaced.
     vanished: Option<StoredCertificate>,
     /// How often a certificate has disappeared.
@@ -160,7 +160,7 @@ impl Name {
     }
 
     /// Marks certificates for replacement. Returns whether any of them was not marked before.
-    pub fn reject(&mut self, is_rejected: impl Fn(&Fingerprint) -> bool) -> bool {
+    pub fn reject(&mut self, is_rejected: impl Fn(&StoredFingerprint) -> bool) -> bool {
         let known = self.rejected.len();
         let stored = self
             .record

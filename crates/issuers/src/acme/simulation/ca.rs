@@ -8,7 +8,7 @@ use fastrand::Rng;
 use portcullis_base::names::parent_of;
 
 use super::{END, START};
-use crate::acme::certificate::{Fingerprint, StoredCertificate};
+use crate::acme::certificate::{StoredCertificate, StoredFingerprint};
 use crate::acme::failure::{Cause, OrderFailure, Scope};
 use crate::acme::record::{DAY, HOUR, WEEK};
 use crate::acme::renewal::Suggestion;
@@ -33,9 +33,9 @@ pub struct Ca {
     outages: Vec<(Range<i64>, Option<i64>)>,
     orders: Vec<Order>,
     /// The order of each certificate.
-    certificates: BTreeMap<Fingerprint, usize>,
-    replaced: BTreeSet<Fingerprint>,
-    revoked: BTreeSet<Fingerprint>,
+    certificates: BTreeMap<StoredFingerprint, usize>,
+    replaced: BTreeSet<StoredFingerprint>,
+    revoked: BTreeSet<StoredFingerprint>,
     /// When the bucket of each limit is full again.
     buckets: BTreeMap<String, i64>,
     /// Times of the certificates that are not ARI renewals.
@@ -45,7 +45,7 @@ pub struct Ca {
 
 struct Order {
     name: Subject,
-    replaces: Option<Fingerprint>,
+    replaces: Option<StoredFingerprint>,
     status: Status,
 }
 

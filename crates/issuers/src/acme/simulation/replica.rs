@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::ca::{Caller, Status};
 use super::{DAY, END, Event, REPLICAS, World, accounts};
-use crate::acme::certificate::{Fingerprint, StoredCertificate};
+use crate::acme::certificate::{StoredCertificate, StoredFingerprint};
 use crate::acme::document::{Claim, ClaimOutcome, Pause, Place};
 use crate::acme::failure::{Cause, OrderFailure, Scope};
 use crate::acme::planner::{Arrival, Check, Job, Order, OrderOutcome, Planner, Report};
@@ -24,7 +24,7 @@ pub struct Process {
     /// The key of its next [`Event::Wake`].
     wake: Option<(i64, u64)>,
     /// The `Retry-After` of renewal information.
-    next_checks: BTreeMap<Fingerprint, i64>,
+    next_checks: BTreeMap<StoredFingerprint, i64>,
 }
 
 /// The next request of an order.

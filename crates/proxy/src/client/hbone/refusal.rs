@@ -8,6 +8,7 @@ use http::{HeaderValue, StatusCode};
 use portcullis_base::fields::Fields;
 use portcullis_http::http2::ResponseStream;
 use portcullis_http::response_stream::ResponseStream as _;
+use portcullis_http::response_stream::StreamEnd;
 use portcullis_snapshot::mesh::policies::Reason;
 
 use super::target::TargetError;
@@ -71,8 +72,16 @@ impl TunnelRefusal {
         let mut text = Bytes::from(self.message + "\n");
         let length = text.len() as u64;
         // If the client has closed the connection or has no window for one line, it gets no text.
-        let _ = response.send_head(self.status, &Fields::from_iter([content_type]), false);
-        let _ = response.poll_send(&mut Context::from_waker(Waker::noop()), &mut text, true);
+        let _ = response.send_head(
+            self.status,
+            &Fields::from_iter([content_type]),
+            StreamEnd::More,
+        );
+        let _ = response.poll_send(
+            &mut Context::from_waker(Waker::noop()),
+            &mut text,
+            StreamEnd::Last,
+        );
         length
     }
 }

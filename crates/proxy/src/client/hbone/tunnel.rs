@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf, Bytes, BytesMut};
 use portcullis_http::http2::{ErrorCode, RequestStream, ResponseStream};
 use portcullis_http::response_stream::ResponseStream as _;
+use portcullis_http::response_stream::StreamEnd;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::io::poll_read_buf;
 
@@ -203,7 +204,7 @@ impl Download {
     ) -> Poll<Result<(), TunnelError>> {
         loop {
             if !self.data.is_empty() {
-                let sent = ready!(self.stream.poll_send(cx, &mut self.data, false));
+                let sent = ready!(self.stream.poll_send(cx, &mut self.data, StreamEnd::More));
                 self.bytes += sent.map_err(|_| TunnelError::Client)? as u64;
                 continue;
             }
@@ -211,7 +212,11 @@ impl Download {
             match self.state {
                 State::Closed => return Poll::Ready(Ok(())),
                 State::Closing => {
-                    let ended = ready!(self.stream.poll_send(cx, &mut Bytes::new(), true));
+                    let ended = ready!(self.stream.poll_send(
+                        cx,
+                        &mut Bytes::new(),
+                        StreamEnd::Last
+                    ));
                     ended.map_err(|_| TunnelError::Client)?;
                     self.state = State::Closed;
                 }

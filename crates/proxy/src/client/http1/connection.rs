@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http_body::{Frame, SizeHint};
 use portcullis_net::buffers::{self, Queues};
-use portcullis_net::connections::{BLOCKED, HoldsMemory};
+use portcullis_net::connections::{BLOCKED_BYTES, HoldsMemory};
 use portcullis_net::deadlines::{Deadline, Deadlines};
 use portcullis_net::scratch::with_scratch;
 use portcullis_net::send_queue::{SendQueue, poll_emptied};
@@ -50,7 +50,7 @@ pub(super) struct Http1Connection {
 /// The start of a request may wait for its backend, in the gateway or in the kernel.
 impl HoldsMemory for Http1Connection {
     fn held(&self) -> usize {
-        self.received.get().min(BLOCKED)
+        self.received.get().min(BLOCKED_BYTES)
     }
 }
 

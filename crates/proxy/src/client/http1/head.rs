@@ -12,7 +12,7 @@ use portcullis_http::http2;
 use crate::exchange::field_case::ReceivedHead;
 use crate::exchange::headers::takes_trailers;
 use crate::exchange::original_target::OriginalTarget;
-use crate::exchange::sloppy;
+use crate::exchange::tolerant_http;
 
 /// Upper bound for `client-max-header-count`.
 const MAX_FIELDS: usize = 256;
@@ -227,7 +227,7 @@ fn parse(head: Bytes, limits: HeadLimits) -> Result<Head, HeadError> {
 
 #[cold]
 fn parse_sloppy(head: &[u8], limits: HeadLimits) -> Result<Head, HeadError> {
-    let repaired = sloppy::repaired(head).ok_or(HeadError::Field)?;
+    let repaired = tolerant_http::repaired(head).ok_or(HeadError::Field)?;
     if limits.is_tolerant {
         parse(repaired.into(), limits)
     } else {

@@ -22,7 +22,7 @@ use crate::client::date;
 use crate::client::service::DownloadBody;
 use crate::exchange::field_case::respell;
 use crate::exchange::field_line::write_field;
-use crate::exchange::sloppy::ReasonPhrase;
+use crate::exchange::tolerant_http::ReasonPhrase;
 
 /// Properties of the request that determine the framing of its response.
 pub(super) struct RequestInfo {

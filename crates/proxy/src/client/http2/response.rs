@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::Frame;
-use portcullis_http::response_stream::{Reset, ResponseStream};
+use portcullis_http::response_stream::{Reset, ResponseStream, StreamEnd};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::stall::Stall;
 
@@ -75,11 +75,11 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
                 // An empty frame can end the body, which the next poll shows.
                 Some(Ok(data)) if data.is_empty() => {}
                 Some(Ok(data)) => {
-                    let last = self.body.is_end_stream();
+                    let end = StreamEnd::last_if(self.body.is_end_stream());
                     self.data = data;
                     self.stall.reset();
-                    poll_fn(|cx| self.poll_send(cx, last)).await?;
-                    if last {
+                    poll_fn(|cx| self.poll_send(cx, end)).await?;
+                    if end.is_last() {
                         break;
                     }
                 }
@@ -89,7 +89,7 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
                     break;
                 }
                 None => {
-                    poll_fn(|cx| self.poll_send(cx, true)).await?;
+                    poll_fn(|cx| self.poll_send(cx, StreamEnd::Last)).await?;
                     break;
                 }
             }
@@ -110,8 +110,8 @@ impl<'a, B: DownloadBody, R: ResponseStream> ResponseSender<'a, B, R> {
     }
 
     /// Sends all of `data`.
-    fn poll_send(&mut self, cx: &mut Context<'_>, last: bool) -> Poll<Outcome<(), B>> {
-        while let Poll::Ready(sent) = self.response.poll_send(cx, &mut self.data, last) {
+    fn poll_send(&mut self, cx: &mut Context<'_>, end: StreamEnd) -> Poll<Outcome<(), B>> {
+        while let Poll::Ready(sent) = self.response.poll_send(cx, &mut self.data, end) {
             sent?;
             self.note_progress();
             if self.data.is_empty() {

@@ -14,7 +14,7 @@ use portcullis_base::fields::Fields;
 use portcullis_base::message::{Response, ResponseParts};
 use portcullis_http::http2;
 use portcullis_http::http2::{HeadFault, RequestHead};
-use portcullis_http::response_stream::{Abort, ResponseStream};
+use portcullis_http::response_stream::{Abort, ResponseStream, StreamEnd};
 use portcullis_net::deadlines::Deadlines;
 use portcullis_net::stall::Stall;
 
@@ -167,7 +167,7 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
 
         let (status, headers, body) = finish_head(answer, is_head_request);
         if response
-            .send_head(status, &headers, body.is_none())
+            .send_head(status, &headers, StreamEnd::last_if(body.is_none()))
             .is_err()
         {
             open.count_cancelled();
@@ -214,7 +214,7 @@ async fn response_of<B>(
         let called = call.as_mut().poll(cx);
         while let Some(early) = interim.take() {
             // Fails only if the stream has ended, which `poll_reset` reports.
-            let _ = response.send_head(early.status(), early.headers(), false);
+            let _ = response.send_head(early.status(), early.headers(), StreamEnd::More);
         }
 
         // A backend may accept the request before it reads the body.
@@ -224,7 +224,7 @@ async fn response_of<B>(
             && !is_refused()
         {
             awaited = None;
-            let _ = response.send_head(StatusCode::CONTINUE, &Fields::new(), false);
+            let _ = response.send_head(StatusCode::CONTINUE, &Fields::new(), StreamEnd::More);
         }
 
         if let Poll::Ready(answer) = called {

@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use http::StatusCode;
 use http::header::{CONTENT_LENGTH, DATE, SEC_WEBSOCKET_ACCEPT, UPGRADE};
 use portcullis_base::message::Response;
-use portcullis_http::response_stream::{Abort, ResponseStream};
+use portcullis_http::response_stream::{Abort, ResponseStream, StreamEnd};
 use tokio::io::AsyncWrite;
 
 use self::bytestream::ByteStream;
@@ -46,7 +46,7 @@ pub fn serve<'a, S: Service>(
         if !head.headers.contains(DATE) {
             head.headers.insert(DATE, date::now());
         }
-        let sent = send.send_head(StatusCode::OK, &head.headers, false);
+        let sent = send.send_head(StatusCode::OK, &head.headers, StreamEnd::More);
         Some(sent.map(|()| tunnel))
     } else {
         None

@@ -66,7 +66,7 @@ impl Pressure {
 
 /// One measurement of the memory of the process. Sizes are in bytes.
 #[derive(Clone, Copy, Debug)]
-pub struct Reading {
+pub struct MemoryUsage {
     pub limit: u64,
     /// Under pressure, including what is expected to arrive before the workers have acted.
     pub used: u64,
@@ -79,7 +79,7 @@ pub struct Reading {
     pub released: Instant,
 }
 
-impl Reading {
+impl MemoryUsage {
     /// The value before the first measurement, and for a worker without one.
     pub fn unlimited() -> Self {
         Self {

@@ -4,7 +4,7 @@ use std::iter::from_fn;
 use std::rc::Rc;
 
 use portcullis_base::names::object::ObjectName;
-use portcullis_net::connections::{Footprint, OPEN, OpenConnection};
+use portcullis_net::connections::{Footprint, OPEN_BYTES, OpenConnection};
 use portcullis_net::files::FileLimit;
 
 use super::EncoderFallback::Uncompressed;
@@ -22,10 +22,10 @@ fn with_files(limit: usize) -> Budgets {
 
 fn with_memory(percent: u64) -> Budgets {
     let budgets = with_files(1 << 20);
-    let reading = Reading {
+    let reading = MemoryUsage {
         limit: 256 << 20,
         used: (256 << 20) * percent / 100,
-        ..Reading::unlimited()
+        ..MemoryUsage::unlimited()
     };
     budgets.set_memory(reading, reading.pressure());
     budgets
@@ -191,9 +191,9 @@ fn load_is_shed_in_order() {
 #[test]
 fn connections_are_closed_only_if_they_hold_much_together_and_moving_ones_last() {
     let [one_request, download, stalled] = [
-        (2 * OPEN, false),
-        (OPEN + BLOCKED, false),
-        (OPEN + BLOCKED, true),
+        (2 * OPEN_BYTES, false),
+        (OPEN_BYTES + BLOCKED_BYTES, false),
+        (OPEN_BYTES + BLOCKED_BYTES, true),
     ]
     .map(|(bytes, is_stalled)| Footprint {
         bytes,
@@ -202,11 +202,11 @@ fn connections_are_closed_only_if_they_hold_much_together_and_moving_ones_last()
     });
     let closes = |percent: u64, highest: Footprint, count| {
         let (limit, used) = (256 << 20, (256 << 20) * percent / 100);
-        Reading {
+        MemoryUsage {
             limit,
             used,
             workers: 2,
-            ..Reading::unlimited()
+            ..MemoryUsage::unlimited()
         }
         .allows_closing(&highest, count * highest.bytes)
     };

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use portcullis_snapshot::access::api_keys::KeyId;
+use portcullis_snapshot::access::api_keys::ApiKeyId;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::Route;
 use zeroize::Zeroizing;
@@ -24,7 +24,7 @@ pub struct Grant {
     /// The canonical path that has selected the route.
     pub path: String,
     pub route: Arc<Route>,
-    pub api_key: Option<KeyId>,
+    pub api_key: Option<ApiKeyId>,
     pub user: Option<Credentials>,
     /// The grant of the Gateway, if the route has given another one.
     pub outer: Option<Rc<Self>>,

@@ -5,7 +5,7 @@
 
 use http::HeaderValue;
 use portcullis_base::fields::AsValue;
-use portcullis_snapshot::access::api_keys::{ApiKeyAuth, KeyId};
+use portcullis_snapshot::access::api_keys::{ApiKeyAuth, ApiKeyId};
 use portcullis_telemetry::reasons::Reason;
 
 use super::outcome::Challenge;
@@ -18,7 +18,7 @@ pub fn replace_with_name(
     request: &mut ClientRequest<'_>,
     auth: &ApiKeyAuth,
     context: &mut RequestContext<'_>,
-) -> Result<KeyId, Challenge> {
+) -> Result<ApiKeyId, Challenge> {
     let headers = request.headers();
 
     // The target of an `X-Accel-Redirect` uses the key that was taken from the first request.

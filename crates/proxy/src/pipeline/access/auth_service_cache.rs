@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use aws_lc_rs::digest::{Context, SHA256};
 use http::header::{CACHE_CONTROL, EXPIRES, SET_COOKIE, VARY};
 use http::{HeaderName, StatusCode, Uri};
+use portcullis_base::digests::Sha256;
 use portcullis_base::fields::{Fields, Value};
 use portcullis_net::deadlines::Tick;
 use portcullis_snapshot::access::external_auth::AuthCache;
@@ -27,12 +28,10 @@ pub struct AuthServiceResponse {
     pub headers: Fields,
 }
 
-/// A digest, so that credentials do not stay in memory and each key has the same size.
-type Digest = [u8; 32];
-
 /// Identifies the requests that may share a response.
 pub struct CacheKey {
-    digest: Digest,
+    /// A digest, so that credentials do not stay in memory and each key has the same size.
+    digest: Sha256,
     /// Its address is part of the digest, and is not reused while this exists. A changed route is a new one.
     route: Weak<Route>,
 }
@@ -74,25 +73,25 @@ impl CacheKey {
 }
 
 /// Lengths are included, so that different parts never have the same digest.
-fn digest_of<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Option<Digest> {
+fn digest_of<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Option<Sha256> {
     let mut context = Context::new(&SHA256);
     for part in parts {
         context.update(&part.len().to_ne_bytes());
         context.update(part);
     }
-    context.finish().as_ref().try_into().ok()
+    context.finish().as_ref().try_into().ok().map(Sha256)
 }
 
 /// The responses that a worker keeps for `auth-cache-key`.
 #[derive(Default)]
 pub struct AuthServiceCache {
-    entries: RefCell<BoundedMap<Digest, Entry, MAX_SIZE>>,
+    entries: RefCell<BoundedMap<Sha256, Entry, MAX_SIZE>>,
 }
 
 struct Entry {
     response: Rc<AuthServiceResponse>,
     /// The digest of the request fields that `Vary` names.
-    variant: Option<Digest>,
+    variant: Option<Sha256>,
     since: Tick,
     lifetime: Duration,
     _route: Weak<Route>,
@@ -172,7 +171,7 @@ fn elements(headers: &Fields, name: HeaderName) -> impl Iterator<Item = String> 
 }
 
 /// The digest of the request fields that `Vary` names, or `None` if the response does not vary.
-fn variant(response: &Fields, request: &Fields) -> Option<Digest> {
+fn variant(response: &Fields, request: &Fields) -> Option<Sha256> {
     if !response.contains(VARY) {
         return None;
     }

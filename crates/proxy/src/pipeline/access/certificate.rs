@@ -221,7 +221,7 @@ fn verify(client: &ClientCertificate, check: &ClientCheck) -> (CertificateFields
         _ => Some(BAD),
     };
     (
-        CertificateFields::new(fault.failed(), client, check),
+        CertificateFields::new(fault.verify_header(), client, check),
         refusal,
     )
 }

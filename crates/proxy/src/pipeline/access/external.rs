@@ -13,10 +13,10 @@ use portcullis_base::work;
 use portcullis_snapshot::access::external_auth::ExternalAuth;
 use portcullis_snapshot::access::oidc::USER_FIELDS;
 use portcullis_snapshot::routing::hosts::Route;
-use portcullis_snapshot::routing::subrequests::{Fault, Purpose, is_same_resource};
+use portcullis_snapshot::routing::subrequests::{Purpose, ResolutionError, is_same_resource};
 use portcullis_snippets::facts::{ResponseValues, Upstream};
 use portcullis_snippets::request_text::RequestValues;
-use portcullis_snippets::script::{Course, Run, ScriptOutcome};
+use portcullis_snippets::script::{Run, ScriptEffects, ScriptOutcome};
 use portcullis_telemetry::reasons::Reason;
 
 use super::auth_service_cache::{AuthServiceResponse, CacheKey};
@@ -182,7 +182,7 @@ fn run_snippet(
         path: request.path(),
         assigned,
         fields: &mut Vec::new(),
-        course: &mut Course::default(),
+        effects: &mut ScriptEffects::default(),
     };
     let outcome = run.run(statements);
     assigned.target = target;
@@ -225,7 +225,7 @@ async fn response_for(
     }
 
     if is_returned(request) && is_same_resource(&url, &request.url()) {
-        return Err(misconfigured(Fault::Loop));
+        return Err(misconfigured(ResolutionError::Loop));
     }
     let (receiver, outgoing) = subrequest_for(request, matched, auth, known, &url, &values)?;
     let head = match receiver
@@ -497,13 +497,13 @@ fn unavailable() -> Box<Refusal> {
     )
 }
 
-fn misconfigured(fault: Fault) -> Box<Refusal> {
+fn misconfigured(fault: ResolutionError) -> Box<Refusal> {
     match fault {
-        Fault::Loop => Refusal::new(
+        ResolutionError::Loop => Refusal::new(
             Reason::SubrequestLoop,
             "the route of auth-url requires the same authentication",
         ),
-        Fault::NoRoute | Fault::Displaced => Refusal::new(
+        ResolutionError::NoRoute | ResolutionError::Displaced => Refusal::new(
             Reason::SubrequestUnrouted,
             "no route may receive the request for auth-url",
         ),

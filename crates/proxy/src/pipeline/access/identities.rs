@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::rc::Rc;
 
-use portcullis_snapshot::access::api_keys::KeyId;
+use portcullis_snapshot::access::api_keys::ApiKeyId;
 use portcullis_snapshot::access::limits::Credential;
 use portcullis_snapshot::routing::hosts::RoutePolicy;
 use portcullis_tokens::claims::Claims;
@@ -15,7 +15,7 @@ use crate::pipeline::receive::request::ClientRequest;
 /// The credentials that rules have accepted. With `satisfy: any`, a request can have others that none has checked.
 #[derive(Default)]
 pub struct Accepted {
-    pub api_key: Option<KeyId>,
+    pub api_key: Option<ApiKeyId>,
     pub user: Option<Credentials>,
     /// The claims of the token, which are only kept if a limit can read them.
     pub claims: Option<Rc<Claims>>,

@@ -52,11 +52,11 @@ impl CrossOrigin {
     }
 
     /// Sets the `Access-Control-*` fields of a response.
-    pub fn mark(&self, headers: &mut Fields) {
+    pub fn replace_response_fields(&self, headers: &mut Fields) {
         self.cors
-            .mark(headers, self.origin.as_ref().map(AsValue::as_value));
+            .replace_response_fields(headers, self.origin.as_ref().map(AsValue::as_value));
         if self.is_nginx {
-            self.cors.describe(headers);
+            self.cors.add_preflight_fields(headers);
         }
     }
 }

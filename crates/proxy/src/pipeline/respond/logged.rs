@@ -50,6 +50,9 @@ pub fn record(sent: Option<(&Fields, Option<u64>)>, context: &mut RequestContext
         ..upstream_values
     };
 
-    let late = settings.logged.iter().filter(|(_, text)| text.is_late());
+    let late = settings
+        .logged
+        .iter()
+        .filter(|(_, text)| text.reads_response());
     record.add_variables(late.map(|(name, text)| (name.clone(), text.fill_response(&response))));
 }

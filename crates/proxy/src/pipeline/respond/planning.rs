@@ -112,7 +112,7 @@ impl RequestContext<'_> {
         self.settings
             .logged
             .iter()
-            .filter(|(_, text)| !text.is_late())
+            .filter(|(_, text)| !text.reads_response())
             .map(|(name, text)| (name.clone(), value(text)))
             .collect()
     }

@@ -4,13 +4,13 @@ use http::header::UPGRADE;
 use http::{HeaderValue, StatusCode, Version};
 use portcullis_base::fields::Fields;
 
-use crate::exchange::headers::{names_protocol, stays_here};
+use crate::exchange::headers::{is_hop_by_hop, keeps_upgrade_field};
 
 /// Removes connection-specific fields (RFC 9110, section 7.6.1; RFC 9113, section 8.2.2; RFC 9114, section 4.2) and
 /// whitespace around values (RFC 9113, section 8.2.1).
 pub fn make_legal(status: StatusCode, headers: &mut Fields, version: Version) {
-    let names_protocols = version < Version::HTTP_2 && names_protocol(status);
-    headers.remove_if(|name| stays_here(name.as_str()) && !(names_protocols && name == UPGRADE));
+    let names_protocols = version < Version::HTTP_2 && keeps_upgrade_field(status);
+    headers.remove_if(|name| is_hop_by_hop(name.as_str()) && !(names_protocols && name == UPGRADE));
 
     headers.edit(|_, value| {
         let trimmed = value.as_bytes().trim_ascii();

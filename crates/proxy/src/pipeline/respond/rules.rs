@@ -130,11 +130,11 @@ impl ResponseRules {
     fn has_late_text(&self) -> bool {
         let mut values = self.rules.iter().map(|(_, value)| value);
         values.any(|value| matches!(value, Value::Late(_)))
-            || self.replacements.iter().any(Replacement::is_late)
+            || self.replacements.iter().any(Replacement::reads_response)
             || self
                 .substitutions
                 .as_ref()
-                .is_some_and(Substitutions::is_late)
+                .is_some_and(Substitutions::reads_response)
     }
 
     #[inline]

@@ -91,7 +91,7 @@ impl Substitutions {
     }
 
     /// Whether a text has a variable of the response.
-    pub fn is_late(&self) -> bool {
+    pub fn reads_response(&self) -> bool {
         self.pairs
             .iter()
             .any(|pair| matches!(pair, (Text::Late(_), _) | (_, Text::Late(_))))

@@ -47,7 +47,7 @@ pub fn run_for_host<'a>(
     let scripted = scripted.get_or_insert_default();
     scripted.host = Some(snippet.clone());
     scripted.owner = host.owner.as_ref().map(|owner| owner.namespace.clone());
-    let outcome = statements::run(view.request, None, snippet, snippet.script(false), scripted);
+    let outcome = statements::run(view.request, None, snippet, snippet.script(), scripted);
     if scripted.path.is_some() && scripted.effects.is_rewritten {
         route = matching::rewritten(view, host, scripted);
     }

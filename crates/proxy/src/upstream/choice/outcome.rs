@@ -7,10 +7,10 @@ use http::StatusCode;
 use portcullis_base::message::Response;
 use portcullis_net::deadlines::{Deadlines, Tick};
 use portcullis_net::subscriber::network_of;
+use portcullis_snapshot::backends::abandoned_requests::MIN_WAIT;
 use portcullis_snapshot::backends::clusters::outcomes::Transition;
 use portcullis_snapshot::backends::endpoint_ejection::{Outcome, Role};
 use portcullis_snapshot::backends::endpoint_health::Moment;
-use portcullis_snapshot::backends::silence::PATIENCE;
 
 use super::Choice;
 use crate::exchange::headers::GRPC_STATUS;
@@ -36,7 +36,7 @@ impl Choice<'_> {
         let Some(health) = self.cluster.health(self.at) else {
             return;
         };
-        health.silence.answered();
+        health.abandoned_requests.answered();
 
         // An ordinary success at an endpoint without recent failures changes nothing.
         if outcome != Outcome::Success || self.role != Role::Ordinary || !health.ejection.is_clear()
@@ -129,9 +129,9 @@ impl Drop for AbandonmentGuard<'_> {
     #[cold]
     fn drop(&mut self) {
         if let Some(health) = self.choice.cluster.health(self.choice.at)
-            && self.deadlines.now().since(self.since) >= PATIENCE
+            && self.deadlines.now().since(self.since) >= MIN_WAIT
         {
-            health.silence.abandoned();
+            health.abandoned_requests.abandoned();
         }
     }
 }

@@ -14,8 +14,8 @@ use memchr::memmem;
 use portcullis_base::fields::{Fields, Value};
 
 use crate::exchange::field_case::ReceivedHead;
-use crate::exchange::headers::{KEEP_ALIVE, PROXY_CONNECTION, names_protocol};
-use crate::exchange::sloppy::{self, ReasonPhrase};
+use crate::exchange::headers::{KEEP_ALIVE, PROXY_CONNECTION, keeps_upgrade_field};
+use crate::exchange::tolerant_http::{self, ReasonPhrase};
 use crate::upstream::error::FailureReason;
 
 /// In bytes: enough for about 60 cookies of 4 KiB.
@@ -130,7 +130,7 @@ impl HeadReader {
         };
 
         let mut repaired =
-            BytesMut::from(&*sloppy::repaired(&input.split_to(end)).ok_or(MALFORMED)?);
+            BytesMut::from(&*tolerant_http::repaired(&input.split_to(end)).ok_or(MALFORMED)?);
         if !self.is_tolerant {
             return Err(FailureReason::InvalidResponse(
                 "malformed response head (tolerant-http accepts it)",
@@ -232,7 +232,7 @@ impl HopByHop {
         headers.remove(&KEEP_ALIVE);
         headers.remove(&PROXY_CONNECTION);
         // `Upgrade: h2c` in other responses is an offer to the gateway.
-        if !names_protocol(status) {
+        if !keeps_upgrade_field(status) {
             headers.remove(header::UPGRADE);
         }
         if !all.listed.is_empty() {
@@ -282,7 +282,7 @@ impl HopByHop {
                 self.close = true;
             } else if token.eq_ignore_ascii_case(b"keep-alive") {
                 self.keep_alive = true;
-            } else if token.eq_ignore_ascii_case(b"upgrade") && names_protocol(status) {
+            } else if token.eq_ignore_ascii_case(b"upgrade") && keeps_upgrade_field(status) {
                 // The client needs `Upgrade` to see which protocol is required.
             } else if let Ok(name) = HeaderName::from_bytes(token) {
                 self.listed.insert(name);

@@ -5,6 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame};
+use portcullis_http::response_stream::StreamEnd;
 
 use crate::exchange::upload_body::UploadBody;
 use crate::upstream::error::UpstreamError;
@@ -113,7 +114,7 @@ impl<B: UploadBody> Http2Upload<B> {
             }
             Some(Err(Err(_))) => {}
             Some(Ok(_)) | None => {
-                _ = lease.send(Bytes::new(), true);
+                _ = lease.send(Bytes::new(), StreamEnd::Last);
                 self.finished = true;
             }
         }
@@ -127,7 +128,7 @@ impl<B: UploadBody> Http2Upload<B> {
 
         let piece = self.data.split_to(room.min(self.data.len()));
         let is_last = self.data.is_empty() && self.body.is_end_stream();
-        let sent = lease.send(piece, is_last);
+        let sent = lease.send(piece, StreamEnd::last_if(is_last));
         self.finished = is_last || sent.is_err();
         Poll::Ready(())
     }

@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use http::Method;
 use portcullis_http::http2::frame::SETTINGS;
+use portcullis_http::response_stream::StreamEnd;
 use portcullis_net::deadlines::Tick;
 
 use super::receive::Receiver;
@@ -22,7 +23,12 @@ pub fn backend_frames(bytes: &[u8]) {
             return;
         };
         state.windows.open(id, UploadSize::Unknown, Tick::default());
-        _ = state.send_data(key, Bytes::from_static(b"data"), false, Tick::default());
+        _ = state.send_data(
+            key,
+            Bytes::from_static(b"data"),
+            StreamEnd::More,
+            Tick::default(),
+        );
     }
     let mut input = BytesMut::from(&[0, 0, 0, SETTINGS, 0, 0, 0, 0, 0][..]);
     for part in bytes.chunks(1000) {

@@ -8,7 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, Method};
 use portcullis_http::http2::hpack::Encoder;
-use portcullis_http::http2::watch;
+use portcullis_http::http2::register_waker;
+use portcullis_http::response_stream::StreamEnd;
 
 use super::connection::SharedConnection;
 use super::error::Http2Error;
@@ -105,7 +106,7 @@ impl Lease {
         if let Some(error) = &stream.error {
             return Poll::Ready(Err(error.clone()));
         }
-        watch(&mut stream.reader, cx);
+        register_waker(&mut stream.reader, cx);
         Poll::Pending
     }
 
@@ -136,9 +137,9 @@ impl Lease {
         self.state().poll_room(self.key, cx)
     }
 
-    pub fn send(&self, data: Bytes, is_last: bool) -> Result<(), Http2Error> {
+    pub fn send(&self, data: Bytes, end: StreamEnd) -> Result<(), Http2Error> {
         self.state()
-            .send_data(self.key, data, is_last, self.connection.deadlines().now())
+            .send_data(self.key, data, end, self.connection.deadlines().now())
     }
 
     pub fn send_trailers(&self, trailers: &HeaderMap) -> Result<(), Http2Error> {

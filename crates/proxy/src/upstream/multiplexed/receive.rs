@@ -5,10 +5,11 @@
 
 use bytes::{Buf, BytesMut};
 use portcullis_http::http2::flow::ReceiveWindow;
-use portcullis_http::http2::frame::{ErrorCode, FrameHeader, HEAD, PREFACE, Violation};
+use portcullis_http::http2::frame::{ErrorCode, FrameHeader, HEADER_LENGTH, PREFACE, Violation};
 use portcullis_http::http2::hpack::Decoder;
 use portcullis_http::http2::pieces::Pieces;
 use portcullis_http::http2::{frame, settings};
+use portcullis_http::response_stream::StreamEnd;
 
 use super::error::Http2Error;
 use super::response::{BlockCollector, MAX_HEADER_LIST};
@@ -57,13 +58,16 @@ impl Receiver {
             // Large payloads share the read buffer. Small ones are copied.
             if head.kind == frame::DATA && head.length >= Pieces::SHARED && self.is_between_blocks()
             {
-                let payload = input.split_to(HEAD + head.length).freeze().split_off(HEAD);
+                let payload = input
+                    .split_to(HEADER_LENGTH + head.length)
+                    .freeze()
+                    .split_off(HEADER_LENGTH);
                 self.receive_data(head, &payload, state, |to, data| {
                     to.push(&payload.slice_ref(data))
                 })?;
             } else {
                 self.receive_frame(head, payload, state)?;
-                input.advance(HEAD + head.length);
+                input.advance(HEADER_LENGTH + head.length);
             }
         }
         Ok(())
@@ -125,7 +129,7 @@ impl Receiver {
     ) -> Result<(), Violation> {
         let Some(entries) = settings::read(head, payload)? else {
             // The acknowledgement of our SETTINGS gives the round-trip time.
-            state.path.answered();
+            state.round_trip.record_acknowledgement();
             return Ok(());
         };
 
@@ -246,7 +250,9 @@ impl Receiver {
                 ErrorCode::FLOW_CONTROL_ERROR,
                 "it exceeds its flow-control window",
             );
-        } else if let Err(fault) = stream.count(data.len(), head.has(frame::END_STREAM)) {
+        } else if let Err(fault) =
+            stream.count(data.len(), StreamEnd::last_if(head.has(frame::END_STREAM)))
+        {
             state.reject(head.stream, ErrorCode::PROTOCOL_ERROR, fault);
         } else {
             keep(&mut stream.data, data);

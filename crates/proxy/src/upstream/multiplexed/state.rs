@@ -7,9 +7,10 @@ use http::{HeaderMap, Method};
 use portcullis_http::http2::frame::{ErrorCode, MAX_PAYLOAD};
 use portcullis_http::http2::hpack::Encoder;
 use portcullis_http::http2::output::Output;
-use portcullis_http::http2::{frame, watch};
+use portcullis_http::http2::{frame, register_waker};
+use portcullis_http::response_stream::StreamEnd;
 use portcullis_net::deadlines::Tick;
-use portcullis_net::windows::Path;
+use portcullis_net::windows::RoundTrip;
 use slab::Slab;
 
 use super::error::Http2Error;
@@ -26,7 +27,7 @@ pub struct ClientState {
     pub encoder: Encoder,
     pub windows: SendWindows,
     /// Measured by the acknowledgement of SETTINGS.
-    pub path: Path,
+    pub round_trip: RoundTrip,
     /// The limit of the peer. 0 until its SETTINGS have arrived.
     pub max_streams: usize,
     pub streams: Slab<Stream>,
@@ -53,7 +54,7 @@ impl ClientState {
             output: Output::default(),
             encoder: Encoder::default(),
             windows: SendWindows::default(),
-            path: Path::asked(),
+            round_trip: RoundTrip::start_measuring(),
             max_streams: 0,
             streams: Slab::new(),
             order: Vec::new(),
@@ -162,7 +163,7 @@ impl ClientState {
             return;
         };
 
-        if let Some(round_trip) = self.path.distance() {
+        if let Some(round_trip) = self.round_trip.distance() {
             stream.window.follow(&mut stream.growth, length, round_trip);
         }
         if let Some(update) = stream.window.release(length) {
@@ -182,7 +183,7 @@ impl ClientState {
         }
 
         if let Some(stream) = self.streams.get_mut(key) {
-            watch(&mut stream.writer, cx);
+            register_waker(&mut stream.writer, cx);
         }
         // A stream without a window of its own is woken by its WINDOW_UPDATE instead.
         if own > 0 && !self.waiting.contains(&key) {
@@ -217,19 +218,19 @@ impl ClientState {
         &mut self,
         key: usize,
         data: Bytes,
-        is_last: bool,
+        end: StreamEnd,
         now: Tick,
     ) -> Result<(), Http2Error> {
         let id = self.writable(key)?;
         self.turns += 1;
         if let Some(stream) = self.streams.get_mut(key) {
             stream.turn = self.turns;
-            stream.is_sent = is_last;
+            stream.is_sent = end.is_last();
         }
 
         self.windows.sent(id, data.len(), now);
         self.output
-            .data(if is_last { frame::END_STREAM } else { 0 }, id, data);
+            .data(if end.is_last() { frame::END_STREAM } else { 0 }, id, data);
         self.wake();
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::task::Waker;
 use http::{HeaderMap, Method, StatusCode};
 use portcullis_http::http2::flow::ReceiveWindow;
 use portcullis_http::http2::pieces::Pieces;
+use portcullis_http::response_stream::StreamEnd;
 use portcullis_net::windows::Growth;
 
 use super::error::Http2Error;
@@ -112,11 +113,11 @@ impl Stream {
                     }
                     (Content::AsStated, _) => head.length,
                 });
-                self.count(0, is_last)?;
+                self.count(0, StreamEnd::last_if(is_last))?;
                 self.head = Some(head);
             }
             (Block::Trailers(trailers), _) if is_last => {
-                self.count(0, true)?;
+                self.count(0, StreamEnd::Last)?;
                 self.trailers = Some(trailers);
             }
             _ => return Err("trailers must end the stream"),
@@ -128,7 +129,7 @@ impl Stream {
 
     /// Counts `length` bytes of content, which must agree with Content-Length (RFC 9113, section
     /// 8.1.1).
-    pub fn count(&mut self, length: usize, is_last: bool) -> Result<(), &'static str> {
+    pub fn count(&mut self, length: usize, end: StreamEnd) -> Result<(), &'static str> {
         let Phase::Body(left) = self.phase else {
             return Err("DATA outside of its body");
         };
@@ -137,8 +138,8 @@ impl Stream {
                 .ok_or("it exceeds its Content-Length")
         });
         self.phase = match left.transpose()? {
-            Some(1..) if is_last => return Err("it is shorter than its Content-Length"),
-            _ if is_last => Phase::Ended,
+            Some(1..) if end.is_last() => return Err("it is shorter than its Content-Length"),
+            _ if end.is_last() => Phase::Ended,
             left => Phase::Body(left),
         };
         Ok(())

@@ -6,6 +6,7 @@ use std::future::pending;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::Method;
+use portcullis_http::response_stream::StreamEnd;
 use portcullis_net::testing::eventually_async;
 use tokio::io::{AsyncWriteExt, DuplexStream};
 
@@ -66,7 +67,9 @@ async fn a_request_does_not_queue_behind_a_full_socket() {
         &lease(UploadSize::None).await.connection,
         &upload.connection
     ));
-    upload.send(Bytes::from(vec![0; 10_000]), false).unwrap();
+    upload
+        .send(Bytes::from(vec![0; 10_000]), StreamEnd::More)
+        .unwrap();
     eventually_async("a full socket", async || {
         upload.connection.is_congested(UploadSize::None)
     })

@@ -61,7 +61,7 @@ fn named(resolver: &NameResolver, namespace: &str, host: &str) -> Cluster {
             host: host.into(),
             port: 80,
         },
-        true,
+        FailingEndpoints::Eject,
     )
 }
 

@@ -26,7 +26,7 @@ impl Seal {
     }
 
     /// Returns base64url that opens only for the same `host`.
-    pub fn close(&self, host: &str, mut content: Vec<u8>) -> Option<String> {
+    pub fn encrypt(&self, host: &str, mut content: Vec<u8>) -> Option<String> {
         let mut nonce = [0; NONCE_LEN];
         rand::fill(&mut nonce).ok()?;
         cipher(self.0.first()?)?
@@ -39,7 +39,7 @@ impl Seal {
         Some(URL_SAFE_NO_PAD.encode([&nonce[..], &content].concat()))
     }
 
-    pub fn open(&self, host: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+    pub fn decrypt(&self, host: &str, sealed: &[u8]) -> Option<Vec<u8>> {
         let sealed = URL_SAFE_NO_PAD.decode(sealed).ok()?;
         let (nonce, encrypted) = sealed.split_first_chunk::<NONCE_LEN>()?;
         self.0.iter().find_map(|key| {
@@ -84,7 +84,7 @@ mod tests {
     fn a_value_opens_only_with_its_secret_context_and_host() {
         let close = || {
             seal(&["new", "old"], "shop")
-                .close("a.test", b"ann".to_vec())
+                .encrypt("a.test", b"ann".to_vec())
                 .unwrap()
         };
         let sealed = close();
@@ -96,7 +96,7 @@ mod tests {
             (&["new"], "blog", "a.test", false),
             (&["new"], "shop", "b.test", false),
         ] {
-            let opened = seal(secrets, context).open(host, sealed.as_bytes());
+            let opened = seal(secrets, context).decrypt(host, sealed.as_bytes());
             assert_eq!(
                 opened,
                 opens.then(|| b"ann".to_vec()),
@@ -109,15 +109,15 @@ mod tests {
     fn no_changed_or_shortened_value_opens() {
         let seal = seal(&["secret"], "shop");
         let sealed = seal
-            .close("a.test", b"groups: staff".to_vec())
+            .encrypt("a.test", b"groups: staff".to_vec())
             .unwrap()
             .into_bytes();
         for position in 0..sealed.len() {
-            assert_eq!(seal.open("a.test", &sealed[..position]), None);
+            assert_eq!(seal.decrypt("a.test", &sealed[..position]), None);
             for bit in 0..8 {
                 let mut changed = sealed.clone();
                 changed[position] ^= 1 << bit;
-                assert_eq!(seal.open("a.test", &changed), None);
+                assert_eq!(seal.decrypt("a.test", &changed), None);
             }
         }
     }

@@ -145,7 +145,7 @@ fn a_request_that_takes_too_much_work_is_denied() {
         }]
         .into(),
     };
-    let deny = Authorization::closed(ObjectName::new("a", "deny"), Scope::Global, false);
+    let deny = Authorization::closed(ObjectName::new("a", "deny"), Scope::Global);
     let deny = Authorization {
         groups: [Group {
             rules: [rule].into(),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ahash::{AHashMap, AHashSet};
 use portcullis_base::clock;
-use portcullis_base::crash_marks::{self, Refusal};
+use portcullis_base::crash_marks::{self, RefusedVersion};
 use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_snapshot::backends::clusters::hash;
 use portcullis_store::Event;
@@ -155,7 +155,7 @@ impl Tree {
     pub(super) fn set_refusals(
         &mut self,
         place: &Arc<Place>,
-        refusals: Vec<Refusal>,
+        refusals: Vec<RefusedVersion>,
         now: Instant,
     ) {
         for old in self.refusals.remove(place).unwrap_or_default() {

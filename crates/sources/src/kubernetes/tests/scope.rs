@@ -1,6 +1,6 @@
 //! Selection of the watched kinds, namespaces and single objects.
 
-use portcullis_settings::places::TrustLocation;
+use portcullis_settings::locations::TrustLocation;
 
 use super::*;
 

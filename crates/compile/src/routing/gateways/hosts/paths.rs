@@ -97,7 +97,7 @@ impl HostBuilder<'_, '_> {
             let owner = &candidate.route.owner;
             let loses = is_unconditional(candidate)
                 && owner.kind != oldest.owner.kind
-                && !owner.is_beside(&oldest.owner);
+                && !owner.shares_namespace_with(&oldest.owner);
             if loses && ownership.is_guest(owner) {
                 let consequence =
                     "does not get the requests for a path that an older route has: use a more specific match";
@@ -180,7 +180,7 @@ impl HostBuilder<'_, '_> {
 
             let others = routes
                 .iter()
-                .filter(|other| !other.owner.is_beside(&route.owner));
+                .filter(|other| !other.owner.shares_namespace_with(&route.owner));
             let mut matches = others
                 .flat_map(|other| Candidate::all(other))
                 .map(|candidate| candidate.matched);
@@ -227,7 +227,11 @@ fn by_path<'a>(routes: &[&'a GatewayRoute]) -> ByPath<'a> {
             let first: &Candidate<'_> = prefixes
                 .entry(path.trim_end_matches('/'))
                 .or_insert(candidate);
-            if !first.route.owner.is_beside(&candidate.route.owner) {
+            if !first
+                .route
+                .owner
+                .shares_namespace_with(&candidate.route.owner)
+            {
                 path = &first.matched.path;
             }
         }

@@ -53,7 +53,8 @@ impl<'a> Hosts<'a> {
 
 /// Whether `one` is older than `other`, and of another namespace.
 pub(super) fn outranks(one: &RouteSet, other: &RouteSet) -> bool {
-    !one.owner.is_beside(&other.owner) && one.owner.age_order() < other.owner.age_order()
+    !one.owner.shares_namespace_with(&other.owner)
+        && one.owner.age_order() < other.owner.age_order()
 }
 
 /// Gives `/` to a default backend or a redirect, unless a rule of its namespace or an older rule has that path.

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use portcullis_http::response_stream::{Reset, ResponseStream};
+use portcullis_http::response_stream::{Reset, ResponseStream, StreamEnd};
 use portcullis_net::relay::RelayStream;
 use portcullis_net::stall::MIN_PROGRESS;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -72,7 +72,7 @@ impl<'a, B: RequestStream, R: ResponseStream> ByteStream<'a, B, R> {
 
     fn poll_unsent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.unsent.is_empty() {
-            ready!(self.send.poll_send(cx, &mut self.unsent, false))?;
+            ready!(self.send.poll_send(cx, &mut self.unsent, StreamEnd::More))?;
         }
         self.unsent = Bytes::new();
         Poll::Ready(Ok(()))
@@ -151,7 +151,7 @@ impl<B: RequestStream, R: ResponseStream> AsyncWrite for ByteStream<'_, B, R> {
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.sending == Sending::Open {
             ready!(self.poll_unsent(cx))?;
-            ready!(self.send.poll_send(cx, &mut Bytes::new(), true))?;
+            ready!(self.send.poll_send(cx, &mut Bytes::new(), StreamEnd::Last))?;
             self.sending = Sending::Ending;
         }
         ready!(self.send.poll_closed(cx));

@@ -9,11 +9,11 @@ use super::*;
 const WORKERS: [usize; 3] = [1, 64, 256];
 const FILES: usize = 16_384;
 
-fn reading(workers: usize) -> Reading {
-    Reading {
+fn reading(workers: usize) -> MemoryUsage {
+    MemoryUsage {
         limit: 128 << 20,
         workers: workers as u64,
-        ..Reading::unlimited()
+        ..MemoryUsage::unlimited()
     }
 }
 
@@ -173,5 +173,5 @@ fn connections_cause_pressure_only_if_they_hold_much_together() {
         assert!(reading(count).is_caused_by(9 * MIB, 0));
     }
     assert!(reading(64).is_caused_by(MIB, 8 * MIB));
-    assert!(!reading(64).is_caused_by(OPEN, 100 * MIB));
+    assert!(!reading(64).is_caused_by(OPEN_BYTES, 100 * MIB));
 }

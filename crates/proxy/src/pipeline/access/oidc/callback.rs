@@ -8,6 +8,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use http::header::REFERRER_POLICY;
 use http::{HeaderValue, StatusCode};
 use portcullis_base::clock;
+use portcullis_base::digests::Sha256;
 use portcullis_snapshot::access::oidc::{CALLBACK_PATH, OidcClient, OidcLogin};
 use portcullis_snapshot::routing::hosts::Route;
 use portcullis_telemetry::reasons::Reason;
@@ -19,7 +20,7 @@ use super::flow::Flow;
 use super::session::{self, Session, Tokens};
 use super::{form, logout, sharing, user};
 use crate::exchange::own_cookies::SetCookies;
-use crate::exchange::renewals::{Key, Renewal};
+use crate::exchange::renewals::Renewal;
 use crate::pipeline::context::RequestContext;
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
@@ -218,7 +219,7 @@ impl Callback {
         let is_expected = match &self.issuer {
             Some(iss) => iss
                 .split('/')
-                .any(|part| vendors::names(&metadata.issuer, iss, Some(part))),
+                .any(|part| vendors::issuer_matches(&metadata.issuer, iss, Some(part))),
             None => !metadata.authorization_response_iss_parameter_supported,
         };
         if !is_expected {
@@ -230,10 +231,9 @@ impl Callback {
     }
 
     /// Identifies the redemption of this code in this flow.
-    fn key(&self) -> Key {
+    fn key(&self) -> Sha256 {
         let text = self.flow.verifier() + &self.code;
-        let key = digest(&SHA256, text.as_bytes());
-        key.as_ref().try_into().unwrap_or_default()
+        Sha256::from_output(digest(&SHA256, text.as_bytes()))
     }
 
     /// Adds the tokens that the options of the client need to `session`, and encrypts it.

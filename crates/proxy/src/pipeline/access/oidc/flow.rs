@@ -79,13 +79,13 @@ impl Flow {
         Some(format!(
             "{}.{}",
             client.id,
-            client.flows.close(host, content.concat())?
+            client.flows.encrypt(host, content.concat())?
         ))
     }
 
     pub fn of_state(state: &str, client: &OidcClient, host: &str) -> Option<Self> {
         let sealed = state.strip_prefix(&*client.id)?.strip_prefix('.')?;
-        let content = client.flows.open(host, sealed.as_bytes())?;
+        let content = client.flows.decrypt(host, sealed.as_bytes())?;
 
         let (started, rest) = content.split_first_chunk()?;
         let (secret, rest) = rest.split_first_chunk()?;

@@ -24,7 +24,7 @@ const HINT_LIFETIME: u64 = 365 * 86_400;
 
 /// Keeps the ID token in a cookie that no other request carries. One that is too large is left out.
 pub fn keep_hint(token: String, client: &OidcClient, host: &str, cookies: &mut SetCookies) {
-    let sealed = client.hints.close(host, token.into());
+    let sealed = client.hints.encrypt(host, token.into());
     match sealed.filter(|sealed| sealed.len() <= PART_SIZE) {
         Some(sealed) => cookies.add_for(LOGOUT_PATH, &hint_name(client), &sealed, HINT_LIFETIME),
         None => cookies.delete_for(LOGOUT_PATH, &hint_name(client)),
@@ -40,7 +40,7 @@ fn open_hint(cookies: &HeaderValue, client: &OidcClient, host: &str) -> Option<S
     let name = hint_name(client);
     let mut all = own_cookies::with_prefix(cookies.as_value(), PATH_PREFIX);
     let (_, sealed) = all.find(|(other, _)| *other == name.as_bytes())?;
-    String::from_utf8(client.hints.open(host, sealed)?).ok()
+    String::from_utf8(client.hints.decrypt(host, sealed)?).ok()
 }
 
 /// Whether `cookies` have a session of `client`.

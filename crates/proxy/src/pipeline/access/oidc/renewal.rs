@@ -12,6 +12,7 @@ use std::time::Duration;
 use aws_lc_rs::digest::{SHA256, digest};
 use http::{HeaderValue, StatusCode};
 use portcullis_base::clock;
+use portcullis_base::digests::Sha256;
 use portcullis_snapshot::access::oidc::OidcLogin;
 use portcullis_telemetry::reasons::Reason;
 use portcullis_tokens::claims::Claims;
@@ -22,7 +23,7 @@ use super::cache::OpenSession;
 use super::exchange::{Exchange, TokenFailure};
 use super::session::{self, Session, Tokens};
 use super::{SEC_FETCH_MODE, sharing, user};
-use crate::exchange::renewals::{Key, Renewal, RenewedCookies};
+use crate::exchange::renewals::{Renewal, RenewedCookies};
 use crate::pipeline::receive::request::ClientRequest;
 use crate::pipeline::refusal::Refusal;
 use crate::pipeline::shared::Pipeline;
@@ -207,7 +208,7 @@ pub fn end(pipeline: &Pipeline, login: &OidcLogin, host: &str, session: &Session
 }
 
 /// Identifies a login across all its renewals.
-fn lineage(login: &OidcLogin, host: &str, session: &Session) -> Key {
+fn lineage(login: &OidcLogin, host: &str, session: &Session) -> Sha256 {
     let code = session.tokens.as_ref().map_or(0, |tokens| tokens.code);
     key_of(&format!(
         "login {} {host} {code} {}",
@@ -218,7 +219,7 @@ fn lineage(login: &OidcLogin, host: &str, session: &Session) -> Key {
 
 /// Identifies one renewal. The time is included, because a provider that does not rotate its
 /// refresh tokens issues the same one again.
-fn key(login: &OidcLogin, host: &str, tokens: &Tokens) -> Key {
+fn key(login: &OidcLogin, host: &str, tokens: &Tokens) -> Sha256 {
     key_of(&format!(
         "{} {host} {} {}",
         login.client.id,
@@ -227,11 +228,8 @@ fn key(login: &OidcLogin, host: &str, tokens: &Tokens) -> Key {
     ))
 }
 
-fn key_of(text: &str) -> Key {
-    digest(&SHA256, text.as_bytes())
-        .as_ref()
-        .try_into()
-        .unwrap_or_default()
+fn key_of(text: &str) -> Sha256 {
+    Sha256::from_output(digest(&SHA256, text.as_bytes()))
 }
 
 /// Sends the refresh token, and seals the new session. `None` if the provider gives no decision.

@@ -186,12 +186,12 @@ impl Session {
     pub fn seal(&self, client: &OidcClient, host: &str) -> Option<String> {
         let sealed = client
             .sessions
-            .close(host, serde_json::to_vec(self).ok()?)?;
+            .encrypt(host, serde_json::to_vec(self).ok()?)?;
         (sealed.len() <= MAX_PARTS * PART_SIZE).then_some(sealed)
     }
 
     pub fn open(sealed: &[u8], client: &OidcClient, host: &str) -> Option<Self> {
-        serde_json::from_slice(&client.sessions.open(host, sealed)?).ok()
+        serde_json::from_slice(&client.sessions.decrypt(host, sealed)?).ok()
     }
 }
 

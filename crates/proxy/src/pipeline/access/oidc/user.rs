@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use portcullis_base::work;
 use portcullis_snapshot::access::oidc::{Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin};
-use portcullis_tokens::claims::{Claims, list_item};
+use portcullis_tokens::claims::{Claims, escape_list_item};
 use portcullis_tokens::rules::is_affirmative;
 use serde_json::Value;
 
@@ -139,7 +139,7 @@ fn groups_field(claims: &Claims, client: &OidcClient, session: &Session) -> Stri
     groups.retain(|group| is_field_value(group));
 
     // A backend would read a name with a comma as two groups.
-    let groups: Vec<_> = groups.iter().map(|group| list_item(group)).collect();
+    let groups: Vec<_> = groups.iter().map(|group| escape_list_item(group)).collect();
     groups.join(",")
 }
 

@@ -72,7 +72,7 @@ fn render(
         host: scripted.host.clone(),
         ..Scripted::default()
     };
-    let reply = match statements::run(request, route, page, page.script(false), &mut in_page) {
+    let reply = match statements::run(request, route, page, page.script(), &mut in_page) {
         Err(response) => response,
         Ok(_) => Refusal::no_route(),
     };

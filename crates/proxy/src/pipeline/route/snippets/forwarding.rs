@@ -254,10 +254,7 @@ fn fill_target(
             scripted.effects.written.clone().unwrap_or_default(),
         ),
         PassedTarget::Whole(text) => (
-            text.fill_for_url(
-                &scripted::values(Some(scripted), request, Some(route)),
-                true,
-            ),
+            text.fill_for_query(&scripted::values(Some(scripted), request, Some(route))),
             text.without_variables(),
         ),
     };

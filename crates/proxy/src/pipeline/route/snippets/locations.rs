@@ -31,16 +31,10 @@ pub fn run_route(
 
     let Some(location) = nested(request, snippet, scripted)? else {
         check_method(request, snippet)?;
-        return statements::run(
-            request,
-            Some(route),
-            snippet,
-            snippet.script(false),
-            scripted,
-        );
+        return statements::run(request, Some(route), snippet, snippet.script(), scripted);
     };
 
-    let before_location = snippet.script(true);
+    let before_location = snippet.script_before_location();
     match statements::run(request, Some(route), snippet, before_location, scripted)? {
         Step::Moves => Ok(Step::Moves),
         Step::Stays => enter(request, Some(route), location, scripted),
@@ -70,7 +64,7 @@ pub fn enter(
         return enter(request, route, inner, scripted);
     }
     check_method(request, block)?;
-    statements::run(request, route, block, block.script(false), scripted)
+    statements::run(request, route, block, block.script(), scripted)
 }
 
 /// Whether a rewrite or an `X-Accel-Redirect` of the location's own namespace chose the path.

@@ -53,7 +53,7 @@ pub fn run(
         path: scripted.path.as_deref().unwrap_or(request.path()),
         assigned: &mut scripted.assigned,
         fields: &mut scripted.fields,
-        course: &mut scripted.effects,
+        effects: &mut scripted.effects,
     };
 
     // The deferred statements run even after a `break`, but not after a `return`.

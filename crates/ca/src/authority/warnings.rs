@@ -1,18 +1,18 @@
 //! What the operator of an authority must act on.
 
-use portcullis_tls::path::{Refusal, RevocationList};
+use portcullis_tls::path::{ChainRefusal, RevocationList};
 use time::OffsetDateTime;
 
 use super::{Authority, seconds};
-use crate::certificate::Certificate;
+use crate::certificate::ParsedCertificate;
 
 /// A problem of a loaded authority that only its operator can solve.
 ///
 /// Completes a sentence whose subject is the CA.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Concern {
+pub enum TrustWarning {
     #[error("issues nothing, because {0}: replace the signing certificate")]
-    Revoked(Refusal),
+    Revoked(ChainRefusal),
     #[error(
         "publishes an expired revocation list of {0}, which some peers refuse: store a newer one in ca-crl.pem"
     )]
@@ -40,21 +40,21 @@ pub enum Concern {
 
 impl Authority {
     /// Returns what the operator must act on, the most serious problem first.
-    pub fn concerns(&self, now: OffsetDateTime) -> Vec<Concern> {
-        let mut found = Vec::from_iter(self.revoked.clone().map(Concern::Revoked));
+    pub fn warnings(&self, now: OffsetDateTime) -> Vec<TrustWarning> {
+        let mut found = Vec::from_iter(self.revoked.clone().map(TrustWarning::Revoked));
         found.extend(self.file_warnings.iter().cloned());
         if let Some(anchor) = self.anchor_without_root() {
-            found.push(Concern::NoRoot(anchor.subject_text.clone()));
+            found.push(TrustWarning::NoRoot(anchor.subject_text.clone()));
         }
         found.extend(self.revocation_list_concerns(now));
         for root in self.inherited.roots.iter() {
-            found.push(Concern::RootInherited(root.describe()));
+            found.push(TrustWarning::RootInherited(root.describe()));
         }
         found
     }
 
     /// The trust anchor of the chain, if it is an intermediate whose root the bundle lacks.
-    fn anchor_without_root(&self) -> Option<&Certificate> {
+    fn anchor_without_root(&self) -> Option<&ParsedCertificate> {
         let top = self.chain.last().unwrap_or(&self.signer);
         let anchor = self
             .roots
@@ -68,7 +68,7 @@ impl Authority {
     }
 
     /// Finds the CRLs of the CA's issuers that are expired, inherited from a ConfigMap, or missing.
-    fn revocation_list_concerns(&self, now: OffsetDateTime) -> Vec<Concern> {
+    fn revocation_list_concerns(&self, now: OffsetDateTime) -> Vec<TrustWarning> {
         let lists: Vec<_> = self
             .trust
             .current_lists()
@@ -79,7 +79,7 @@ impl Authority {
         for list in &lists {
             let is_expired = list.next_update.is_some_and(|end| end <= seconds(now));
             if is_expired && let Some(dated) = list.dated() {
-                found.push(Concern::ListExpired(dated.issuer));
+                found.push(TrustWarning::ListExpired(dated.issuer));
             }
         }
 
@@ -90,14 +90,14 @@ impl Authority {
             .filter_map(|der| RevocationList::parse(der))
             .any(|list| self.has_issuer_of(&list));
         if inherits_own_list {
-            found.push(Concern::ListsInherited);
+            found.push(TrustWarning::ListsInherited);
         }
 
         // Once there is a CRL, some peers require one of each issuer on the path.
         if !lists.is_empty() {
             for issuer in self.path_to_root() {
                 if !lists.iter().any(|list| list.is_of(&issuer.subject)) {
-                    found.push(Concern::ListMissing(issuer.subject_text.clone()));
+                    found.push(TrustWarning::ListMissing(issuer.subject_text.clone()));
                 }
             }
         }
@@ -105,7 +105,7 @@ impl Authority {
     }
 
     /// The signer, the intermediates above it, and their root.
-    fn path_to_root(&self) -> impl Iterator<Item = &Certificate> {
+    fn path_to_root(&self) -> impl Iterator<Item = &ParsedCertificate> {
         // The chain starts with the signer, unless the signer is a root.
         let intermediates = self.chain.iter().skip(1);
         let root = self

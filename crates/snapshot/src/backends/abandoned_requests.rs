@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// A client that leaves earlier says nothing about the endpoint.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+pub const MIN_WAIT: Duration = Duration::from_secs(2);
 /// Abandoned requests, without a response in between, that are worth a report.
 const REPORT_THRESHOLD: u32 = 5;
 

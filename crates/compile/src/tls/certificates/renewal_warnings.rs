@@ -4,6 +4,7 @@
 //! ends by itself.
 
 use imbl::OrdMap;
+use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::{KeyPair, Lineage};
 use serde::{Deserialize, Serialize};
@@ -12,16 +13,16 @@ use serde::{Deserialize, Serialize};
 const DURATION: i64 = 24 * 3600;
 
 /// The current warnings, by the fingerprint of the leaf.
-pub type Doubts = OrdMap<[u8; 32], Doubt>;
+pub type RenewalWarnings = OrdMap<Fingerprint, RenewalWarning>;
 
 /// A warning about a renewal that is served although some clients may reject it.
 ///
 /// Generations exchange it, so the names of its fields must not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Doubt {
-    pub leaf: [u8; 32],
+pub struct RenewalWarning {
+    pub leaf: Fingerprint,
     /// [`KeyPair::digest`]: a completed chain is judged again.
-    pub(crate) chain: [u8; 32],
+    pub(crate) chain: ChainDigest,
     pub(super) flaw: Flaw,
     /// The lineage of the certificate that was replaced.
     pub(super) before: Lineage,
@@ -29,7 +30,7 @@ pub struct Doubt {
     pub(crate) until: i64,
 }
 
-impl Doubt {
+impl RenewalWarning {
     pub(super) fn new(flaw: Flaw, before: &KeyPair, pair: &KeyPair, now: i64) -> Self {
         let before = before.lineage.clone();
         let until = now.saturating_add(DURATION);
