@@ -7,7 +7,6 @@
 mod bundle;
 mod certificate;
 mod checks;
-mod der;
 mod error;
 mod findings;
 mod link;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use data_encoding::HEXLOWER;
+use portcullis_certs::der::{self, BOOLEAN, Element, INTEGER, OCTET_STRING, OID, id_ce};
 use rustls_pki_types::ServerName;
 use x509_parser::asn1_rs::Oid;
 use x509_parser::certificate::{X509Certificate, X509CertificateParser};
@@ -11,7 +12,6 @@ use x509_parser::nom::Parser;
 use x509_parser::oid_registry::{OID_PKCS9_EMAIL_ADDRESS, OID_X509_COMMON_NAME};
 use x509_parser::x509::X509Version;
 
-use super::der::{self, BOOLEAN, Element, INTEGER, OCTET_STRING, OID, id_ce};
 use super::name_constraints::Constraints;
 use super::names::{GeneralName, Name};
 use super::policies::Policies;

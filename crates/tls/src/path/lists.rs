@@ -1,14 +1,15 @@
-//! Parses certificate revocation lists (RFC 5280, section 5). A list may lack extensions and `nextUpdate`.
+//! Revocation lists for path validation (RFC 5280, section 5). A list may lack extensions and `nextUpdate`.
 
 use std::ops::Range;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use portcullis_base::digests::{CrlId, Sha256};
+use portcullis_certs::der::{self, Element, id_ce};
 use portcullis_certs::lifetime::{self, Dated};
+use portcullis_certs::revocation::crl_parser::{Body, CrlParser, Encoding, Extension, Extensions};
 use x509_parser::prelude::{ASN1Time, FromDer, X509Name};
 
 use super::bundle::Bundle;
-use super::der::{self, Element, Extension, INTEGER, SEQUENCE, id_ce};
 use super::names::{GeneralName, Name};
 use super::signature::{SignatureBudget, SignedBytes};
 use super::{ChainError, PathCertificate};
@@ -83,31 +84,34 @@ struct Scope {
 
 impl RevocationList {
     pub fn parse(der: &[u8]) -> Option<Self> {
-        let [body, algorithm, _] = *Element::read(der)?.sequence()? else {
+        let [message, algorithm, _] = *Element::read(der)?.sequence()? else {
             return None;
         };
 
-        let mut fields = body.sequence()?.into_iter().peekable();
-        let version = fields.next_if(|field| field.tag == INTEGER);
-        if version.is_some_and(|number| !matches!(number.count(), Some(0 | 1)))
-            || fields.next()?.whole != algorithm.whole
+        let (mut parser, header) = CrlParser::start(message.whole, Encoding::Lenient).ok()?;
+        let dates = parser.dates().ok()?;
+        let body = parser.finish().ok()?;
+
+        // Versions 1 and 2 are written as 0 and 1.
+        if let Some(version) = header.version
+            && version.count()? > 1
         {
             return None;
         }
+        // The signed and the unsigned copy of the algorithm must agree (RFC 5280, section 5.1.1.2).
+        if header.algorithm.whole != algorithm.whole {
+            return None;
+        }
 
-        let issuer = fields.next()?.whole;
-        let this_update = time(fields.next()?)?;
-        let next_update =
-            fields.next_if(|field| matches!(field.tag, der::UTC_TIME | der::GENERALIZED_TIME));
-
+        let issuer = header.issuer.whole;
         let mut list = Self {
             signed: SignedBytes::new(der),
             id: Sha256::from_output(digest(&SHA256, der)).into(),
             issuer: Name::read(issuer)?,
             issuer_text: lifetime::short_name(&X509Name::from_der(issuer).ok()?.1),
             issuer_key_id: None,
-            this_update,
-            next_update: match next_update {
+            this_update: time(dates.this_update)?,
+            next_update: match dates.next_update {
                 Some(field) => Some(time(field)?),
                 None => None,
             },
@@ -119,29 +123,27 @@ impl RevocationList {
             released: Serials::default(),
         };
 
-        if let Some(entries) = fields.next_if(|field| field.tag == SEQUENCE) {
-            list.read_entries(entries, der)?;
-        }
-        if let Some(extensions) = fields.next_if(|field| field.tag == 0xa0) {
-            for extension in Extension::all(Element::read(extensions.contents)?)? {
+        list.read_entries(&body, der)?;
+        if let Some(extensions) = body.extensions {
+            // The field is optional, but if it is present it must contain a SEQUENCE.
+            if extensions.der.is_empty() {
+                return None;
+            }
+            for extension in well_formed(extensions)? {
                 list.read_extension(&extension)?;
             }
         }
-        fields.next().is_none().then_some(list)
+        Some(list)
     }
 
-    fn read_entries(&mut self, entries: Element<'_>, der: &[u8]) -> Option<()> {
+    fn read_entries(&mut self, body: &Body<'_>, der: &[u8]) -> Option<()> {
         let mut revoked = Vec::new();
         let mut released = Vec::new();
-        for entry in entries.children()? {
-            let (serial, extensions) = match *entry.sequence()? {
-                [serial, _] => (serial, Vec::new()),
-                [serial, _, extensions] => (serial, Extension::all(extensions)?),
-                _ => return None,
-            };
+        for entry in body.entries() {
+            let entry = entry.ok()?;
 
             let mut is_released = false;
-            for extension in extensions {
+            for extension in well_formed(entry.extensions)? {
                 match id_ce::number_of(extension.oid) {
                     Some(id_ce::REASON_CODE) => is_released |= extension.value == REMOVE_FROM_CRL,
                     Some(id_ce::HOLD_INSTRUCTION | id_ce::INVALIDITY_DATE) => {}
@@ -150,7 +152,7 @@ impl RevocationList {
                 }
             }
 
-            let serial = serial.integer()?;
+            let serial = der::minimal(entry.serial);
             if is_released {
                 released.push(serial);
             } else {
@@ -342,6 +344,15 @@ impl std::fmt::Debug for RevocationList {
             .field("issuer", &self.issuer_text)
             .finish_non_exhaustive()
     }
+}
+
+/// Parses all extensions. Returns `None` if one of them is malformed.
+fn well_formed(extensions: Extensions<'_>) -> Option<Vec<Extension<'_>>> {
+    extensions
+        .parse()
+        .ok()?
+        .map(|parsed| parsed.ok().filter(|extension| !extension.has_trailing_data))
+        .collect()
 }
 
 fn time(field: Element<'_>) -> Option<u64> {

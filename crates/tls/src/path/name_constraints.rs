@@ -2,7 +2,8 @@
 
 use std::net::Ipv4Addr;
 
-use super::der::Element;
+use portcullis_certs::der::Element;
+
 use super::names::GeneralName;
 use super::{ChainError, PathCertificate};
 

@@ -1,12 +1,11 @@
 //! Distinguished names and general names (RFC 5280, sections 4.1.2.4 and 4.2.1.6).
 
 use portcullis_base::digests::Sha256;
+use portcullis_certs::der::{self, Element};
 use portcullis_certs::keys::NameId;
 use rustls_pki_types::{IpAddr, ServerName};
 use x509_parser::prelude::FromDer;
 use x509_parser::x509::X509Name;
-
-use super::der::{self, Element};
 
 /// `id-on-SmtpUTF8Mailbox` (RFC 9598).
 const UTF8_MAILBOX: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 8, 9];

@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::der::{Element, OID};
+use portcullis_certs::der::{Element, OID};
+
 use super::link::Link;
 use super::{ChainError, PathCertificate};
 

@@ -3,12 +3,12 @@
 use std::sync::OnceLock;
 
 use aws_lc_rs::digest::{self, SHA256, SHA384, SHA512};
+use portcullis_certs::der::{self, BIT_STRING, Element, OID};
 use portcullis_certs::ocsp::signed::Signed;
 use rustls::SignatureScheme;
 use rustls_pki_types::SignatureVerificationAlgorithm;
 
 use super::ChainError;
-use super::der::{self, BIT_STRING, Element, OID};
 use super::pss;
 
 // The first two OIDs include their tags, as at the start of an `AlgorithmIdentifier`.

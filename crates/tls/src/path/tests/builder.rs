@@ -5,10 +5,10 @@ use std::sync::Arc;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 use portcullis_base::clock;
+use portcullis_certs::der::{BIT_STRING, BOOLEAN, INTEGER, OCTET_STRING, OID, SEQUENCE, SET};
 use time::OffsetDateTime;
 
-pub use crate::path::der::encode;
-use crate::path::der::{BIT_STRING, BOOLEAN, INTEGER, OCTET_STRING, OID, SEQUENCE, SET};
+pub use portcullis_certs::der::encode;
 
 pub type Der = Vec<u8>;
 

@@ -7,10 +7,10 @@ use std::process::Command;
 
 use fastrand::Rng;
 use portcullis_base::pem;
+use portcullis_certs::der::{BOOLEAN, OID};
 
 use super::builder::*;
 use super::*;
-use crate::path::der::{BOOLEAN, OID};
 
 const CASES: u64 = 1500;
 const ANY_POLICY: &[u8] = &[0x55, 0x1d, 0x20, 0];
