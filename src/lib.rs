@@ -66,7 +66,7 @@ pub mod tls {
 }
 
 pub mod settings {
-    pub use portcullis_settings::*;
+    pub use portcullis_settings::{locations as places, *};
     pub use portcullis_snippets::{self as snippets, modsecurity, name_pattern};
 }
 

@@ -14,6 +14,7 @@ use portcullis::store::objects::{
 use portcullis::store::{Event, Store};
 use portcullis::tls::keys::KeyPair;
 use portcullis::tls::tickets::Tickets;
+use portcullis_base::clock::Timestamp;
 
 const SIZES: [usize; 4] = [100, 1_000, 10_000, 100_000];
 
@@ -37,7 +38,7 @@ fn replace(criterion: &mut Criterion) {
                 turn += 1;
                 store.apply(Event::Apply(secret(size / 2, &pairs[turn % 2])));
                 let changes = store.take_changes();
-                compiled = compile(&store, &changes, &settings, &compiled, 0);
+                compiled = compile(&store, &changes, &settings, &compiled, Timestamp::EPOCH);
             });
         });
     }
@@ -58,7 +59,7 @@ fn replace_in_one_ingress(criterion: &mut Criterion) {
                 turn += 1;
                 store.apply(Event::Apply(secret(0, &pairs[turn % 2])));
                 let changes = store.take_changes();
-                compiled = compile(&store, &changes, &settings, &compiled, 0);
+                compiled = compile(&store, &changes, &settings, &compiled, Timestamp::EPOCH);
             });
         });
     }
@@ -99,8 +100,8 @@ fn world(size: usize, pair: &Arc<KeyPair>) -> (Store, Arc<Settings>, Compiled) {
     let settings = Arc::new(Settings::default());
     let changes = store.take_changes();
     let tickets = Tickets::new(settings.ssl_session_timeout).expect("random bytes");
-    let empty = Compiled::empty(&settings, &tickets, 0).expect("default settings");
-    let compiled = compile(&store, &changes, &settings, &empty, 0);
+    let empty = Compiled::empty(&settings, &tickets, Timestamp::EPOCH).expect("default settings");
+    let compiled = compile(&store, &changes, &settings, &empty, Timestamp::EPOCH);
     (store, settings, compiled)
 }
 
@@ -122,7 +123,7 @@ fn pair() -> Arc<KeyPair> {
 fn metadata(number: usize) -> Metadata {
     Metadata {
         name: ObjectName::new("bench", format!("web-{number}")),
-        created: Some(0),
+        created: Some(Timestamp::EPOCH),
         labels: Default::default(),
         annotations: Default::default(),
     }

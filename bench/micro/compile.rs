@@ -16,6 +16,7 @@ use portcullis::store::objects::{
 };
 use portcullis::store::{Event, Store};
 use portcullis::tls::tickets::Tickets;
+use portcullis_base::clock::Timestamp;
 
 const SIZES: [usize; 4] = [100, 1_000, 10_000, 100_000];
 
@@ -29,7 +30,7 @@ fn one_change(criterion: &mut Criterion) {
                 turn = turn.wrapping_add(1);
                 store.apply(Event::Apply(slice(size / 2, turn)));
                 let changes = store.take_changes();
-                compiled = compile(&store, &changes, &settings, &compiled, 0);
+                compiled = compile(&store, &changes, &settings, &compiled, Timestamp::EPOCH);
             });
         });
         group.bench_function(BenchmarkId::new("one Ingress of", size), |bencher| {
@@ -37,7 +38,7 @@ fn one_change(criterion: &mut Criterion) {
                 turn = turn.wrapping_add(1);
                 store.apply(Event::Apply(ingress(size / 2, &format!("/{turn}"))));
                 let changes = store.take_changes();
-                compiled = compile(&store, &changes, &settings, &compiled, 0);
+                compiled = compile(&store, &changes, &settings, &compiled, Timestamp::EPOCH);
             });
         });
     }
@@ -58,7 +59,7 @@ fn large_service(criterion: &mut Criterion) {
             turn = turn.wrapping_add(1);
             store.apply(part(0, turn));
             let changes = store.take_changes();
-            compiled = compile(&store, &changes, &settings, &compiled, 0);
+            compiled = compile(&store, &changes, &settings, &compiled, Timestamp::EPOCH);
         });
     });
 }
@@ -139,8 +140,8 @@ fn world(size: usize) -> (Store, Arc<Settings>, Compiled) {
     let settings = Arc::new(Settings::default());
     let changes = store.take_changes();
     let tickets = Tickets::new(settings.ssl_session_timeout).expect("random bytes");
-    let empty = Compiled::empty(&settings, &tickets, 0).expect("default settings");
-    let compiled = compile(&store, &changes, &settings, &empty, 0);
+    let empty = Compiled::empty(&settings, &tickets, Timestamp::EPOCH).expect("default settings");
+    let compiled = compile(&store, &changes, &settings, &empty, Timestamp::EPOCH);
     (store, settings, compiled)
 }
 
@@ -151,7 +152,7 @@ fn name(number: usize) -> String {
 fn metadata(number: usize) -> Metadata {
     Metadata {
         name: ObjectName::new("bench", format!("web-{number}")),
-        created: Some(0),
+        created: Some(Timestamp::EPOCH),
         labels: Default::default(),
         annotations: Default::default(),
     }

@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -25,6 +24,7 @@ use portcullis::tls::ocsp::response::verify;
 use portcullis::tls::ocsp::status::{OcspState, OcspStatus};
 use portcullis::tls::ocsp::testing::{Ca, Issued, UnsignedResponse};
 use portcullis::tls::tickets::Tickets;
+use portcullis_base::clock::Timestamp;
 use rustls::client::Resumption;
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use rustls_pki_types::{CertificateDer, ServerName};
@@ -88,7 +88,7 @@ async fn round(listener: &TcpListener, snapshot: &Arc<Snapshot>, ca: &Ca, staple
                 SiteKey::Https,
                 hello,
                 None,
-                clock::seconds(),
+                clock::now(),
             );
             answer.map(HelloAnswer::<Infallible>::Handshake)
         };
@@ -146,7 +146,7 @@ fn snapshot(ca: &Ca, leaf: &Issued, stapled: bool) -> Snapshot {
         KeyPair::parse(chain.as_bytes(), leaf.key.serialize_pem().as_bytes()).expect("a pair");
     let metadata = || Metadata {
         name: ObjectName::new("bench", "web"),
-        created: Some(0),
+        created: Some(Timestamp::EPOCH),
         labels: Default::default(),
         annotations: Default::default(),
     };
@@ -182,10 +182,7 @@ fn snapshot(ca: &Ca, leaf: &Issued, stapled: bool) -> Snapshot {
             paths: Vec::new(),
         }],
     })));
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .expect("a clock")
-        .as_secs();
+    let now = clock::now();
     if stapled {
         let der = UnsignedResponse::good(&leaf.der, &ca.der, now).sign(&ca.signer());
         let staple = verify(&der, &leaf.der, &ca.der, now).expect("a good answer");
@@ -200,7 +197,6 @@ fn snapshot(ca: &Ca, leaf: &Issued, stapled: bool) -> Snapshot {
     let settings = Arc::new(Settings::default());
     let changes = store.take_changes();
     let tickets = Tickets::new(settings.ssl_session_timeout).expect("random bytes");
-    let now = i64::try_from(now).expect("a time");
     let empty = Compiled::empty(&settings, &tickets, now).expect("default settings");
     compile(&store, &changes, &settings, &empty, now).snapshot
 }

@@ -5,24 +5,18 @@
 mod responder;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use portcullis::testing::eventually;
 use portcullis::tls::ocsp::testing::Ca;
+use portcullis_base::clock::now;
 
 use super::control_plane::ControlPlane;
 use super::gateway::Gateway;
 use super::secrets::ingress;
 use responder::{Manner, Responder};
-
-fn now() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_secs()
-}
 
 fn pem(der: &[u8]) -> String {
     format!(

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::Output;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use portcullis::admin::view::{PendingRestart, View};
 use portcullis::admin::{AdminState, serve};
@@ -16,6 +16,7 @@ use portcullis::settings::Settings;
 use portcullis::snapshot::shared::Shared;
 use portcullis::telemetry::histogram::{APPLY_BOUNDS, Histogram};
 use portcullis::tls::tickets::Tickets;
+use portcullis_base::clock::now;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -64,11 +65,6 @@ fn start() -> SocketAddr {
         runtime.block_on(async { serve(vec![listener], state, stopped).unwrap().await });
     });
     address
-}
-
-fn now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    i64::try_from(since.as_secs()).unwrap()
 }
 
 fn output_of(arguments: &[&str]) -> Output {

@@ -14,7 +14,7 @@ use self::workspace::{Workspace, is_within};
 const LAYERS: &[(&str, &[&str])] = &[
     ("base", &[]),
     ("net", &[]),
-    ("tokens", &[]),
+    ("tokens", &["base"]),
     ("kube", &["base"]),
     ("certs", &["base"]),
     ("snippets", &["base"]),

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 use std::thread::sleep;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::eventually;
@@ -559,13 +559,7 @@ fn openssl(arguments: &[&str], input: &str) -> String {
 
 #[test]
 fn an_invalid_update_keeps_the_last_good_certificate() {
-    let now = i64::try_from(
-        SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap()
-            .as_secs(),
-    )
-    .unwrap();
+    let now = portcullis_base::clock::now();
     let valid = |serial, from, to| {
         Authority::new("test")
             .leaf(&["a.test"])

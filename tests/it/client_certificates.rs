@@ -16,6 +16,7 @@ use portcullis::testing::eventually;
 use portcullis::testing::grpc::{Grpc, message_of};
 use portcullis::testing::http2::{Http2, post};
 use portcullis::testing::message::Request;
+use portcullis_base::clock::Timestamp;
 
 use crate::gateway::Setup;
 use crate::manifests::Ingress;
@@ -120,7 +121,10 @@ fn verification_modes_are_dynamic() {
     let expired = other
         .leaf(&[])
         .for_clients()
-        .valid(1_000_000, 2_000_000)
+        .valid(
+            Timestamp::from_unix(1_000_000),
+            Timestamp::from_unix(2_000_000),
+        )
         .issue();
     assert_eq!(edge.show(A, &expired).get(A, "/").status, 400);
     assert!(edge.reasons().contains(&"UnverifiedClients".to_owned()));

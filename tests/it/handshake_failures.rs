@@ -11,6 +11,7 @@ use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::client::Client;
 use portcullis::testing::eventually;
 use portcullis::testing::wire::{Wire, client_config};
+use portcullis_base::clock::Timestamp;
 use quinn::crypto::rustls::QuicClientConfig;
 
 use crate::explain::run_against;
@@ -47,7 +48,10 @@ spec: {{parentRefs: [{{name: edge}}], rules: [{{backendRefs: [{{name: web, port:
 fn pair(authority: &Authority, serial: u64) -> PemPair {
     let leaf = authority.leaf(&[OF_INGRESS, "*.edge.example"]);
     leaf.serial(serial)
-        .valid(1_700_000_000, 4_000_000_000)
+        .valid(
+            Timestamp::from_unix(1_700_000_000),
+            Timestamp::from_unix(4_000_000_000),
+        )
         .issue()
 }
 
@@ -280,7 +284,10 @@ fn client_certificates_that_a_listener_rejects_have_a_cause() {
     let expired = clients
         .leaf(&["client"])
         .for_clients()
-        .valid(1_600_000_000, 1_600_000_001)
+        .valid(
+            Timestamp::from_unix(1_600_000_000),
+            Timestamp::from_unix(1_600_000_001),
+        )
         .issue();
     for (file, pair) in [("foreign.pem", foreign), ("expired.pem", expired)] {
         std::fs::write(

@@ -2,6 +2,7 @@
 
 use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::eventually;
+use portcullis_base::clock::Timestamp;
 
 use crate::site::{Plan, Site, bound, pair};
 
@@ -24,7 +25,7 @@ fn logs_new_and_resolved_diagnostics() {
     let expired = Authority::new("test")
         .leaf(&["old.test"])
         .serial(7)
-        .valid(1_000, 2_000)
+        .valid(Timestamp::from_unix(1_000), Timestamp::from_unix(2_000))
         .issue();
     let site = Plan::new()
         .file("a.yaml", bound("a", "a.test"))

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use portcullis::testing::eventually;
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::lifetime::warning_period;
 use serde_json::Value;
 
@@ -160,8 +161,8 @@ fn alerts_use_existing_metrics() {
         .find(|rule| rule["alert"] == "PortcullisCertificateExpires")
         .unwrap();
     let (share, days) = (
-        3600 / warning_period(0, 3600),
-        warning_period(0, i64::MAX) / 86_400,
+        3600 / warning_period(Timestamp::EPOCH, Timestamp::from_unix(3600)),
+        warning_period(Timestamp::EPOCH, Timestamp::MAX) / 86_400,
     );
     let threshold =
         format!("clamp_max(portcullis_certificate_lifetime_seconds / {share}, {days} * 86400)");

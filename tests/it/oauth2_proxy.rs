@@ -20,7 +20,7 @@ use crate::required;
 
 fn id_token(key: &EcdsaKeyPair, issuer: &str) -> String {
     let claims = json!({
-        "iss": issuer, "aud": "shop", "sub": "42", "exp": clock::seconds() + 600,
+        "iss": issuer, "aud": "shop", "sub": "42", "exp": clock::now() + 600,
         "email": "staff@example.com", "email_verified": true,
     });
     let parts = [json!({"alg": "ES256"}), claims]

@@ -7,24 +7,18 @@ mod site;
 use std::fs;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use portcullis::testing::eventually;
 use portcullis::tls::ocsp::response::verify;
 use portcullis::tls::ocsp::testing::{Ca, Issued};
+use portcullis_base::clock::{Timestamp, now};
 
 use responder::{Manner, Responder};
 use site::{Plan, Seen, Site};
 
 const HOUR: Manner = Manner::Good(3600);
 const AT_ONCE: Duration = Duration::ZERO;
-
-fn now() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap()
-        .as_secs()
-}
 
 fn leaf(ca: &Ca, host: &str, responder: &Responder) -> Issued {
     let leaf = ca.leaf().names(&[host]).urls(&[&responder.url]).issue();
@@ -45,7 +39,7 @@ fn must_staple(ca: &Ca, host: &str, responder: &Responder) -> Issued {
 
 /// Returns whether the handshake was stapled. A staple must match the certificate and be valid at `before`, the time
 /// before the handshake.
-fn is_stapled(seen: &Seen, ca: &Ca, before: u64) -> bool {
+fn is_stapled(seen: &Seen, ca: &Ca, before: Timestamp) -> bool {
     let Some(staple) = &seen.staple else {
         return false;
     };

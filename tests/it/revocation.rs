@@ -14,8 +14,6 @@ use portcullis::testing::openssl::certificate_pem;
 use portcullis_certs::ocsp::testing::{Ca, UnsignedResponse};
 use portcullis_certs::revocation::testing::UnsignedList;
 use serde_json::{Value, json};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::site::{Plan, Site, bound};
 
@@ -178,8 +176,7 @@ fn acme_roots_cover_crls_and_ocsp_responders_over_https() {
         .insert(true, UnsignedList::new(&ca, now() - 60, now() + DAY).sign());
     let ca = Ca::new("with a responder");
     let leaf = ca.leaf().names(&["ocsp.test"]).urls(&[&url]).issue();
-    let response =
-        UnsignedResponse::good(&leaf.der, &ca.der, now().cast_unsigned()).sign(&ca.signer());
+    let response = UnsignedResponse::good(&leaf.der, &ca.der, now()).sign(&ca.signer());
     body.lock().unwrap().insert(false, response);
     let stapled = PemPair {
         leaf_pem: certificate_pem(&leaf.der),
@@ -209,12 +206,7 @@ fn acme_roots_cover_crls_and_ocsp_responders_over_https() {
 #[test]
 fn ari_reports_an_announced_revocation_and_an_overdue_renewal() {
     let (ca, files) = (Authority::new("ExampleCorp CA"), Files::start());
-    let time = |days| {
-        OffsetDateTime::from_unix_timestamp(now() + days * DAY)
-            .unwrap()
-            .format(&Rfc3339)
-            .unwrap()
-    };
+    let time = |days: i64| (now() + days * DAY).to_rfc3339().unwrap();
     let window = |end| json!({ "start": time(end - 1), "end": time(end) });
     files.put(
         "/directory",

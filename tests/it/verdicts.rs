@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use portcullis::testing::backend::{Backend, refusing_address};
 use portcullis::testing::certificates::Authority;
 use portcullis::testing::eventually;
+use portcullis_base::clock::Timestamp;
 use serde_json::{Value, json};
 
 use crate::explain::run_against;
@@ -99,7 +100,10 @@ fn hosts_are_judged_as_their_clients_see_them() {
             "early",
             &authority
                 .leaf(&["early.example"])
-                .valid(4_000_000_000, 4_000_086_400)
+                .valid(
+                    Timestamp::from_unix(4_000_000_000),
+                    Timestamp::from_unix(4_000_086_400),
+                )
                 .issue(),
         )
         .manifest(GATEWAY_API)

@@ -18,6 +18,7 @@ pub mod verdicts;
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_settings::ChangeCounts;
 use portcullis_telemetry::generations::{Crash, GenerationStatus};
@@ -125,8 +126,8 @@ struct Counts {
     info: usize,
 }
 
-/// `/api/v1/status`. `now` is in Unix seconds.
-pub fn status(state: &AdminState, now: i64) -> String {
+/// `/api/v1/status`.
+pub fn status(state: &AdminState, now: Timestamp) -> String {
     let snapshot = state.shared.load();
     let view = state.view();
     let hosts = served_hosts(&snapshot);
@@ -150,7 +151,7 @@ pub fn status(state: &AdminState, now: i64) -> String {
         draining: view.draining,
         leader: view.leader,
         started: Time(view.started),
-        uptime_seconds: now.saturating_sub(view.started).max(0),
+        uptime_seconds: (now - view.started).max(0),
         pending_restart: &view.pending_restart,
         changes: view.changes,
         last_restart_error: view.last_restart_error.as_deref(),

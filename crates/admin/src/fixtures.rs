@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
@@ -69,7 +70,7 @@ impl Gateway {
             &["shop.example.com", "*.shop.example.com"],
             Algorithm::EcdsaP256,
         );
-        gateway.staple("shop.example.com", 1_700_000_000);
+        gateway.staple("shop.example.com", Timestamp::from_unix(1_700_000_000));
         gateway.certificate("blog/tls", &["blog.example.com"], Algorithm::Rsa);
         let shop = gateway.route("shop.example.com", "/", "shop/web");
         gateway.route("shop.example.com", "/cart", "shop/cart");
@@ -83,7 +84,7 @@ impl Gateway {
         gateway.workers[0]
             .handshakes_failed
             .count(HandshakeCause::NotTls, None);
-        gateway.view.started = 1_700_000_000;
+        gateway.view.started = Timestamp::from_unix(1_700_000_000);
         gateway.view.diagnostics = [
             (Severity::Error, Reason::SecretNotFound),
             (Severity::Warning, Reason::UnknownAnnotation),
@@ -105,14 +106,14 @@ impl Gateway {
             reason: "listeners are opened before workers start",
         }];
         gateway.view.settings = SettingsStatus {
-            loaded: Time(1_700_000_000),
+            loaded: Time(Timestamp::from_unix(1_700_000_000)),
             error: None,
         };
         gateway.view.sources = vec![SourceStatus {
             name: "directory".into(),
             synced: true,
             absent: false,
-            since: Time(0),
+            since: Time(Timestamp::EPOCH),
             last_error: None,
             stale_since: None,
         }];
@@ -151,7 +152,7 @@ impl Gateway {
     }
 
     /// Adds an OCSP response that is valid for an hour from `this_update`.
-    fn staple(&mut self, host: &str, this_update: u64) {
+    fn staple(&mut self, host: &str, this_update: Timestamp) {
         let certificates = &mut self.snapshot.certificates;
         let pair = certificates
             .find(host)
@@ -328,9 +329,8 @@ fn policy() -> RoutePolicy {
     }
 }
 
-/// Unix time in seconds.
-pub fn now() -> i64 {
-    time::OffsetDateTime::now_utc().unix_timestamp()
+pub fn now() -> Timestamp {
+    portcullis_base::clock::now()
 }
 
 pub fn object(name: &str) -> ObjectName {

@@ -17,6 +17,7 @@ mod workers;
 use std::collections::{BTreeMap, BTreeSet};
 
 use aws_lc_rs::digest;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -37,8 +38,12 @@ use crate::monitor::hosts::served_hosts;
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Writes all metrics. The text goes to `send` in pieces while that returns `true`, and the last
-/// piece is returned. `now` is in Unix seconds.
-pub fn render(state: &AdminState, now: i64, send: impl FnMut(String) -> bool + 'static) -> String {
+/// piece is returned.
+pub fn render(
+    state: &AdminState,
+    now: Timestamp,
+    send: impl FnMut(String) -> bool + 'static,
+) -> String {
     let snapshot = state.shared.load();
     let view = state.view();
     let settings = &snapshot.settings;

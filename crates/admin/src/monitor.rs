@@ -36,7 +36,7 @@ use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 use std::{io, mem};
 
-use portcullis_base::clock::now;
+use portcullis_base::clock::{Timestamp, now};
 use portcullis_snapshot::Snapshot;
 use portcullis_telemetry::handshake_failures::FailureKey;
 use portcullis_telemetry::worker_stats::WorkerStats;
@@ -143,12 +143,12 @@ impl Monitor {
     }
 
     /// Blocks for a survey of all hosts, unless the last one is of this second and of the current configuration.
-    pub fn observe(&self, now: i64) -> MutexGuard<'_, Observed> {
+    pub fn observe(&self, now: Timestamp) -> MutexGuard<'_, Observed> {
         self.survey(Affected::All, now)
     }
 
     /// Checks the hosts that changes have affected, and those that are `wanted`.
-    fn survey(&self, mut wanted: Affected, now: i64) -> MutexGuard<'_, Observed> {
+    fn survey(&self, mut wanted: Affected, now: Timestamp) -> MutexGuard<'_, Observed> {
         let mut observed = lock(&self.observed);
         let Observed { survey, history } = &mut *observed;
 
@@ -205,7 +205,7 @@ impl Monitor {
     }
 
     /// Ends a step of the charts.
-    pub fn sample(&self, now: i64) {
+    pub fn sample(&self, now: Timestamp) {
         let Observed { survey, history } = &mut *self.observe(now);
         history.sample(
             survey.verdicts.iter().map(|verdict| &verdict.host),
@@ -215,7 +215,11 @@ impl Monitor {
     }
 
     /// The series of `portcullis_tls_handshake_failures_total`.
-    pub fn handshake_failures(&self, snapshot: &Snapshot, now: i64) -> BTreeMap<FailureKey, u64> {
+    pub fn handshake_failures(
+        &self,
+        snapshot: &Snapshot,
+        now: Timestamp,
+    ) -> BTreeMap<FailureKey, u64> {
         lock(&self.failures).collect(&self.workers, snapshot, now)
     }
 

@@ -10,7 +10,7 @@ use http::header::{
 };
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use hyper::body::Incoming;
-use portcullis_base::clock::now;
+use portcullis_base::clock::{Timestamp, now};
 use portcullis_base::names::canonical_host;
 use portcullis_net::connect::{AdminClient, record_connections_to};
 use portcullis_net::control_port::http1::{self, Timeouts};
@@ -45,8 +45,8 @@ const FOR_ALL: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 pub const POD: HeaderName = HeaderName::from_static("portcullis-pod");
 
 type Answer = Response<Body>;
-/// The last argument is the time in Unix seconds.
-type Render = fn(&AdminState, &Query, i64) -> Result<String, Rejection>;
+/// The last argument is the current time.
+type Render = fn(&AdminState, &Query, Timestamp) -> Result<String, Rejection>;
 
 pub(super) const API: [(&str, Render); 13] = [
     ("/api/v1/overview", |state, _, now| {

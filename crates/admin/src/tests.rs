@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostName;
 use portcullis_certs::keys::Algorithm;
 use portcullis_certs::map::{Binding, HostCertificates, ServedCertificate};
@@ -290,7 +291,7 @@ async fn status_has_the_promised_shape() {
     gateway.view.last_restart_error = Some("port in use".into());
     gateway.view.last_crash = Some(Crash {
         reason: "killed".into(),
-        at: 1_700_000_000,
+        at: Timestamp::from_unix(1_700_000_000),
     });
     let status = Server::start(gateway)
         .await
@@ -353,7 +354,12 @@ async fn endpoints_that_are_skipped_are_reported() {
     let gateway = Gateway::sample();
     let unhealthy = |cluster: &&Arc<Cluster>| cluster.key.service.name.starts_with("web");
     for cluster in gateway.snapshot.clusters.0.values().filter(unhealthy) {
-        assert!(cluster.health(0).unwrap().check_failed(1_700_000_000));
+        assert!(
+            cluster
+                .health(0)
+                .unwrap()
+                .check_failed(Timestamp::from_unix(1_700_000_000))
+        );
         cluster.failures.add_one();
     }
     let server = Server::start(gateway).await;

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::DiagnosticSet;
 use portcullis_base::names::object::ObjectName;
 use portcullis_settings::{ChangeClass, ChangeCounts, SettingChange};
@@ -24,8 +25,8 @@ pub struct View {
     pub awaits_webhook: bool,
     /// The control loop hangs, so the configuration no longer follows changes.
     pub is_stalled: bool,
-    /// Start of the process, in Unix seconds.
-    pub started: i64,
+    /// Start of the process.
+    pub started: Timestamp,
     /// The pod of this process, for metric labels.
     pub pod: Option<ObjectName>,
     /// Whether this replica writes status and Events. `None` outside a cluster.
@@ -135,7 +136,7 @@ mod tests {
             name: name.into(),
             synced,
             absent: false,
-            since: Time(0),
+            since: Time(Timestamp::EPOCH),
             last_error,
             stale_since: None,
         }

@@ -1,19 +1,188 @@
-//! System time since the Unix epoch. An earlier time is treated as 0.
+//! The wall clock. Timeouts and intervals use `Instant` instead, which never jumps.
 
+use std::fmt;
+use std::ops::{Add, AddAssign, Sub};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rustls_pki_types::UnixTime;
+use serde::{Deserialize, Serialize};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+/// A point in time, with the precision of certificates, OCSP responses and tokens: one second.
+///
+/// It is serialized and printed as seconds since the Unix epoch. The distance between two of them
+/// is a signed number of seconds. All arithmetic saturates, because peers choose many of the values.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Timestamp(i64);
+
+impl Timestamp {
+    /// Earlier than any other time.
+    pub const MIN: Self = Self(i64::MIN);
+    /// The start of 1970.
+    pub const EPOCH: Self = Self(0);
+    /// Later than any other time.
+    pub const MAX: Self = Self(i64::MAX);
+
+    pub const fn from_unix(seconds: i64) -> Self {
+        Self(seconds)
+    }
+
+    /// Rounds the time since the Unix epoch down to a second.
+    #[inline]
+    pub fn after_epoch(time: Duration) -> Self {
+        Self(whole_seconds(time))
+    }
+
+    pub const fn unix(self) -> i64 {
+        self.0
+    }
+
+    /// The time that has passed since `earlier`, or zero if that is later.
+    #[inline]
+    pub fn duration_since(self, earlier: Self) -> Duration {
+        Duration::from_secs(u64::try_from(self - earlier).unwrap_or(0))
+    }
+
+    /// The seconds between two times, whichever is the later one.
+    pub const fn abs_diff(self, other: Self) -> u64 {
+        self.0.abs_diff(other.0)
+    }
+
+    /// The time since the Unix epoch, or zero before it.
+    #[inline]
+    pub fn since_epoch(self) -> Duration {
+        self.duration_since(Self::EPOCH)
+    }
+
+    /// The date and time in UTC, or `None` if the year has more than four digits.
+    pub fn to_date_time(self) -> Option<OffsetDateTime> {
+        OffsetDateTime::from_unix_timestamp(self.0).ok()
+    }
+
+    /// Text such as `2027-01-15T08:00:00Z`, or `None` outside the years 0 to 9999.
+    pub fn to_rfc3339(self) -> Option<String> {
+        self.to_date_time()?.format(&Rfc3339).ok()
+    }
+
+    /// Parses a time with any offset, and drops the fraction of a second.
+    pub fn from_rfc3339(text: &str) -> Option<Self> {
+        OffsetDateTime::parse(text, &Rfc3339).ok().map(Self::from)
+    }
+}
+
+impl From<OffsetDateTime> for Timestamp {
+    fn from(time: OffsetDateTime) -> Self {
+        Self(time.unix_timestamp())
+    }
+}
+
+impl From<UnixTime> for Timestamp {
+    fn from(time: UnixTime) -> Self {
+        Self::after_epoch(Duration::from_secs(time.as_secs()))
+    }
+}
+
+/// Reads the clock, which needs no system call on Linux.
+pub fn now() -> Timestamp {
+    Timestamp::after_epoch(since_epoch())
+}
+
+/// Reads the clock with its full precision. A time before the epoch counts as zero.
 pub fn since_epoch() -> Duration {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
 }
 
-/// In seconds. Needs no system call on Linux.
-pub fn seconds() -> u64 {
-    since_epoch().as_secs()
+#[inline]
+fn whole_seconds(time: Duration) -> i64 {
+    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// The Unix time in seconds. It is signed, like the times in certificates.
-pub fn now() -> i64 {
-    i64::try_from(seconds()).unwrap_or(i64::MAX)
+impl Add<i64> for Timestamp {
+    type Output = Self;
+
+    #[inline]
+    fn add(self, seconds: i64) -> Self {
+        Self(self.0.saturating_add(seconds))
+    }
+}
+
+impl AddAssign<i64> for Timestamp {
+    fn add_assign(&mut self, seconds: i64) {
+        *self = *self + seconds;
+    }
+}
+
+impl Sub<i64> for Timestamp {
+    type Output = Self;
+
+    #[inline]
+    fn sub(self, seconds: i64) -> Self {
+        Self(self.0.saturating_sub(seconds))
+    }
+}
+
+impl Add<Duration> for Timestamp {
+    type Output = Self;
+
+    #[inline]
+    fn add(self, time: Duration) -> Self {
+        self + whole_seconds(time)
+    }
+}
+
+impl Sub<Duration> for Timestamp {
+    type Output = Self;
+
+    #[inline]
+    fn sub(self, time: Duration) -> Self {
+        self - whole_seconds(time)
+    }
+}
+
+impl Sub for Timestamp {
+    type Output = i64;
+
+    #[inline]
+    fn sub(self, earlier: Self) -> i64 {
+        self.0.saturating_sub(earlier.0)
+    }
+}
+
+impl fmt::Display for Timestamp {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, formatter)
+    }
+}
+
+impl fmt::Debug for Timestamp {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, formatter)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timestamp_is_stored_as_its_seconds() {
+        let time = Timestamp::from_unix(1_800_000_000);
+        assert_eq!(serde_json::to_string(&time).unwrap(), "1800000000");
+        assert_eq!(
+            serde_json::from_str::<Timestamp>("1800000000").unwrap(),
+            time
+        );
+    }
+
+    #[test]
+    fn arithmetic_saturates() {
+        assert_eq!(Timestamp::MAX + 1, Timestamp::MAX);
+        assert_eq!(Timestamp::EPOCH + Duration::MAX, Timestamp::MAX);
+        assert_eq!(Timestamp::MIN - Timestamp::MAX, i64::MIN);
+        assert_eq!(Timestamp::MIN.since_epoch(), Duration::ZERO);
+    }
 }

@@ -18,7 +18,7 @@ use std::thread::Thread;
 use ahash::HashMap;
 use serde::{Deserialize, Serialize};
 
-use crate::clock::now;
+use crate::clock::{Timestamp, now};
 use crate::names::kind::Kind;
 use crate::names::object::ObjectName;
 use record::Slot;
@@ -37,8 +37,8 @@ pub struct Version {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefusedVersion {
     pub version: Version,
-    /// When the version is tried again, in Unix seconds. `None` if it is known to be the cause.
-    pub retry_at: Option<i64>,
+    /// When the version is tried again. `None` if it is known to be the cause.
+    pub retry_at: Option<Timestamp>,
 }
 
 /// A version, with the size of its content in bytes.
@@ -375,7 +375,7 @@ impl Drop for Mark {
 
 /// Refuses what a process would that died during the current marks of this thread.
 #[cfg(any(test, feature = "testing"))]
-pub fn refuse_as_if_crashed(retry_at: Option<i64>, work: impl FnOnce() -> Mark) {
+pub fn refuse_as_if_crashed(retry_at: Option<Timestamp>, work: impl FnOnce() -> Mark) {
     static MEMORY: [AtomicU64; WORDS] = [const { AtomicU64::new(0) }; WORDS];
     install(&MEMORY, Vec::new());
     let _mark = work();

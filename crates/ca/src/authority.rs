@@ -291,7 +291,7 @@ impl Authority {
         trust: &Trust,
         now: OffsetDateTime,
     ) -> Result<ValidPath, ChainRefusal> {
-        trust.validate(leaf, &ders(&self.chain), Purpose::Server, seconds(now))
+        trust.validate(leaf, &ders(&self.chain), Purpose::Server, now.into())
     }
 
     /// Whether a peer with `trust` accepts the workloads of `trust_domain`.
@@ -331,7 +331,7 @@ impl Authority {
 
     /// Whether peers with the roots and lists of this authority accept a stored chain, leaf first.
     pub fn accepts(&self, chain: &[ParsedCertificate], now: OffsetDateTime) -> bool {
-        self.accepted.check(&self.trust, chain, seconds(now))
+        self.accepted.check(&self.trust, chain, now.into())
     }
 
     /// Signs a leaf that expires after `ttl`, or with the chain if that is earlier. Name constraints
@@ -446,7 +446,7 @@ impl Authority {
     ) -> Result<ParsedCertificate, ClientCertificateError> {
         let (leaf, above) = chain.split_first().ok_or(CertificateError::Empty)?;
         self.trust
-            .validate(leaf, above, Purpose::Client, seconds(now))?;
+            .validate(leaf, above, Purpose::Client, now.into())?;
         Ok(ParsedCertificate::from_der(leaf.clone())?)
     }
 
@@ -519,7 +519,7 @@ impl Authority {
                 until = until.max(path.until);
             }
         }
-        OffsetDateTime::from_unix_timestamp(until.cast_signed()).map_err(no_path)
+        OffsetDateTime::from_unix_timestamp(until.unix()).map_err(no_path)
     }
 }
 
@@ -538,7 +538,7 @@ pub fn verify(
     let trust = trust_in(roots.iter(), &[])
         .map_err(|_| ChainRefusal::about(ChainError::UnknownIssuer, leaf))?;
     trust
-        .validate(leaf, &ders(intermediates), purpose, seconds(now))
+        .validate(leaf, &ders(intermediates), purpose, now.into())
         .map(drop)
 }
 
@@ -569,10 +569,6 @@ pub fn trust_in<'a>(
         TrustError::Certificate { .. } => CaMaterialError::NoPathToRoot(error.to_string()),
         TrustError::List(_) => CaMaterialError::RevocationList(error.to_string()),
     })
-}
-
-pub(crate) fn seconds(time: OffsetDateTime) -> u64 {
-    u64::try_from(time.unix_timestamp()).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::fair_queue::in_turns;
 use portcullis_base::names::object::ObjectName;
 use time::OffsetDateTime;
@@ -106,7 +107,7 @@ pub fn collect_requests(
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Precedence<'a> {
     section: Section,
-    created: i64,
+    created: Timestamp,
     namespace: &'a str,
     name: &'a str,
 }
@@ -132,7 +133,7 @@ impl<'a> Claims<'a> {
         for ingress in ingresses {
             let precedence = |section| Precedence {
                 section,
-                created: ingress.created.unwrap_or(i64::MAX),
+                created: ingress.created.unwrap_or(Timestamp::MAX),
                 namespace: &ingress.ingress.namespace,
                 name: &ingress.ingress.name,
             };

@@ -117,9 +117,7 @@ impl OwnCertificate {
             .await
             .ok()?
             .bundle(self.id.trust_domain());
-        self.identity
-            .set(chain, key, bundle, now.unix_timestamp())
-            .ok()
+        self.identity.set(chain, key, bundle, now.into()).ok()
     }
 
     /// Issues a certificate if there is none, renewal is due, or `authority` has changed. Returns whether it did.
@@ -150,8 +148,7 @@ impl OwnCertificate {
             authority.revocations(),
             self.id.trust_domain(),
         );
-        self.identity
-            .set(chain, key, bundle, now.unix_timestamp())?;
+        self.identity.set(chain, key, bundle, now.into())?;
         self.issuance = Some(issuance);
         Ok(true)
     }

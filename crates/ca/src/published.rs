@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::object::ObjectName;
 use portcullis_base::pem;
 use portcullis_tls::mesh::TrustBundle;
@@ -11,7 +12,7 @@ use portcullis_tls::path::{ChainError, ChainRefusal, RevocationList};
 use rustls_pki_types::CertificateRevocationListDer;
 use time::OffsetDateTime;
 
-use super::authority::{Authority, Inherited, IssueError, TtlPolicy, seconds, trust_in};
+use super::authority::{Authority, Inherited, IssueError, TtlPolicy, trust_in};
 use super::bundle::{Edition, RootBundle};
 use super::certificate::ParsedCertificate;
 use super::discontinuity::Discontinuity;
@@ -258,8 +259,8 @@ impl Published {
         now: OffsetDateTime,
     ) -> Vec<CertificateRevocationListDer<'static>> {
         let configured_ttl = options.max_workload_ttl.unwrap_or_default();
-        let longest_ttl = configured_ttl.max(TtlPolicy::default().max).as_secs();
-        let now = seconds(now);
+        let longest_ttl = configured_ttl.max(TtlPolicy::default().max);
+        let now = Timestamp::from(now);
 
         let mut kept = Vec::new();
         for der in &self.lists {
@@ -270,9 +271,8 @@ impl Published {
                 continue;
             };
 
-            let can_revoke = !list.is_empty()
-                && list.has_started(now)
-                && now < list.this_update.saturating_add(longest_ttl);
+            let can_revoke =
+                !list.is_empty() && list.has_started(now) && now < list.this_update + longest_ttl;
             let is_relevant = stored.has_issuer_of(&list) || can_revoke;
             if !is_relevant || is_superseded(&list, stored) {
                 continue;

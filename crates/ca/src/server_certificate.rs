@@ -10,7 +10,7 @@ use portcullis_tls::services::{ChainAndKey, Protocol, ServiceTls, ServiceTlsErro
 use time::OffsetDateTime;
 use tokio::sync::watch;
 
-use super::authority::{Authority, seconds};
+use super::authority::Authority;
 use super::own_certificate::{Issuance, OwnCertificateError, generate};
 use super::profile::{SubjectName, Usage};
 
@@ -100,12 +100,7 @@ pub fn csr_tls(
     authority: &Authority,
     now: OffsetDateTime,
 ) -> Result<ServiceTls, ServiceTlsError> {
-    ServiceTls::with_client_auth(
-        certificate,
-        Protocol::Http2,
-        authority.trust(),
-        seconds(now),
-    )
+    ServiceTls::with_client_auth(certificate, Protocol::Http2, authority.trust(), now.into())
 }
 
 fn names_of(hosts: &[String]) -> Vec<SubjectName> {

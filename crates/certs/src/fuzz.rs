@@ -2,6 +2,7 @@
 
 use std::sync::OnceLock;
 
+use portcullis_base::clock::Timestamp;
 use rustls_pki_types::CertificateDer;
 
 use crate::keys::{FileContents, KeyPair};
@@ -15,7 +16,7 @@ use crate::testing::certificates::Authority;
 /// Only the signed response may be accepted; changes are possible in its unsigned parts. The input is parsed as a
 /// response, and as a list of edits to a valid one: two bytes for the position, one for the value.
 pub fn ocsp_response(bytes: &[u8]) {
-    const NOW: u64 = 1_800_000_000;
+    const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
     struct Good {
         leaf: CertificateDer<'static>,
         issuer: CertificateDer<'static>,
@@ -63,7 +64,7 @@ pub fn pem_pair(bytes: &[u8]) {
 /// A tenant can sign any list, so the signed part is untrusted too. The input is parsed as a CRL, as its signed part,
 /// and as a list of edits to a valid one: one byte for the position, one for the value.
 pub fn revocation_list(bytes: &[u8]) {
-    const NOW: i64 = 1_800_000_000;
+    const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
     static GOOD: OnceLock<(Scope, Vec<u8>)> = OnceLock::new();
     let (scope, message) = GOOD.get_or_init(|| {
         let (ca, url) = (Authority::new("fuzz"), "http://crl.example/");

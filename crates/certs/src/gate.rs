@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{KeyPair, Lineage, Origin};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
 
 /// Why clients may reject a certificate.
@@ -33,8 +34,8 @@ pub enum Flaw {
 pub enum Choice {
     /// The candidate is served, possibly with a warning.
     Serve(Option<Flaw>),
-    /// The serving certificates stay until the last of them expires, in Unix seconds.
-    Hold { flaw: Flaw, until: i64 },
+    /// The serving certificates stay until the last of them expires.
+    Hold { flaw: Flaw, until: Timestamp },
 }
 
 /// A certificate that is offered as a replacement.
@@ -55,13 +56,13 @@ pub enum Strictness {
 
 /// Decides whether `candidate` is served or held.
 ///
-/// `serving` are the certificates that stay if the candidate is held. They must be valid and not revoked. `now` is in
-/// Unix seconds.
+/// `serving` are the certificates that stay if the candidate is held. They must be valid and not
+/// revoked.
 pub fn choose(
     serving: &[&KeyPair],
     candidate: Candidate<'_>,
     strictness: Strictness,
-    now: i64,
+    now: Timestamp,
 ) -> Choice {
     // A first certificate is never held, because there is nothing to fall back to.
     let Some(until) = serving.iter().map(|old| old.accepted_until).max() else {
@@ -90,7 +91,7 @@ pub fn choose(
 fn rejected_by_all_clients(
     serving: &[&KeyPair],
     candidate: Candidate<'_>,
-    now: i64,
+    now: Timestamp,
 ) -> Option<Flaw> {
     let Candidate { pair, is_revoked } = candidate;
     if now > pair.accepted_until {

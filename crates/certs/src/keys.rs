@@ -22,6 +22,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::{ChainDigest, Fingerprint, Sha256};
 use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
@@ -60,12 +61,12 @@ pub struct KeyPair {
     /// Serial number of the leaf in lower-case hex.
     pub serial: Box<str>,
     pub algorithm: Algorithm,
-    /// Validity of the leaf, in Unix seconds.
-    pub not_before: i64,
-    pub not_after: i64,
-    /// Period in which leaf and intermediates are valid, in Unix seconds.
-    pub accepted_from: i64,
-    pub accepted_until: i64,
+    /// Validity of the leaf.
+    pub not_before: Timestamp,
+    pub not_after: Timestamp,
+    /// Period in which leaf and intermediates are valid.
+    pub accepted_from: Timestamp,
+    pub accepted_until: Timestamp,
     pub lineage: Lineage,
     /// Where the next certificate of a chain that may be incomplete can be downloaded. Not validated.
     pub issuer_url: Option<Box<str>>,
@@ -199,8 +200,8 @@ impl KeyPair {
         )?)
     }
 
-    /// Whether leaf and intermediates are valid at `now`, in Unix seconds.
-    pub fn is_accepted_at(&self, now: i64) -> bool {
+    /// Whether leaf and intermediates are valid at `now`.
+    pub fn is_accepted_at(&self, now: Timestamp) -> bool {
         (self.accepted_from..=self.accepted_until).contains(&now)
     }
 

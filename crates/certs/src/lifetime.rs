@@ -1,6 +1,7 @@
 //! The threshold at which warnings, the admin page and the CLI report that a certificate expires soon. The alert
 //! `PortcullisCertificateExpires` repeats it in PromQL.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::pem;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate, X509Name};
@@ -12,29 +13,28 @@ const MAX_WARNING: i64 = 10 * 24 * 3600;
 
 /// The last quarter of the lifetime, in seconds. ACME clients renew when a third is left, so the period starts only
 /// after a renewal has failed for some time.
-pub fn warning_period(not_before: i64, not_after: i64) -> i64 {
-    (not_after.saturating_sub(not_before) / 4).clamp(0, MAX_WARNING)
+pub fn warning_period(not_before: Timestamp, not_after: Timestamp) -> i64 {
+    ((not_after - not_before) / 4).clamp(0, MAX_WARNING)
 }
 
-/// Start of the warning period, in Unix seconds. An intermediate that expires before the leaf moves it forward.
-pub fn warning_time(pair: &KeyPair) -> i64 {
-    pair.accepted_until
-        .saturating_sub(warning_period(pair.not_before, pair.not_after))
+/// Start of the warning period. An intermediate that expires before the leaf moves it forward.
+pub fn warning_time(pair: &KeyPair) -> Timestamp {
+    pair.accepted_until - warning_period(pair.not_before, pair.not_after)
 }
 
 /// `false` after the expiry.
-pub fn expires_soon(pair: &KeyPair, now: i64) -> bool {
+pub fn expires_soon(pair: &KeyPair, now: Timestamp) -> bool {
     (warning_time(pair)..=pair.accepted_until).contains(&now)
 }
 
-/// A certificate or a revocation list, by its common names and its period in Unix seconds.
+/// A certificate or a revocation list, by its common names and its period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dated {
     /// `None` for a list.
     pub subject: Option<String>,
     pub issuer: String,
-    pub not_before: i64,
-    pub not_after: i64,
+    pub not_before: Timestamp,
+    pub not_after: Timestamp,
 }
 
 impl Dated {
@@ -43,8 +43,8 @@ impl Dated {
         Some(Self {
             subject: Some(short_name(certificate.subject())),
             issuer: short_name(certificate.issuer()),
-            not_before: certificate.validity().not_before.timestamp(),
-            not_after: certificate.validity().not_after.timestamp(),
+            not_before: Timestamp::from_unix(certificate.validity().not_before.timestamp()),
+            not_after: Timestamp::from_unix(certificate.validity().not_after.timestamp()),
         })
     }
 
@@ -53,8 +53,8 @@ impl Dated {
         Some(Self {
             subject: None,
             issuer: short_name(list.issuer()),
-            not_before: list.last_update().timestamp(),
-            not_after: list.next_update()?.timestamp(),
+            not_before: Timestamp::from_unix(list.last_update().timestamp()),
+            not_after: Timestamp::from_unix(list.next_update()?.timestamp()),
         })
     }
 
@@ -71,16 +71,16 @@ impl Dated {
     }
 
     /// The first second in which it is rejected. `nextUpdate` of a list is exclusive.
-    pub fn expiry_time(&self) -> i64 {
-        self.not_after.saturating_add(self.subject.is_some().into())
+    pub fn expiry_time(&self) -> Timestamp {
+        self.not_after + i64::from(self.subject.is_some())
     }
 
     /// Start of the warning period. CAs renew their lists later than clients renew certificates.
-    pub fn warning_time(&self) -> i64 {
+    pub fn warning_time(&self) -> Timestamp {
         let period = warning_period(self.not_before, self.not_after);
         let is_list = self.subject.is_none();
         let period = if is_list { period / 2 } else { period };
-        self.not_after.saturating_sub(period)
+        self.not_after - period
     }
 }
 
@@ -103,9 +103,10 @@ mod tests {
 
     #[test]
     fn the_warning_period_follows_the_lifetime() {
-        let hours = [24, 160, 45 * 24, 90 * 24, 3650 * 24]
-            .map(|hours| warning_period(0, hours * 3600) / 3600);
+        let hours = [24, 160, 45 * 24, 90 * 24, 3650 * 24].map(|hours| {
+            warning_period(Timestamp::EPOCH, Timestamp::from_unix(hours * 3600)) / 3600
+        });
         assert_eq!(hours, [6, 40, 240, 240, 240]);
-        assert_eq!(warning_period(i64::MAX, i64::MIN), 0);
+        assert_eq!(warning_period(Timestamp::MAX, Timestamp::MIN), 0);
     }
 }

@@ -6,6 +6,7 @@
 use std::iter;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::counter::Counter;
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::digests::{ChainDigest, Fingerprint};
@@ -43,12 +44,12 @@ pub fn select<'a, T>(
     candidates.find(|candidate| client.accepts(pair(candidate).algorithm))
 }
 
-/// `pair` with its staple, if it has one that is valid at `now`, in Unix seconds.
+/// `pair` with its staple, if it has one that is valid at `now`.
 #[inline]
 pub fn stapled<'a>(
     staples: &'a Staples,
     pair: &KeyPair,
-    now: u64,
+    now: Timestamp,
 ) -> Option<&'a Arc<CertifiedKey>> {
     stapling(staples, pair)?.stapled.as_ref()?.certified(now)
 }
@@ -143,7 +144,7 @@ impl CertificateMap {
         sni: Option<&str>,
         client: ClientKeys,
         fallback: Fallback,
-        now: i64,
+        now: Timestamp,
     ) -> &'a Arc<ServedCertificate> {
         let Some(sni) = sni else {
             return chosen;
@@ -314,8 +315,8 @@ pub struct Binding {
     /// The Ingress that refers to the Secret; `None` for the default certificate and for PEM files, which are served
     /// for their own DNS names.
     pub ingress: Option<ObjectName>,
-    /// When its Secret was deleted, in seconds since the Unix epoch.
-    pub missing_since: Option<i64>,
+    /// When its Secret was deleted.
+    pub missing_since: Option<Timestamp>,
     pub hold: Option<Hold>,
 }
 
@@ -380,9 +381,9 @@ impl Binding {
 #[derive(Clone, Debug)]
 pub struct Awaited {
     pub certificate: Arc<ServedCertificate>,
-    /// When the host started to wait, in seconds since the Unix epoch. A newer certificate keeps the time: otherwise
-    /// frequent rotations would postpone the change forever.
-    pub since: i64,
+    /// When the host started to wait. A newer certificate keeps the time: otherwise frequent
+    /// rotations would postpone the change forever.
+    pub since: Timestamp,
 }
 
 impl Awaited {

@@ -263,7 +263,7 @@ impl Resolver {
     /// }
     /// ```
     pub fn ocsp_status(&self, pair: &KeyPair) -> Option<OcspStatus> {
-        self.lock().ocsp_status(pair, clock::seconds())
+        self.lock().ocsp_status(pair, clock::now())
     }
 
     /// Publishes under the lock, so that an older table never replaces a newer one.
@@ -298,9 +298,7 @@ impl ResolvesServerCert for Resolver {
         }
 
         let table = self.table.load();
-        let own = table
-            .resolve(sni.as_deref(), client, clock::seconds())
-            .cloned();
+        let own = table.resolve(sni.as_deref(), client, clock::now()).cloned();
         match table.fallback_for(sni.as_deref()) {
             Some(fallback) => fallback.resolve(hello).or(own),
             None => own,

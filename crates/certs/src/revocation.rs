@@ -1,5 +1,5 @@
-//! One verdict for each served certificate, from OCSP, its CRL and the renewal information of its CA (ARI, RFC 9773).
-//! The requests for the last two are in `portcullis_issuers::revocation`. Times are in Unix seconds.
+//! One verdict for each served certificate, from OCSP, its CRL and the renewal information of its
+//! CA (ARI, RFC 9773). The requests for the last two are in `portcullis_issuers::revocation`.
 
 pub mod certificate;
 pub mod crl;
@@ -10,6 +10,7 @@ pub mod testing;
 use std::ops::Range;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::ocsp::{OcspState, OcspStatus};
@@ -139,7 +140,7 @@ impl Check<AriAnswer> {
 /// The status of a certificate in its CRL. Generations exchange it, so its field names must stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CrlAnswer {
-    pub this_update: i64,
+    pub this_update: Timestamp,
     pub revocation: Option<Revocation>,
 }
 
@@ -159,7 +160,7 @@ impl CrlAnswer {
 /// An entry of a CRL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revocation {
-    pub at: i64,
+    pub at: Timestamp,
     /// `CRLReason` (RFC 5280, section 5.3.1).
     pub reason: u8,
 }
@@ -189,7 +190,7 @@ impl Revocation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AriAnswer {
     /// `suggestedWindow`.
-    pub window: Range<i64>,
+    pub window: Range<Timestamp>,
     /// `explanationURL`, if it is a short HTTP URL in printable ASCII.
     pub explanation: Option<Arc<str>>,
     pub verdict: Verdict,
@@ -203,8 +204,11 @@ mod tests {
 
     fn listed(this_update: i64, reason: Option<u8>) -> CrlAnswer {
         CrlAnswer {
-            this_update,
-            revocation: reason.map(|reason| Revocation { at: 0, reason }),
+            this_update: Timestamp::from_unix(this_update),
+            revocation: reason.map(|reason| Revocation {
+                at: Timestamp::EPOCH,
+                reason,
+            }),
         }
     }
 
@@ -218,7 +222,7 @@ mod tests {
                     ..OcspStatus::pending(Fingerprint([0; 32]))
                 };
                 let ari = ari.map(|verdict| AriAnswer {
-                    window: 0..1,
+                    window: Timestamp::EPOCH..Timestamp::from_unix(1),
                     explanation: None,
                     verdict,
                 });

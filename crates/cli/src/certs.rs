@@ -7,11 +7,10 @@ mod wait;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_certs::lifetime::warning_period;
 use serde::Deserialize;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::cluster::comparison::Aspect;
 use super::fields::list;
@@ -123,7 +122,8 @@ impl CertsArgs {
             return verdicts(answer, colors());
         }
 
-        let now = OffsetDateTime::now_utc();
+        // The current second has begun, so it does not count as time that is left.
+        let now = clock::now() + 1;
         if self.expiry {
             return expiry::of_all(answer, now, colors())
                 .unwrap_or_else(|| Text::from_line("Nothing expires."));
@@ -138,7 +138,7 @@ impl CertsArgs {
     }
 }
 
-fn table(answer: &Value, now: OffsetDateTime, colors: Colors) -> Text {
+fn table(answer: &Value, now: Timestamp, colors: Colors) -> Text {
     let mut table = Table::new([
         "NAMES",
         "SECRET",
@@ -234,7 +234,7 @@ fn staple_cells(certificate: &CertificateRow) -> [Cell; 7] {
 }
 
 /// One row of the default table.
-fn cells(certificate: &CertificateRow, now: OffsetDateTime) -> [Cell; 7] {
+fn cells(certificate: &CertificateRow, now: Timestamp) -> [Cell; 7] {
     let CertificateRow {
         names,
         secret,
@@ -287,30 +287,32 @@ fn shortened(serial: &str) -> String {
 }
 
 /// The date of expiry and the time left, in a color that says how urgent a renewal is.
-fn expiry(certificate: &CertificateRow, now: OffsetDateTime) -> Cell {
-    let time = |text: &Option<String>| OffsetDateTime::parse(text.as_ref()?, &Rfc3339).ok();
+fn expiry(certificate: &CertificateRow, now: Timestamp) -> Cell {
+    let time = |text: &Option<String>| Timestamp::from_rfc3339(text.as_ref()?);
     let Some(end) = time(&certificate.expires).or_else(|| time(&certificate.not_after)) else {
         return "".into();
     };
-    let date = end.date();
+    let Some(date) = end.to_date_time().map(|end| end.date()) else {
+        return "".into();
+    };
     let left = end - now;
-    if end < now {
+    if left < 0 {
         return Cell::new(format!("{date} (expired)"), Tone::Bad);
     }
 
-    let start = time(&certificate.not_before).map_or(0, OffsetDateTime::unix_timestamp);
-    let period = warning_period(start, end.unix_timestamp());
+    let start = time(&certificate.not_before).unwrap_or(Timestamp::EPOCH);
+    let period = warning_period(start, end);
     let (note, tone) = match certificate.revocation.verdict.as_str() {
         "revoked" => (", revoked", Tone::Bad),
         "revocation_announced" => (", revocation announced", Tone::Bad),
         _ if certificate.held.is_some() => (", renewal held", Tone::Bad),
         "renewal_overdue" => (", renewal overdue", Tone::Warning),
-        _ if left.whole_seconds() <= period / 2 => ("", Tone::Bad),
-        _ if left.whole_seconds() <= period => ("", Tone::Warning),
+        _ if left <= period / 2 => ("", Tone::Bad),
+        _ if left <= period => ("", Tone::Warning),
         _ => ("", Tone::Plain),
     };
 
-    let left = match left.whole_hours() {
+    let left = match left / 3600 {
         hours @ ..48 => format!("{hours}h"),
         hours => format!("{}d", hours / 24),
     };
@@ -346,7 +348,7 @@ mod tests {
             { "not_after": "2026-11-01T00:00:00Z", "names": ["old.example"], "hosts": ["\u{1b}[2J"] },
             "no object"
         ] });
-        let table = table(&answer, datetime!(2026-11-30 00:00 UTC), Colors::Off);
+        let table = table(&answer, datetime!(2026-11-30 00:00 UTC).into(), Colors::Off);
         insta::assert_snapshot!(table, @r"
         NAMES                    SECRET       SERIAL         ALGORITHM    EXPIRES               OCSP          HOSTS
         ingress.local            (generated)  01             ECDSA P-256  2027-11-30 (365d)     no_responder  (all other names)
@@ -373,7 +375,7 @@ mod tests {
             (datetime!(2026-12-06 12:00 UTC), "12h", Tone::Bad),
         ] {
             assert_eq!(
-                expiry(&certificate, now),
+                expiry(&certificate, now.into()),
                 Cell::new(format!("2026-12-07 ({left})"), tone)
             );
         }

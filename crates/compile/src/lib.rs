@@ -23,6 +23,7 @@ pub mod tls;
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::{GenerateError, KeyPair};
@@ -108,7 +109,7 @@ impl Compiled {
     pub fn empty(
         settings: &Arc<Settings>,
         tickets: &Arc<Tickets>,
-        now: i64,
+        now: Timestamp,
     ) -> Result<Self, EmptyError> {
         let generated = Arc::new(KeyPair::generate_default()?);
         let store = Store::new();
@@ -139,7 +140,7 @@ impl Compiled {
 
     /// Whether [`compile`] can be skipped: objects and settings are unchanged, and no recheck is due at `now`.
     /// Always `false` before the first compile.
-    pub fn is_current(&self, changes: &Changes, settings: &Arc<Settings>, now: i64) -> bool {
+    pub fn is_current(&self, changes: &Changes, settings: &Arc<Settings>, now: Timestamp) -> bool {
         self.snapshot.revision > 0
             && changes.is_empty()
             && !mesh::state::has_changes(changes, settings)
@@ -147,8 +148,8 @@ impl Compiled {
             && self.recheck_at().is_none_or(|at| at > now)
     }
 
-    /// Unix time in seconds at which the control loop must call [`compile`] even without changes.
-    pub fn recheck_at(&self) -> Option<i64> {
+    /// When the control loop must call [`compile`] even without changes.
+    pub fn recheck_at(&self) -> Option<Timestamp> {
         self.rechecks.next()
     }
 
@@ -215,14 +216,13 @@ impl Compiled {
     }
 }
 
-/// Compiles the next revision. `changes` are the changes to `store` since `previous`. `now` is Unix time in
-/// seconds.
+/// Compiles the next revision. `changes` are the changes to `store` since `previous`.
 pub fn compile(
     store: &Store,
     changes: &Changes,
     settings: &Arc<Settings>,
     previous: &Compiled,
-    now: i64,
+    now: Timestamp,
 ) -> Compiled {
     let scope = &Scope::new(store, changes, settings, previous, now);
     let classes = &Classes::new(store, settings);

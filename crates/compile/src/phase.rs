@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
 use portcullis_store::{Changes, Store};
@@ -19,8 +20,7 @@ pub(crate) struct Input<'a> {
     pub settings: &'a Arc<Settings>,
     pub scope: &'a Scope,
     pub classes: &'a Classes<'a>,
-    /// In Unix seconds.
-    pub now: i64,
+    pub now: Timestamp,
 }
 
 /// The next revision. It starts as a copy of the previous one, and each phase replaces only the

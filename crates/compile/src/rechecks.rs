@@ -4,40 +4,41 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
+use portcullis_base::clock::Timestamp;
 
 use super::report::Subject;
 
 /// The earlier of two recheck times. `None` means that no recheck is needed.
-pub(crate) fn earliest(one: Option<i64>, other: Option<i64>) -> Option<i64> {
+pub(crate) fn earliest(one: Option<Timestamp>, other: Option<Timestamp>) -> Option<Timestamp> {
     one.into_iter().chain(other).min()
 }
 
-/// The time at which each subject must be compiled again, in seconds since the Unix epoch.
+/// The time at which each subject must be compiled again.
 #[derive(Clone, Default)]
 pub(super) struct Rechecks {
     // Subjects are large, and most slots of these collections are empty.
-    in_order: OrdSet<(i64, Arc<Subject>)>,
-    by_subject: OrdMap<Arc<Subject>, i64>,
+    in_order: OrdSet<(Timestamp, Arc<Subject>)>,
+    by_subject: OrdMap<Arc<Subject>, Timestamp>,
 }
 
 impl Rechecks {
-    pub fn next(&self) -> Option<i64> {
+    pub fn next(&self) -> Option<Timestamp> {
         self.in_order.get_min().map(|(time, _)| *time)
     }
 
-    pub fn due(&self, now: i64) -> impl Iterator<Item = &Subject> {
+    pub fn due(&self, now: Timestamp) -> impl Iterator<Item = &Subject> {
         self.in_order
             .iter()
             .take_while(move |(time, _)| *time <= now)
             .map(|(_, subject)| &**subject)
     }
 
-    pub fn time_of(&self, subject: &Subject) -> Option<i64> {
+    pub fn time_of(&self, subject: &Subject) -> Option<Timestamp> {
         self.by_subject.get(subject).copied()
     }
 
     /// `None` removes the time of `subject`.
-    pub fn set(&mut self, subject: Subject, time: Option<i64>) {
+    pub fn set(&mut self, subject: Subject, time: Option<Timestamp>) {
         if self.time_of(&subject) == time {
             return;
         }
@@ -63,17 +64,24 @@ mod tests {
     fn times_are_sorted_and_can_be_replaced() {
         let host = |name: &str| Subject::Certificates(HostPattern::parse(name).unwrap());
         let mut rechecks = Rechecks::default();
-        rechecks.set(host("a.test"), Some(20));
-        rechecks.set(host("b.test"), Some(10));
-        assert_eq!(rechecks.next(), Some(10));
-        assert_eq!(rechecks.due(15).collect::<Vec<_>>(), [&host("b.test")]);
+        rechecks.set(host("a.test"), Some(Timestamp::from_unix(20)));
+        rechecks.set(host("b.test"), Some(Timestamp::from_unix(10)));
+        assert_eq!(rechecks.next(), Some(Timestamp::from_unix(10)));
+        assert_eq!(
+            rechecks.due(Timestamp::from_unix(15)).collect::<Vec<_>>(),
+            [&host("b.test")]
+        );
 
         let before = rechecks.clone();
-        rechecks.set(host("b.test"), Some(30));
-        assert_eq!(rechecks.next(), Some(20));
+        rechecks.set(host("b.test"), Some(Timestamp::from_unix(30)));
+        assert_eq!(rechecks.next(), Some(Timestamp::from_unix(20)));
         rechecks.set(host("a.test"), None);
-        assert_eq!(rechecks.next(), Some(30));
-        assert_eq!(before.next(), Some(10), "a copy keeps its own times");
-        assert_eq!(rechecks.due(5).count(), 0);
+        assert_eq!(rechecks.next(), Some(Timestamp::from_unix(30)));
+        assert_eq!(
+            before.next(),
+            Some(Timestamp::from_unix(10)),
+            "a copy keeps its own times"
+        );
+        assert_eq!(rechecks.due(Timestamp::from_unix(5)).count(), 0);
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::ClusterKey;
@@ -49,7 +50,7 @@ impl Scope {
         changes: &Changes,
         settings: &Arc<Settings>,
         previous: &Compiled,
-        now: i64,
+        now: Timestamp,
     ) -> Self {
         let same_settings = Arc::ptr_eq(settings, &previous.snapshot.settings)
             || previous.snapshot.settings.compiles_like(settings);
@@ -212,7 +213,7 @@ fn due_subjects<'a>(
     store: &Store,
     changes: &Changes,
     previous: &'a Compiled,
-    now: i64,
+    now: Timestamp,
 ) -> BTreeSet<&'a Subject> {
     let mut due: BTreeSet<_> = previous.rechecks.due(now).collect();
 

@@ -38,6 +38,7 @@ mod workloads;
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_settings::Settings;
 use portcullis_settings::choices::Source;
 use portcullis_snapshot::routing::hosts::{Route, RouteAction};
@@ -45,7 +46,6 @@ use portcullis_snapshot::routing::redirects::RequestedUrl;
 use portcullis_store::objects::{Kind, Object, ObjectName};
 use portcullis_store::{Event, Store};
 use portcullis_tls::tickets::Tickets;
-use time::OffsetDateTime;
 
 use super::report::Subject;
 use super::{Compiled, compile};
@@ -57,7 +57,7 @@ struct World {
     store: Store,
     settings: Arc<Settings>,
     compiled: Compiled,
-    now: i64,
+    now: Timestamp,
 }
 
 impl World {
@@ -78,7 +78,7 @@ impl World {
     fn with(settings: Settings, objects: impl IntoIterator<Item = Object>) -> Self {
         let settings = Arc::new(settings);
         let tickets = Tickets::new(settings.ssl_session_timeout).unwrap();
-        let now = OffsetDateTime::now_utc().unix_timestamp();
+        let now = portcullis_base::clock::now();
         let compiled = Compiled::empty(&settings, &tickets, now).unwrap();
         let mut world = Self {
             store: Store::new(),

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
-use portcullis_base::clock::now;
+use portcullis_base::clock::{Timestamp, now};
 use portcullis_controller::status::Outbox;
 use portcullis_kube::Api;
 use portcullis_net::drain::Closing;
@@ -262,14 +262,13 @@ impl Control {
     }
 }
 
-/// Time until the next check of what is `due`. At most 30 seconds, because the system clock can be set and timers do
-/// not count the time of a suspended machine. Times are in seconds since the Unix epoch.
-fn time_until_recheck(due: Option<i64>, now: i64) -> Duration {
+/// Time until the next check of what is `due`. At most 30 seconds, because the system clock can be
+/// set and timers do not count the time of a suspended machine.
+fn time_until_recheck(due: Option<Timestamp>, now: Timestamp) -> Duration {
     const NEVER: Duration = Duration::from_secs(24 * 3600);
     const AT_MOST: Duration = Duration::from_secs(30);
 
-    let wait = |due: i64| Duration::from_secs(u64::try_from(due.saturating_sub(now)).unwrap_or(0));
-    due.map_or(NEVER, |due| wait(due).min(AT_MOST))
+    due.map_or(NEVER, |due| due.duration_since(now).min(AT_MOST))
 }
 
 async fn outbox_changed(cluster: Option<&mut Cluster>) {
@@ -297,10 +296,28 @@ mod tests {
     #[test]
     fn rechecks_at_least_every_30_seconds() {
         let seconds = Duration::from_secs;
-        assert_eq!(time_until_recheck(Some(1_005), 1_000), seconds(5));
-        assert_eq!(time_until_recheck(Some(5_000), 1_000), seconds(30));
-        assert_eq!(time_until_recheck(Some(900), 1_000), Duration::ZERO);
-        assert_eq!(time_until_recheck(Some(i64::MIN), i64::MAX), Duration::ZERO);
-        assert!(time_until_recheck(None, 1_000) > seconds(3_600));
+        assert_eq!(
+            time_until_recheck(
+                Some(Timestamp::from_unix(1_005)),
+                Timestamp::from_unix(1_000)
+            ),
+            seconds(5)
+        );
+        assert_eq!(
+            time_until_recheck(
+                Some(Timestamp::from_unix(5_000)),
+                Timestamp::from_unix(1_000)
+            ),
+            seconds(30)
+        );
+        assert_eq!(
+            time_until_recheck(Some(Timestamp::from_unix(900)), Timestamp::from_unix(1_000)),
+            Duration::ZERO
+        );
+        assert_eq!(
+            time_until_recheck(Some(Timestamp::MIN), Timestamp::MAX),
+            Duration::ZERO
+        );
+        assert!(time_until_recheck(None, Timestamp::from_unix(1_000)) > seconds(3_600));
     }
 }

@@ -14,8 +14,6 @@
 //!
 //! Start reading at `task`, the loop around the planner. `planner::name` decides when a name needs
 //! an order, and `order` runs it.
-//!
-//! Times are in seconds since the Unix epoch.
 
 mod accounts;
 mod ask;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use http::HeaderValue;
 use http::header::{ETAG, IF_NONE_MATCH};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::{clock, pem};
 use portcullis_certs::stapler::OcspSettings;
@@ -165,13 +166,11 @@ impl Renewal {
             self.publish(result).await;
 
             // A missing list counts as expired, and one without `nextUpdate` never expires.
-            let end = self
-                .current
-                .list
-                .as_ref()
-                .map_or(0, |list| list.next_update.unwrap_or(u64::MAX));
+            let end = self.current.list.as_ref().map_or(Timestamp::EPOCH, |list| {
+                list.next_update.unwrap_or(Timestamp::MAX)
+            });
             let pause = pause(
-                end.checked_sub(clock::seconds()),
+                u64::try_from(end - clock::now()).ok(),
                 self.current.error.is_some(),
                 &mut retry,
             );
@@ -260,10 +259,7 @@ fn verify_list(
     trust
         .check_list(&list)
         .map_err(|why| anyhow!("the list is not used, because {why}"))?;
-    ensure!(
-        list.has_started(clock::seconds()),
-        "the list is not valid yet"
-    );
+    ensure!(list.has_started(clock::now()), "the list is not valid yet");
 
     // After a change of the CA, any of its lists is better.
     match current.filter(|current| trust.check_list(current).is_ok()) {

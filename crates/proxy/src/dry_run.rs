@@ -122,7 +122,7 @@ fn accept(
     let answer = Hello::simulate(name, |hello| match snapshot.passthrough(site, hello)? {
         Some(passed) => Ok(HelloAction::Passthrough(passed)),
         None => snapshot
-            .answer_client_hello(TlsPort::Https, site, hello, None, clock::seconds())
+            .answer_client_hello(TlsPort::Https, site, hello, None, clock::now())
             .map(HelloAction::Handshake),
     });
     let answer =

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use portcullis_base::clock;
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_base::counter::Counter;
 use portcullis_snapshot::access::limit_server::{ConfiguredServer, LimitServer};
 use tokio::sync::{oneshot, watch};
@@ -36,10 +36,9 @@ pub enum Health {
     #[default]
     Unknown,
     Up,
-    /// `since` is in Unix seconds.
     Down {
         message: String,
-        since: i64,
+        since: Timestamp,
     },
 }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef};
 use portcullis_base::object_status::ObjectStatus;
 use portcullis_base::text::SecretText;
@@ -92,8 +93,8 @@ pub struct WatchState {
     pub is_requested: bool,
     /// `None` while the watch works.
     pub last_error: Option<String>,
-    /// Unix time in seconds of the last state change.
-    pub since: i64,
+    /// When the state last changed.
+    pub since: Timestamp,
     /// Set while objects come from the on-disk cache: the time at which they were last current.
-    pub stale_since: Option<i64>,
+    pub stale_since: Option<Timestamp>,
 }

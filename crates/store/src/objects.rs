@@ -36,6 +36,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::quoted;
 use portcullis_base::with_kinds;
 
@@ -78,8 +79,8 @@ pub use service::{Service, ServiceKind, ServicePort};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metadata {
     pub name: ObjectName,
-    /// `metadata.creationTimestamp` in seconds since the Unix epoch. Objects without one sort as the youngest.
-    pub created: Option<i64>,
+    /// `metadata.creationTimestamp`. Objects without one sort as the youngest.
+    pub created: Option<Timestamp>,
     pub labels: BTreeMap<String, String>,
     /// A Secret keeps only the few annotations that the gateway reads.
     pub annotations: BTreeMap<String, String>,
@@ -87,9 +88,9 @@ pub struct Metadata {
 
 impl Metadata {
     /// Sort key for conflicts: the oldest object first, then by namespace and name.
-    pub fn age_order(&self) -> (i64, &str, &str) {
+    pub fn age_order(&self) -> (Timestamp, &str, &str) {
         (
-            self.created.unwrap_or(i64::MAX),
+            self.created.unwrap_or(Timestamp::MAX),
             &self.name.namespace,
             &self.name.name,
         )

@@ -22,6 +22,7 @@ use effects::{Effects, HostEffects};
 use guards::NamedGuard;
 pub use index::{RuleIndex, is_challenge, only_challenges};
 use path_patterns::PathPatterns;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
@@ -69,8 +70,7 @@ pub struct RouteSet {
 pub struct Owner {
     pub kind: Kind,
     pub name: ObjectName,
-    /// In seconds since the Unix epoch.
-    pub created: Option<i64>,
+    pub created: Option<Timestamp>,
 }
 
 /// How an Ingress names its class.
@@ -283,8 +283,8 @@ impl Owner {
 
     /// Sort key for conflicts: the oldest owner first, then by namespace and name. Objects without a creation time
     /// come last.
-    pub fn age_order(&self) -> (i64, &ObjectName) {
-        (self.created.unwrap_or(i64::MAX), &self.name)
+    pub fn age_order(&self) -> (Timestamp, &ObjectName) {
+        (self.created.unwrap_or(Timestamp::MAX), &self.name)
     }
 }
 

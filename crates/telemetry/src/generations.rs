@@ -1,14 +1,14 @@
 //! State of the generations, as the supervisor reports it. The serialized names are part of its messages and of the
 //! admin API.
 
+use portcullis_base::clock::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// An unexpected exit of a generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Crash {
     pub reason: String,
-    /// Unix time in seconds.
-    pub at: i64,
+    pub at: Timestamp,
 }
 
 /// One running generation.

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::counter::Counter;
 
 use super::gauge::Gauge;
@@ -75,19 +76,19 @@ pub struct MemoryStats {
 }
 
 impl OverloadStats {
-    pub fn count(&self, shedding: Shedding, now: i64) {
+    pub fn count(&self, shedding: Shedding, now: Timestamp) {
         let (count, last) = &self.counts[shedding as usize];
         count.add_one();
-        last.store(now, Ordering::Relaxed);
+        last.store(now.unix(), Ordering::Relaxed);
     }
 
     pub fn total(&self, shedding: Shedding) -> u64 {
         self.counts[shedding as usize].0.get()
     }
 
-    /// When this kind of shedding last happened, in Unix seconds; 0 if it never has.
-    pub fn last(&self, shedding: Shedding) -> i64 {
-        self.counts[shedding as usize].1.load(Ordering::Relaxed)
+    /// When this kind of shedding last happened, or the epoch if it never has.
+    pub fn last(&self, shedding: Shedding) -> Timestamp {
+        Timestamp::from_unix(self.counts[shedding as usize].1.load(Ordering::Relaxed))
     }
 
     pub fn set_backend(&self, backend: String) {

@@ -15,6 +15,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::Arc;
 
 use http::HeaderValue;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::regex::BoundedRegex;
 use portcullis_base::work;
 use rustls_pki_types::CertificateDer;
@@ -42,11 +43,11 @@ pub enum ChainTrust {
     Bad(ChainError),
 }
 
-/// The result of a verification and the last second for which it is valid, in Unix time.
+/// The result of a verification and the last second for which it is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verification {
     pub trust: ChainTrust,
-    pub until: u64,
+    pub until: Timestamp,
 }
 
 /// The certificate that a client presented on this connection, or in the session that it resumed.
@@ -89,8 +90,8 @@ impl ClientCertificate {
         })
     }
 
-    /// Verifies the chain against `authorities`, or returns the cached result. `now` is in Unix seconds.
-    pub fn trust(&self, authorities: &Arc<ClientAuthorities>, now: u64) -> ChainTrust {
+    /// Verifies the chain against `authorities`, or returns the cached result.
+    pub fn trust(&self, authorities: &Arc<ClientAuthorities>, now: Timestamp) -> ChainTrust {
         if self.names.is_none() {
             return ChainTrust::Bad(ChainError::Rejected);
         }

@@ -1,5 +1,6 @@
 //! Fuzz targets for the parsers of this crate (feature `testing`). `fuzz/` calls them.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::canonical_host;
 use rustls::server::Acceptor;
 
@@ -26,7 +27,7 @@ pub fn client_hello(bytes: &[u8]) {
 
 /// `bytes` are a revocation list, or a certificate that is its own issuer. Without a CA, it must be rejected.
 pub fn certificate_path(bytes: &[u8]) {
-    const NOW: u64 = 1_800_000_000;
+    const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
     let chain = [bytes.into()];
     let trust_in = |bundle| Trust::new(Profile::Edge, bundle, &[[]; 0]);
     assert!(trust_in(&[]).is_ok_and(|it| {

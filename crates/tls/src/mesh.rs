@@ -10,9 +10,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use http::HeaderValue;
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_base::pem;
 use rustls::{CertificateError, DistinguishedName, Error, OtherError};
-use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
+use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use super::path::{ChainError, Profile, Purpose, Trust, TrustError};
@@ -39,8 +40,8 @@ pub struct MeshTrust {
     bundle: TrustBundle,
     /// Number of roots that were ignored because they have expired.
     expired: usize,
-    /// When the first of the other roots expires (inclusive), in Unix seconds.
-    not_after: i64,
+    /// When the first of the other roots expires (inclusive).
+    not_after: Timestamp,
 }
 
 /// Why a trust bundle cannot be used.
@@ -70,12 +71,12 @@ pub enum IdentityError {
 }
 
 impl MeshTrust {
-    /// Creates the verifier. Roots that have expired at `now` (Unix seconds) are ignored.
+    /// Creates the verifier. Roots that have expired at `now` are ignored.
     ///
     /// # Errors
     /// There is no valid root, or the bundle contains something invalid. A revocation list with a wrong signature
     /// would make every handshake fail, so it is an error here.
-    pub fn new(bundle: TrustBundle, now: i64) -> Result<Self, MeshTrustError> {
+    pub fn new(bundle: TrustBundle, now: Timestamp) -> Result<Self, MeshTrustError> {
         let roots = match pem::parse_saved_file::<CertificateDer>(bundle.roots.as_bytes()) {
             Ok(roots) if !roots.is_empty() => roots,
             _ => return Err(MeshTrustError::NoCertificate),
@@ -97,13 +98,13 @@ impl MeshTrust {
 
         // The set of usable roots changes when the next one expires. The count of expired roots
         // shows such a change between two verifiers with the same bundle.
-        let expiries = || trust.periods().map(|(_, last)| last.cast_signed());
+        let expiries = || trust.periods().map(|(_, last)| last);
         let not_after = expiries()
             .filter(|end| now <= *end)
             .min()
             .ok_or(MeshTrustError::Expired)?;
         let expired = expiries().filter(|end| *end < now).count();
-        let hints = trust.subjects(now.max(0).cast_unsigned());
+        let hints = trust.subjects(now);
 
         Ok(Self {
             trust,
@@ -119,7 +120,7 @@ impl MeshTrust {
     }
 
     /// Whether [`new`](Self::new) would return an equal value for this bundle.
-    pub fn is_made_of(&self, bundle: &TrustBundle, now: i64) -> bool {
+    pub fn is_made_of(&self, bundle: &TrustBundle, now: Timestamp) -> bool {
         self.bundle == *bundle && now <= self.not_after
     }
 
@@ -128,9 +129,9 @@ impl MeshTrust {
         self.expired
     }
 
-    /// When the next root has expired, in Unix seconds.
-    pub fn next_expiry(&self) -> i64 {
-        self.not_after.saturating_add(1)
+    /// When the next root has expired.
+    pub fn next_expiry(&self) -> Timestamp {
+        self.not_after + 1
     }
 
     pub fn trust(&self) -> &Trust {
@@ -148,7 +149,7 @@ impl MeshTrust {
         &self,
         chain: &[CertificateDer<'static>],
         before: Option<&Self>,
-        not_after: u64,
+        not_after: Timestamp,
     ) -> ChainStatus {
         let Some((leaf, above)) = chain.split_first() else {
             return ChainStatus::Untrusted;
@@ -159,7 +160,7 @@ impl MeshTrust {
             self.expired != before.expired || self.trust.may_reject(chain, &before.trust)
         });
         if is_affected {
-            let now = UnixTime::now().as_secs();
+            let now = clock::now();
             let presented_at = now.min(not_after);
             let validated = self
                 .trust
@@ -191,10 +192,12 @@ impl MeshTrust {
     }
 }
 
-/// `notAfter` in Unix seconds; `None` if the certificate cannot be parsed.
-fn end_of_validity(certificate: &CertificateDer<'_>) -> Option<i64> {
+/// `notAfter`; `None` if the certificate cannot be parsed.
+fn end_of_validity(certificate: &CertificateDer<'_>) -> Option<Timestamp> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    Some(certificate.validity().not_after.timestamp())
+    Some(Timestamp::from_unix(
+        certificate.validity().not_after.timestamp(),
+    ))
 }
 
 /// Reads the SPIFFE ID of a certificate, of any trust domain.
@@ -261,8 +264,8 @@ pub struct MeshClient {
     pub id: SpiffeId,
     /// Leaf first.
     chain: Box<[CertificateDer<'static>]>,
-    /// Last second in which the whole chain is valid, in Unix time.
-    not_after: u64,
+    /// Last second in which the whole chain is valid.
+    not_after: Timestamp,
     element: OnceCell<Option<HeaderValue>>,
     /// Result of the last verification, and the trust that it used.
     checked: RefCell<Option<(Arc<MeshTrust>, ChainStatus)>>,
@@ -280,7 +283,7 @@ pub enum ChainStatus {
 
 impl MeshClient {
     pub fn new(id: SpiffeId, chain: &[CertificateDer<'static>]) -> Self {
-        let not_after = end_of(chain, UnixTime::now().as_secs());
+        let not_after = end_of(chain, clock::now());
         let checked = RefCell::new(None);
         Self {
             id,
@@ -299,13 +302,13 @@ impl MeshClient {
         }
     }
 
-    /// Last second in which the whole chain is valid, in Unix time.
-    pub fn not_after(&self) -> u64 {
+    /// Last second in which the whole chain is valid.
+    pub fn not_after(&self) -> Timestamp {
         self.not_after
     }
 
     pub fn has_expired(&self) -> bool {
-        UnixTime::now().as_secs() > self.not_after
+        clock::now() > self.not_after
     }
 
     /// The element for `x-forwarded-client-cert`, created on first use. `by` is the SPIFFE ID of the gateway.
@@ -328,14 +331,14 @@ impl MeshClient {
     }
 }
 
-/// Earliest `notAfter` of a verified chain, in Unix seconds. Ignores expired certificates above the leaf: they cannot
-/// be part of the verified path, but clients may still send old roots.
-fn end_of(chain: &[CertificateDer<'_>], now: u64) -> u64 {
+/// Earliest `notAfter` of a verified chain. Ignores expired certificates above the leaf: they
+/// cannot be part of the verified path, but clients may still send old roots.
+fn end_of(chain: &[CertificateDer<'_>], now: Timestamp) -> Timestamp {
     let ends = chain.iter().enumerate().filter_map(|(index, certificate)| {
-        let end = u64::try_from(end_of_validity(certificate)?).unwrap_or(0);
+        let end = end_of_validity(certificate)?;
         (index == 0 || end >= now).then_some(end)
     });
-    ends.min().unwrap_or(u64::MAX)
+    ends.min().unwrap_or(Timestamp::MAX)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwapOption;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::text::SecretText;
 use portcullis_certs::keys::KeyPair;
 use rustls::client::ResolvesClientCert;
@@ -71,14 +72,13 @@ enum PeerError {
 }
 
 impl OwnIdentity {
-    /// Sets the certificate chain (leaf first) and its key. Peers are verified against `bundle`. `now` is in Unix
-    /// seconds.
+    /// Sets the certificate chain (leaf first) and its key. Peers are verified against `bundle`.
     pub fn set(
         &self,
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
         bundle: TrustBundle,
-        now: i64,
+        now: Timestamp,
     ) -> Result<(), MaterialError> {
         self.current
             .store(Some(Arc::new(Material::new(chain, key, bundle, now)?)));
@@ -113,7 +113,7 @@ impl OwnIdentity {
     }
 
     /// Uses the identity of the previous generation if its SPIFFE ID is `id`.
-    pub fn restore_state(&self, known: &SavedIdentity, id: &SpiffeId, now: i64) {
+    pub fn restore_state(&self, known: &SavedIdentity, id: &SpiffeId, now: Timestamp) {
         let material = Material::restore_state(known, now);
         let material = material.filter(|material| material.id().is_some_and(|known| known == *id));
         self.current.store(material.map(Arc::new));
@@ -142,7 +142,7 @@ impl Material {
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
         bundle: TrustBundle,
-        now: i64,
+        now: Timestamp,
     ) -> Result<Self, MaterialError> {
         let der = Zeroizing::new(key.secret_der().to_vec());
         let certified = Arc::new(CertifiedKey::from_der(
@@ -158,7 +158,7 @@ impl Material {
     }
 
     /// `None` if any part is invalid.
-    fn restore_state(known: &SavedIdentity, now: i64) -> Option<Self> {
+    fn restore_state(known: &SavedIdentity, now: Timestamp) -> Option<Self> {
         let chain = known
             .chain
             .iter()

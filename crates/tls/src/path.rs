@@ -25,6 +25,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use rustls_pki_types::CertificateDer;
 
 use bundle::Bundle;
@@ -72,8 +73,8 @@ pub struct Trust {
 pub struct ValidPath {
     /// Certificates above the leaf that only the peer has supplied.
     pub intermediates: usize,
-    /// The last second of its certificates and required lists, in Unix time.
-    pub until: u64,
+    /// The last second of its certificates and required lists.
+    pub until: Timestamp,
 }
 
 impl Trust {
@@ -132,14 +133,14 @@ impl Trust {
         }
     }
 
-    /// Finds a valid path from `leaf` to an anchor. `above` may have any certificates, in any order. `now` is in Unix
-    /// seconds.
+    /// Finds a valid path from `leaf` to an anchor. `above` may have any certificates, in any
+    /// order.
     pub fn validate(
         &self,
         leaf: &CertificateDer<'_>,
         above: &[CertificateDer<'_>],
         purpose: Purpose,
-        now: u64,
+        now: Timestamp,
     ) -> Result<ValidPath, ChainRefusal> {
         self.validate_at(leaf, above, purpose, now, now)
     }
@@ -151,8 +152,8 @@ impl Trust {
         leaf: &CertificateDer<'_>,
         above: &[CertificateDer<'_>],
         purpose: Purpose,
-        presented_at: u64,
-        now: u64,
+        presented_at: Timestamp,
+        now: Timestamp,
     ) -> Result<ValidPath, ChainRefusal> {
         let leaf = PathCertificate::parse(leaf).ok_or(ChainRefusal::unreadable())?;
         let refuse = |error| ChainRefusal::new(error, &leaf);
@@ -224,15 +225,15 @@ impl Trust {
             .map(|certificate| certificate.signed.der().to_vec().into())
     }
 
-    /// The first and the last second of each certificate, in Unix time.
-    pub fn periods(&self) -> impl Iterator<Item = (u64, u64)> {
+    /// The first and the last second of each certificate.
+    pub fn periods(&self) -> impl Iterator<Item = (Timestamp, Timestamp)> {
         self.bundle
             .certificates()
             .map(|certificate| (certificate.not_before, certificate.not_after))
     }
 
     /// The subjects of the certificates that have not expired at `now`, in DER.
-    pub fn subjects(&self, now: u64) -> Vec<rustls::DistinguishedName> {
+    pub fn subjects(&self, now: Timestamp) -> Vec<rustls::DistinguishedName> {
         let current = self
             .bundle
             .certificates()
@@ -252,8 +253,8 @@ impl Trust {
             .filter(move |list| !list.is_delta && !is_replaced(list))
     }
 
-    /// The `nextUpdate` of each current list, in Unix seconds.
-    pub fn list_ends(&self) -> impl Iterator<Item = u64> {
+    /// The `nextUpdate` of each current list.
+    pub fn list_ends(&self) -> impl Iterator<Item = Timestamp> {
         self.current_lists().filter_map(|list| list.next_update)
     }
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use rustls::DistinguishedName;
 pub use rustls::Error as TlsError;
 use rustls::client::ClientConfig;
@@ -73,12 +74,12 @@ impl ServiceTls {
     /// certificates that are revoked or do not chain to `trust`.
     ///
     /// # Errors
-    /// The key does not match the chain, or all roots have expired at `now`, in Unix seconds.
+    /// The key does not match the chain, or all roots have expired at `now`.
     pub fn with_client_auth(
         (chain, key): ChainAndKey,
         protocol: Protocol,
         trust: &Trust,
-        now: u64,
+        now: Timestamp,
     ) -> Result<Self, ServiceTlsError> {
         let hints = trust.subjects(now);
         if hints.is_empty() {

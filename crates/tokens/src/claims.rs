@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use http::HeaderValue;
+use portcullis_base::clock::Timestamp;
 use serde_json::{Map, Value};
 
 const MAX_NAME: usize = 256;
@@ -43,17 +44,17 @@ impl Claims {
         self.0.get(name)?.as_str()
     }
 
-    /// The claim `exp`, in Unix time.
-    pub fn expires(&self) -> Option<i64> {
+    /// The claim `exp`.
+    pub fn expires(&self) -> Option<Timestamp> {
         self.time("exp")
     }
 
     /// A NumericDate (RFC 7519, section 2), without its fraction.
-    pub(crate) fn time(&self, name: &str) -> Option<i64> {
+    pub(crate) fn time(&self, name: &str) -> Option<Timestamp> {
         let seconds = self.0.get(name)?.as_f64()?;
         (0.0..END_OF_TIME)
             .contains(&seconds)
-            .then_some(seconds as i64)
+            .then_some(Timestamp::from_unix(seconds as i64))
     }
 
     /// Looks up a claim, which may be nested. See [`ClaimName`] for the meaning of dots.

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use portcullis_base::clock::Timestamp;
 use serde_json::{Value, json};
 
 use crate::claims::ClaimName;
@@ -10,6 +11,8 @@ use crate::keys::KeySet;
 use crate::rules::ClaimRules;
 use crate::testing::Signer;
 use crate::token::{Audiences, Expected, Token};
+
+const NOW: Timestamp = Timestamp::from_unix(1);
 
 static SIGNER: LazyLock<(Signer, KeySet)> = LazyLock::new(|| {
     let signer = Signer::new("k");
@@ -30,7 +33,7 @@ pub fn token(bytes: &[u8]) {
         assert!(
             Token::parse(&text)
                 .expect("a token")
-                .verify(&foreign, Expected::strict("i", &audiences), 1)
+                .verify(&foreign, Expected::strict("i", &audiences), NOW)
                 .is_err()
         );
     }
@@ -43,7 +46,7 @@ pub fn token(bytes: &[u8]) {
     {
         assert!(
             forged
-                .verify(keys, Expected::strict("i", &Audiences::Any), 1)
+                .verify(keys, Expected::strict("i", &Audiences::Any), NOW)
                 .is_err(),
             "the signing key is unknown"
         );
@@ -55,10 +58,10 @@ pub fn token(bytes: &[u8]) {
     let Ok(token) = Token::parse(&text) else {
         return;
     };
-    let Ok(claims) = token.verify(keys, Expected::strict("i", &audiences), 1) else {
+    let Ok(claims) = token.verify(keys, Expected::strict("i", &audiences), NOW) else {
         return;
     };
-    assert!(claims.text("iss") == Some("i") && claims.expires() > Some(1));
+    assert!(claims.text("iss") == Some("i") && claims.expires() > Some(NOW));
     for name in claims
         .as_map()
         .keys()

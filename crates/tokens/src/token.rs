@@ -4,6 +4,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use portcullis_base::clock::Timestamp;
 use serde_json::{Map, Value};
 
 use crate::claims::{Claims, items};
@@ -42,9 +43,9 @@ pub enum TokenError {
     Audience,
     #[error("no exp claim")]
     NoExpiry,
-    /// With the Unix time of `exp`.
+    /// With the time of `exp`.
     #[error("expired")]
-    Expired(i64),
+    Expired(Timestamp),
     #[error("not valid yet")]
     NotYetValid,
 }
@@ -163,12 +164,12 @@ impl<'a> Token<'a> {
         self.key_id.is_some()
     }
 
-    /// Checks the signature, `iss`, `aud`, `exp` and `nbf`. `now` is Unix time in seconds.
+    /// Checks the signature, `iss`, `aud`, `exp` and `nbf`.
     pub fn verify(
         &self,
         keys: &KeySet,
         expected: Expected<'_>,
-        now: i64,
+        now: Timestamp,
     ) -> Result<&Claims, TokenError> {
         self.check_signature(keys)?;
         self.check_purpose(expected)?;
@@ -224,7 +225,7 @@ impl<'a> Token<'a> {
         }
     }
 
-    fn check_times(&self, expiry: Expiry, now: i64) -> Result<(), TokenError> {
+    fn check_times(&self, expiry: Expiry, now: Timestamp) -> Result<(), TokenError> {
         let grace = match expiry {
             Expiry::Strict => 0,
             // A token that expired exactly `CLOCK_SKEW` ago is still accepted.
@@ -233,17 +234,15 @@ impl<'a> Token<'a> {
 
         match (self.optional_time("exp")?, self.optional_time("nbf")?) {
             (None, _) if expiry == Expiry::Strict => Err(TokenError::NoExpiry),
-            (Some(end), _) if end.saturating_add(grace) <= now => Err(TokenError::Expired(end)),
-            (_, Some(start)) if start > now.saturating_add(CLOCK_SKEW) => {
-                Err(TokenError::NotYetValid)
-            }
+            (Some(end), _) if end + grace <= now => Err(TokenError::Expired(end)),
+            (_, Some(start)) if start > now + CLOCK_SKEW => Err(TokenError::NotYetValid),
             _ => Ok(()),
         }
     }
 
     /// A claim that may be absent, but must otherwise be a valid time.
     #[inline]
-    fn optional_time(&self, name: &str) -> Result<Option<i64>, TokenError> {
+    fn optional_time(&self, name: &str) -> Result<Option<Timestamp>, TokenError> {
         if !self.claims.as_map().contains_key(name) {
             return Ok(None);
         }

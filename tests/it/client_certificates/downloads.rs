@@ -217,7 +217,7 @@ fn a_list_is_renewed_before_it_expires_and_needs_no_state_directory_for_a_restar
             .lines()
             .filter(|it| it.starts_with("portcullis_expiry_time_seconds{") && it.contains("_crl"));
         ends.filter(|it| {
-            it.rsplit(' ').next().unwrap().parse::<f64>().unwrap() > now() as f64 + 999.0
+            it.rsplit(' ').next().unwrap().parse::<f64>().unwrap() > now().unix() as f64 + 999.0
         })
         .count()
             == ["client_crl", "backend_crl"].len()

@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::manifests::{secret, service};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
 
 fn decode(yaml: &str) -> Vec<Object> {
@@ -52,7 +53,7 @@ impl World {
         let compiled = Compiled::empty(
             &settings,
             &Tickets::new(settings.ssl_session_timeout).unwrap(),
-            0,
+            Timestamp::EPOCH,
         )
         .unwrap();
         let mut world = Self {
@@ -71,7 +72,7 @@ impl World {
             &changes,
             &self.compiled.snapshot.settings,
             &self.compiled,
-            0,
+            Timestamp::EPOCH,
         );
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use portcullis::testing::certificates::PemPair;
 use portcullis::testing::wire::Wire;
+use portcullis_base::clock::Timestamp;
 
 use super::*;
 use crate::manifests::{secret, service};
@@ -55,7 +56,7 @@ fn client_validation_applies_to_handshakes_and_open_connections() {
     let expired = trusted
         .leaf(&[])
         .common_name("client")
-        .valid(1_000, 2_000)
+        .valid(Timestamp::from_unix(1_000), Timestamp::from_unix(2_000))
         .for_clients()
         .issue();
     let route = http_route("web", &format!("{{{TO_WEB}}}"));

@@ -5,6 +5,7 @@ use portcullis::testing::certificates::{Authority, PemPair};
 use portcullis::testing::http2::{self, Http2};
 use portcullis::testing::message::{Fields, Response};
 use portcullis::testing::{eventually, eventually_async};
+use portcullis_base::clock::Timestamp;
 use quinn::{ConnectionError, TransportErrorCode};
 use rustls_pki_types::CertificateDer;
 
@@ -117,7 +118,7 @@ async fn client_certificates_have_the_same_effect() {
             root.leaf(&[])
                 .common_name("ann")
                 .for_clients()
-                .valid(1000, 2000)
+                .valid(Timestamp::from_unix(1000), Timestamp::from_unix(2000))
                 .issue(),
         ),
         Some(client(&root.intermediate("one").intermediate("two"), "ben")),

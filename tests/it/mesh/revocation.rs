@@ -1,7 +1,6 @@
 //! Revocation lists and other sources of roots.
 
 use std::net::SocketAddr;
-use std::time::UNIX_EPOCH;
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::{Authority, PemPair};
@@ -154,7 +153,7 @@ fn connections_close_when_certificate_or_root_expire() {
     assert!(!is_served(&mesh, &old));
 
     let (short, mut of_short) = eventually("a request before the certificate expires", || {
-        let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
+        let now = portcullis_base::clock::now();
         let short = next.workload(WEB).valid(now - 60, now + 3).issue();
         let mut client = mesh.try_as(&short).ok()?;
         client.send("GET / HTTP/1.1\r\nHost: a.example\r\n\r\n");

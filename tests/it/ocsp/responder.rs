@@ -12,6 +12,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use portcullis::tls::ocsp::request::Request;
 use portcullis::tls::ocsp::testing::{Ca, Issued, UnsignedResponse};
+use portcullis_base::clock::Timestamp;
 use rustls_pki_types::CertificateDer;
 
 use super::now;
@@ -19,7 +20,7 @@ use super::now;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Manner {
     /// "Good", valid for this number of seconds.
-    Good(u64),
+    Good(i64),
     Revoked,
     /// "Good" since an hour ago and for another hour, like a cache.
     Cached,
@@ -101,15 +102,18 @@ impl Shared {
             .wait_while(self.manner.lock().unwrap(), is_silent)
             .unwrap();
         let leaf = self.leaves.lock().unwrap().get(&request).cloned();
-        let sign =
-            |answer: fn(&CertificateDer<'_>, &CertificateDer<'_>, u64) -> UnsignedResponse,
-             age,
-             validity| {
-                let leaf = leaf.as_ref().unwrap();
-                let answer =
-                    answer(leaf, &self.ca.der, now()).window(now() - age, Some(now() + validity));
-                answer.sign(&self.ca.signer())
-            };
+        let sign = |answer: fn(
+            &CertificateDer<'_>,
+            &CertificateDer<'_>,
+            Timestamp,
+        ) -> UnsignedResponse,
+                    age: i64,
+                    validity: i64| {
+            let leaf = leaf.as_ref().unwrap();
+            let answer =
+                answer(leaf, &self.ca.der, now()).window(now() - age, Some(now() + validity));
+            answer.sign(&self.ca.signer())
+        };
         match manner {
             Manner::Good(_) | Manner::Revoked | Manner::Cached if leaf.is_none() => {
                 respond(&mut stream, "404 Not Found", b"")

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -169,11 +170,8 @@ impl Ocsp {
             None => OcspState::Pending,
         };
 
-        let time = |pick: fn(&OcspStatus) -> Option<u64>| {
-            known
-                .and_then(|status| pick(status))
-                .and_then(|seconds| i64::try_from(seconds).ok())
-                .map(Time)
+        let time = |pick: fn(&OcspStatus) -> Option<Timestamp>| {
+            known.and_then(|status| pick(status)).map(Time)
         };
         Self {
             state,

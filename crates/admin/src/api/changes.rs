@@ -1,5 +1,6 @@
 //! `/api/v1/changes`: what changed, and which object caused it.
 
+use portcullis_base::clock::Timestamp;
 use serde::Serialize;
 
 use super::query::{Query, Rejection, Search};
@@ -36,7 +37,7 @@ impl<'a> ChangeJson<'a> {
     }
 }
 
-pub fn changes(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+pub fn changes(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, Rejection> {
     #[derive(Serialize)]
     struct Answer<'a> {
         changes: Vec<ChangeJson<'a>>,

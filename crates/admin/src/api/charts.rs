@@ -1,5 +1,6 @@
 //! Data of the charts: one list for each line, oldest sample first.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use serde::Serialize;
 
@@ -70,7 +71,7 @@ impl<'a> Charts<'a> {
 }
 
 /// One change for each step: the one with the worst effect, otherwise the newest.
-fn marks<'a>(changes: impl Iterator<Item = &'a Change>, end: i64) -> Vec<ChangeJson<'a>> {
+fn marks<'a>(changes: impl Iterator<Item = &'a Change>, end: Timestamp) -> Vec<ChangeJson<'a>> {
     let step = |change: &Change| (end - change.at) / i64::from(STEP);
     let mut marks: Vec<_> = changes
         .filter(|change| step(change) < SAMPLES as i64)

@@ -1,5 +1,6 @@
 //! `/api/v1/expiry`: certificates by the time left, with their chains.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::lifetime::{Dated, expires_soon};
@@ -35,7 +36,7 @@ struct ChainLink {
 }
 
 impl<'a> CertificateDetails<'a> {
-    pub fn new(served: &'a Served, snapshot: &Snapshot, now: i64) -> Self {
+    pub fn new(served: &'a Served, snapshot: &Snapshot, now: Timestamp) -> Self {
         let pair = &served.certificate.pair;
         Self {
             certificate: CertificateJson::new(served, snapshot),
@@ -106,7 +107,7 @@ pub fn others(snapshot: &Snapshot) -> Vec<OtherJson<'_>> {
 
 /// One page of the certificates that match the search, the most urgent first, with the number
 /// that expire in each coming week.
-pub fn expiry(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+pub fn expiry(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, Rejection> {
     #[derive(Serialize)]
     struct Answer<'a> {
         weeks: [usize; WEEKS],

@@ -8,6 +8,7 @@ mod steps;
 use std::net::IpAddr;
 
 use http::StatusCode;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_proxy::dry_run::{self, Arrival, DryRun};
 use serde::Serialize;
@@ -31,7 +32,7 @@ struct Explanation<'a> {
 }
 
 /// Routes the request in `query` without sending it, and describes each step.
-pub fn explain(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+pub fn explain(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, Rejection> {
     let question = Question::new(query)?;
     let observed = state.monitor.observe(now);
     if !observed.survey.configuration.is_served {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use http::StatusCode;
 use ipnet::IpNet;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, quoted};
 use portcullis_base::names::HostPattern;
 use serde::Serialize;
@@ -63,7 +64,7 @@ struct Clients {
 }
 
 /// The details of the host in the parameter `name`: problems, changes, traffic, routes and TLS.
-pub fn host(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+pub fn host(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, Rejection> {
     let name = query.required("name")?;
     let observed = state.monitor.observe(now);
     let verdict = find_host(&observed.survey, name)?;

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_certs::lifetime::expires_soon;
@@ -40,7 +41,7 @@ struct Expiring<'a> {
 }
 
 /// The data of the status page's first view.
-pub fn overview(state: &AdminState, now: i64) -> String {
+pub fn overview(state: &AdminState, now: Timestamp) -> String {
     #[derive(Serialize)]
     struct Answer<'a> {
         now: Time,
@@ -226,7 +227,7 @@ fn about_configuration(view: &View, survey: &Survey) -> Vec<Clause> {
 
 /// Says how many certificates expire soon, or else when the next one does. `expiring` is sorted by
 /// expiry.
-fn about_certificates(expiring: &[Expiring<'_>], now: i64) -> Option<Clause> {
+fn about_certificates(expiring: &[Expiring<'_>], now: Timestamp) -> Option<Clause> {
     let days = usize::try_from((expiring.first()?.expires.0 - now) / DAY).unwrap_or(0);
     let soon = expiring.iter().filter(|certificate| certificate.soon);
     let when = if soon

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::{Cluster, ClusterKey};
@@ -84,7 +85,7 @@ enum Row<'a> {
 }
 
 /// One page of all ports that match the search, wherever they are configured.
-pub fn ports(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+pub fn ports(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, Rejection> {
     #[derive(Serialize)]
     struct Answer<'a> {
         bind_addresses: &'a [IpAddr],

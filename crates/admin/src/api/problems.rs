@@ -7,6 +7,7 @@ mod overload;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use serde::Serialize;
@@ -68,7 +69,7 @@ impl<'a> ProblemJson<'a> {
 }
 
 /// Lists what is wrong now. The parameter `limit` applies to each of the two lists.
-pub fn problems(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+pub fn problems(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, Rejection> {
     #[derive(Serialize)]
     struct Answer<'a> {
         problems: Vec<ProblemJson<'a>>,

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Severity;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::lifetime::expires_soon;
@@ -117,7 +118,7 @@ impl Counts {
 }
 
 /// One page of the hosts that pass the filters, and the relayed ports that do.
-pub fn verdicts(state: &AdminState, query: &Query, now: i64) -> Result<String, Rejection> {
+pub fn verdicts(state: &AdminState, query: &Query, now: Timestamp) -> Result<String, Rejection> {
     #[derive(Serialize)]
     struct Answer<'a> {
         counts: Counts,
@@ -207,7 +208,7 @@ fn sort(found: &mut [&HostVerdict], order: &str, history: &History) -> Result<()
     Ok(())
 }
 /// Sort key: the worst first, then the newest.
-pub fn urgency(verdict: &HostVerdict) -> (State, Reverse<Option<i64>>) {
+pub fn urgency(verdict: &HostVerdict) -> (State, Reverse<Option<Timestamp>>) {
     (
         verdict.state(),
         Reverse(verdict.problems.first().map(|problem| problem.since)),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::{CertificateMap, ServedCertificate};
@@ -17,7 +18,7 @@ use crate::sum_by_key;
 /// A certificate that expires within this many seconds counts as `expiring`.
 const EXPIRING: i64 = 14 * 24 * 3600;
 
-pub(super) fn write(out: &mut Exposition, snapshot: &Snapshot, now: i64) {
+pub(super) fn write(out: &mut Exposition, snapshot: &Snapshot, now: Timestamp) {
     let all = served(snapshot);
     write_per_host(out, &all, &snapshot.settings.controller_class);
     write_handshakes(out, &snapshot.certificates);
@@ -47,10 +48,7 @@ fn write_per_host(out: &mut Exposition, all: &[Served], class: &str) {
 
     let mut lifetime = out.family(&family::LIFETIME);
     for row in &rows {
-        lifetime.add(
-            &row.labels(),
-            row.pair.not_after.saturating_sub(row.pair.not_before),
-        );
+        lifetime.add(&row.labels(), row.pair.not_after - row.pair.not_before);
     }
 
     let mut info = out.family(&family::CERTIFICATE_INFO);
@@ -80,7 +78,7 @@ fn write_per_host(out: &mut Exposition, all: &[Served], class: &str) {
 }
 
 /// Counts the certificates by validity, and by the state of their OCSP response.
-fn write_states(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: i64) {
+fn write_states(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: Timestamp) {
     let mut states =
         BTreeMap::from(["valid", "expiring", "expired", "not_yet_valid"].map(|state| (state, 0)));
     let mut staples: BTreeMap<_, u64> = BTreeMap::new();
@@ -146,7 +144,7 @@ fn write_handshakes(out: &mut Exposition, map: &CertificateMap) {
 }
 
 /// Age and remaining lifetime of the stapled OCSP responses, in seconds.
-fn write_staple_times(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: i64) {
+fn write_staple_times(out: &mut Exposition, all: &[Served], snapshot: &Snapshot, now: Timestamp) {
     let times: Vec<_> = all
         .iter()
         .filter_map(|Served { certificate, .. }| {
@@ -170,12 +168,12 @@ fn write_staple_times(out: &mut Exposition, all: &[Served], snapshot: &Snapshot,
     }
 }
 
-fn validity(not_before: i64, not_after: i64, now: i64) -> &'static str {
+fn validity(not_before: Timestamp, not_after: Timestamp, now: Timestamp) -> &'static str {
     if now < not_before {
         "not_yet_valid"
     } else if now > not_after {
         "expired"
-    } else if now > not_after.saturating_sub(EXPIRING) {
+    } else if now > not_after - EXPIRING {
         "expiring"
     } else {
         "valid"

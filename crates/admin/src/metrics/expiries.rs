@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::lifetime::Dated;
 use portcullis_snapshot::Snapshot;
 
@@ -10,11 +11,11 @@ use super::families as family;
 use crate::api::certificates::Served;
 use crate::api::expiry::others;
 
-/// In Unix seconds. The order is by expiry.
+/// The order is by expiry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Times {
-    expires: i64,
-    warning_from: Option<i64>,
+    expires: Timestamp,
+    warning_from: Option<Timestamp>,
 }
 
 pub(super) fn write(out: &mut Exposition, served: &[Served], snapshot: &Snapshot) {

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use portcullis_base::clock::Timestamp;
 use rustix::process::{Resource, getrlimit};
 
 use super::exposition::Exposition;
@@ -15,8 +16,8 @@ pub(super) enum ProcessFamilies {
     WithNginx,
 }
 
-/// For processes without a gateway. `started` is in Unix seconds.
-pub fn process_metrics(started: i64) -> String {
+/// For processes without a gateway.
+pub fn process_metrics(started: Timestamp) -> String {
     // Shorter than one piece, so nothing is sent.
     let mut out = Exposition::new(&[], |_| true);
     write_process(&mut out, started, ProcessFamilies::Standard);
@@ -24,7 +25,7 @@ pub fn process_metrics(started: i64) -> String {
 }
 
 /// Writes the use of CPU, memory and files.
-pub(super) fn write_process(out: &mut Exposition, started: i64, families: ProcessFamilies) {
+pub(super) fn write_process(out: &mut Exposition, started: Timestamp, families: ProcessFamilies) {
     if let Ok(text) = fs::read_to_string("/proc/self/stat")
         && let Some(stat) = Stat::parse(&text)
     {

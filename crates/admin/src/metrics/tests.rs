@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -32,7 +33,7 @@ struct Sample {
     value: f64,
 }
 
-fn render(state: &AdminState, now: i64) -> String {
+fn render(state: &AdminState, now: Timestamp) -> String {
     let (sender, pieces) = std::sync::mpsc::channel();
     let last = super::render(state, now, move |piece| sender.send(piece).is_ok());
     pieces.into_iter().chain([last]).collect()
@@ -120,7 +121,10 @@ fn parse_sample(line: &str) -> Sample {
 }
 
 fn scrape(gateway: Gateway) -> Vec<Sample> {
-    parse(&render(&gateway.state().0, 1_800_000_000))
+    parse(&render(
+        &gateway.state().0,
+        Timestamp::from_unix(1_800_000_000),
+    ))
 }
 
 fn value(samples: &[Sample], name: &str, labels: &[(&str, &str)]) -> Option<f64> {
@@ -413,7 +417,7 @@ fn fail(state: &AdminState, hosts: std::ops::Range<usize>, cause: HandshakeCause
     }
 }
 
-fn failures_by_host(state: &AdminState, now: i64) -> BTreeMap<String, f64> {
+fn failures_by_host(state: &AdminState, now: Timestamp) -> BTreeMap<String, f64> {
     let mut hosts = BTreeMap::new();
     for sample in parse(&render(state, now)) {
         if sample.name == "portcullis_tls_handshake_failures_total" && sample.value > 0.0 {
@@ -432,7 +436,7 @@ fn failed_handshakes_of_hundreds_of_hosts_keep_their_host() {
         .take(6)
         .for_each(|cause| fail(&state, 0..300, *cause));
     assert_eq!(
-        failures_by_host(&state, 0)
+        failures_by_host(&state, Timestamp::EPOCH)
             .into_values()
             .collect::<Vec<_>>(),
         [6.0; 300]
@@ -443,14 +447,14 @@ fn failed_handshakes_of_hundreds_of_hosts_keep_their_host() {
 fn failed_handshakes_beyond_the_limit_are_folded_until_series_are_idle() {
     let state = with_hosts(MAX_SERIES + 100);
     fail(&state, 0..MAX_SERIES + 99, HandshakeCause::Alpn);
-    let first = failures_by_host(&state, 0);
+    let first = failures_by_host(&state, Timestamp::EPOCH);
     assert_eq!((first.len(), first["_other"]), (MAX_SERIES + 1, 99.0));
     fail(&state, 0..MAX_SERIES + 99, HandshakeCause::Alpn);
     let doubled = first
         .into_iter()
         .map(|(host, count)| (host, 2.0 * count))
         .collect();
-    assert_eq!(failures_by_host(&state, 60), doubled);
+    assert_eq!(failures_by_host(&state, Timestamp::from_unix(60)), doubled);
 
     fail(
         &state,
@@ -461,7 +465,10 @@ fn failed_handshakes_beyond_the_limit_are_folded_until_series_are_idle() {
         ("_other".into(), 198.0),
         (format!("h{}.example", MAX_SERIES + 99), 1.0),
     ];
-    assert_eq!(failures_by_host(&state, 60 + 3600), expected.into());
+    assert_eq!(
+        failures_by_host(&state, Timestamp::from_unix(60 + 3600)),
+        expected.into()
+    );
 }
 
 #[test]
@@ -469,7 +476,7 @@ fn failed_handshakes_of_deleted_hosts_have_no_series() {
     let state = with_hosts(1);
     fail(&state, 0..2, HandshakeCause::Alpn);
     assert_eq!(
-        failures_by_host(&state, 0),
+        failures_by_host(&state, Timestamp::EPOCH),
         [("h0.example".into(), 1.0)].into()
     );
 }
@@ -511,7 +518,7 @@ fn each_route_with_requests_adds_the_same_number_of_series() {
             let stats = gateway.route(&format!("h{number}.example.com"), "/", "a/web");
             observe(&stats, &Method::GET, 200);
         }
-        let text = render(&gateway.state().0, 0);
+        let text = render(&gateway.state().0, Timestamp::EPOCH);
         text.lines()
             .filter(|line| line.contains("path=\"/\""))
             .count()
@@ -575,7 +582,7 @@ fn the_metrics_of_a_registry_are_appended() {
     registry.register("portcullis_ca_signed", "Certificates signed", counter);
     let (mut state, _view) = Gateway::sample().state();
     state.registry = Some(Arc::new(registry));
-    let samples = parse(&render(&state, 0));
+    let samples = parse(&render(&state, Timestamp::EPOCH));
     assert_eq!(
         value(&samples, "portcullis_ca_signed_total", &[]),
         Some(1.0)

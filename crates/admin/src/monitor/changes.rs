@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_settings::ChangeClass;
 use portcullis_settings::field::display;
 use portcullis_telemetry::version;
@@ -35,8 +36,7 @@ pub enum ChangeKind {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Change {
-    /// In Unix seconds.
-    pub at: i64,
+    pub at: Timestamp,
     pub kind: ChangeKind,
     /// Such as `Certificate replaced`.
     pub text: String,
@@ -60,7 +60,7 @@ impl Change {
     }
 
     /// The entry for a changed setting. It only quotes short values.
-    pub fn of_setting(change: &portcullis_settings::SettingChange, at: i64) -> Self {
+    pub fn of_setting(change: &portcullis_settings::SettingChange, at: Timestamp) -> Self {
         // Longer values, such as URLs and snippets, can contain credentials.
         const MAX_VALUE_LENGTH: usize = 12;
         let old = display(&change.old);
@@ -87,7 +87,7 @@ impl Change {
     }
 
     /// The start of a generation. `crashed` says whether the previous one crashed.
-    pub fn of_generation(generation: u64, crashed: bool, at: i64) -> Self {
+    pub fn of_generation(generation: u64, crashed: bool, at: Timestamp) -> Self {
         let text = match (generation, crashed) {
             (..=1, _) => "Gateway started",
             (_, false) => "Workers restarted",
@@ -152,7 +152,7 @@ mod tests {
         });
         (1..=1000).for_each(|at| {
             log.push(Change {
-                at,
+                at: Timestamp::from_unix(at),
                 kind: ChangeKind::Endpoint,
                 ..Change::default()
             })
@@ -160,7 +160,7 @@ mod tests {
         assert!(
             log.iter()
                 .map(|change| change.at)
-                .eq((801..=1000).rev().chain([0]))
+                .eq((801..=1000).rev().chain([0]).map(Timestamp::from_unix))
         );
     }
 
@@ -171,7 +171,7 @@ mod tests {
         assert!(
             log.iter()
                 .map(|change| (change.at, change.kind))
-                .eq([(7, ChangeKind::Other)])
+                .eq([(Timestamp::from_unix(7), ChangeKind::Other)])
         );
     }
 
@@ -184,7 +184,7 @@ mod tests {
                 old: "1m".into(),
                 new: new.into(),
             };
-            Change::of_setting(&change, 0).detail
+            Change::of_setting(&change, Timestamp::EPOCH).detail
         };
         assert_eq!(
             [detail("5m"), detail("https://user:password@auth.example")],
@@ -201,7 +201,7 @@ mod tests {
         });
         (1..=1000).for_each(|at| {
             log.push(Change {
-                at,
+                at: Timestamp::from_unix(at),
                 object: "Service busy/web".into(),
                 ..Change::default()
             })
@@ -209,7 +209,7 @@ mod tests {
         assert!(
             log.iter()
                 .map(|change| change.at)
-                .eq((802..=1000).rev().chain([0]))
+                .eq((802..=1000).rev().chain([0]).map(Timestamp::from_unix))
         );
     }
 }

@@ -13,6 +13,7 @@ mod traffic;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_compile::report::Subject;
 use portcullis_snapshot::backends::clusters::ClusterKey;
@@ -30,13 +31,13 @@ const CLOSED_CONNECTION: &str = "Closed connection";
 pub struct Checks<'a> {
     configuration: &'a Configuration,
     repairs: Repairs<'a>,
-    now: i64,
+    now: Timestamp,
     /// Cached results, because many hosts can share a backend with many endpoints.
     backends: HashMap<Arc<ClusterKey>, Option<Problem>>,
 }
 
 impl<'a> Checks<'a> {
-    pub fn new(configuration: &'a Configuration, now: i64) -> Self {
+    pub fn new(configuration: &'a Configuration, now: Timestamp) -> Self {
         Self {
             configuration,
             repairs: Repairs(configuration),

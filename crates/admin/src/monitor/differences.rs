@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Short};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
@@ -93,7 +94,7 @@ pub fn between(before: &Survey, after: &Survey) -> Vec<Change> {
 }
 
 /// The change in the state of a port, if there is one.
-fn of_relay(before: &Survey, new: &Relay, at: i64) -> Option<Change> {
+fn of_relay(before: &Survey, new: &Relay, at: Timestamp) -> Option<Change> {
     let position = before
         .relays
         .binary_search_by_key(&new.port, |old| old.port)

@@ -2,6 +2,7 @@
 
 use ahash::HashMap;
 use ipnet::IpNet;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_telemetry::host_events::HostError;
 
@@ -19,9 +20,9 @@ pub struct ErrorCount {
     /// Its `network` is always `None`; see `networks`.
     pub error: HostError,
     pub count: u64,
-    /// When the monitor first and last read it, in Unix seconds.
-    pub first: i64,
-    pub last: i64,
+    /// When the monitor first and last read it.
+    pub first: Timestamp,
+    pub last: Timestamp,
     /// The latest first.
     pub networks: Vec<(IpNet, u64)>,
 }
@@ -55,7 +56,7 @@ impl RecentErrors {
     pub fn add(
         &mut self,
         errors: impl IntoIterator<Item = ((HostPattern, HostError), u64)>,
-        now: i64,
+        now: Timestamp,
     ) {
         for ((host, mut error), count) in errors {
             // The same error from another network belongs to the same entry.
@@ -101,17 +102,29 @@ mod tests {
         let failed = |status| HostError::new(Cause::Backend, StatusCode::from_u16(status).ok());
         let denied = |network| failed(403).with_client([10, 0, network, 1].into());
         let mut errors = RecentErrors::default();
-        errors.add((1..2000).map(|number| ((host(number), failed(500)), 1)), 1);
-        errors.add((500..599).map(|status| ((host(0), failed(status)), 1)), 2);
-        errors.add((0..10).map(|network| ((host(0), denied(network)), 1)), 3);
-        errors.add([((host(0), denied(8)), 5)], 4);
+        errors.add(
+            (1..2000).map(|number| ((host(number), failed(500)), 1)),
+            Timestamp::from_unix(1),
+        );
+        errors.add(
+            (500..599).map(|status| ((host(0), failed(status)), 1)),
+            Timestamp::from_unix(2),
+        );
+        errors.add(
+            (0..10).map(|network| ((host(0), denied(network)), 1)),
+            Timestamp::from_unix(3),
+        );
+        errors.add([((host(0), denied(8)), 5)], Timestamp::from_unix(4));
 
         assert_eq!(
             (errors.0.len(), errors.of(&host(0)).len()),
             (HOSTS, ERRORS_PER_HOST)
         );
         let latest = &errors.of(&host(0))[0];
-        assert_eq!((latest.count, latest.first, latest.last), (15, 3, 4));
+        assert_eq!(
+            (latest.count, latest.first.unix(), latest.last.unix()),
+            (15, 3, 4)
+        );
         let networks: Vec<_> = latest
             .networks
             .iter()

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_snapshot::Snapshot;
 use portcullis_telemetry::handshake_failures::{FailedHost, FailureKey, MAX_SERIES, bounded_entry};
@@ -23,8 +24,7 @@ pub struct FailureSeries(HashMap<FailureKey, Failures>);
 #[derive(Default)]
 struct Failures {
     count: u64,
-    /// In Unix seconds.
-    last: i64,
+    last: Timestamp,
 }
 
 impl FailureSeries {
@@ -33,7 +33,7 @@ impl FailureSeries {
         &mut self,
         workers: &[Arc<WorkerStats>],
         snapshot: &Snapshot,
-        now: i64,
+        now: Timestamp,
     ) -> BTreeMap<FailureKey, u64> {
         // At the limit, hosts without a recent failure make room for others.
         if self.0.len() >= MAX_SERIES {

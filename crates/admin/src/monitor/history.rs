@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ahash::HashMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::handshake_cause::HandshakeCause;
 use portcullis_base::names::HostPattern;
 use portcullis_telemetry::host_events::{CertificateId, HandshakeCounts};
@@ -17,8 +18,8 @@ use super::series::{PER_MINUTE, SAMPLES, STEP, Sample, Series, Totals};
 /// The samples behind the charts, and the errors that the workers have reported.
 #[derive(Default)]
 pub struct History {
-    /// Time of the last sample, in Unix seconds.
-    pub end: i64,
+    /// Time of the last sample.
+    pub end: Timestamp,
     pub gateway: Series,
     /// Open client connections, for each sample that was taken.
     pub connections: VecDeque<u64>,
@@ -46,7 +47,7 @@ struct HostHistory {
 const _: () = assert!(size_of::<(HostPattern, HostHistory)>() + size_of::<Series>() <= 1000);
 
 impl History {
-    pub fn new(now: i64) -> Self {
+    pub fn new(now: Timestamp) -> Self {
         Self {
             end: now,
             ..Self::default()
@@ -90,7 +91,7 @@ impl History {
     }
 
     /// Reads the events that the workers have handed over.
-    pub fn collect(&mut self, workers: &[Arc<WorkerStats>], now: i64) {
+    pub fn collect(&mut self, workers: &[Arc<WorkerStats>], now: Timestamp) {
         for events in workers.iter().map(|worker| worker.host_events.take()) {
             self.errors.add(events.errors, now);
             for ((host, certificate), handshakes) in events.handshakes {
@@ -107,7 +108,7 @@ impl History {
         &mut self,
         hosts: impl Iterator<Item = &'a ServedHost>,
         workers: &[Arc<WorkerStats>],
-        now: i64,
+        now: Timestamp,
     ) {
         let unrouted = Totals::of(workers.iter().flat_map(|worker| worker.unrouted.counters()));
         let mut requests = self.unrouted.advance(unrouted);

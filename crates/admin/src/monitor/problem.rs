@@ -1,8 +1,8 @@
 //! A reason why a host does not work for its clients.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Reason};
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
 use time::macros::format_description;
 
 /// How well a host or port serves its clients, ordered from worst to best.
@@ -28,8 +28,7 @@ pub struct Problem {
     pub object: Option<ObjectRef>,
     pub message: String,
     pub repair: Repair,
-    /// In Unix seconds.
-    pub since: i64,
+    pub since: Timestamp,
 }
 
 /// The next step that an operator should take.
@@ -63,12 +62,12 @@ pub fn sentence(message: &str) -> String {
     text
 }
 
-/// Unix seconds for a message.
-pub fn date(seconds: i64) -> String {
+/// Formats a time for a message.
+pub fn date(time: Timestamp) -> String {
     let format = format_description!("[year]-[month]-[day] [hour]:[minute] UTC");
-    let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
-    time.and_then(|time| time.format(format).ok())
-        .unwrap_or_else(|| seconds.to_string())
+    time.to_date_time()
+        .and_then(|time| time.format(format).ok())
+        .unwrap_or_else(|| time.to_string())
 }
 
 /// Such as `1 host` or `10,000 hosts`.

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_telemetry::host_events::CertificateId;
@@ -27,16 +28,15 @@ pub struct Rotations(BTreeMap<String, WatchedHost>);
 pub struct WatchedHost {
     /// At most one for each certificate of the host.
     pub rotations: Vec<Rotation>,
-    /// When rejections were last reported, in Unix seconds; 0 if never.
-    pub rejected_at: i64,
+    /// When rejections were last reported, or the epoch if never.
+    pub rejected_at: Timestamp,
 }
 
 /// The replacement of one certificate, with the traffic that was usual before it.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rotation {
-    /// In Unix seconds.
-    pub at: i64,
+    pub at: Timestamp,
     /// The new certificate.
     pub certificate: CertificateId,
     pub old_secret: String,
@@ -59,7 +59,7 @@ impl Rotations {
         host: &HostPattern,
         [old, new]: [&[Arc<ServedCertificate>]; 2],
         history: &History,
-        now: i64,
+        now: Timestamp,
     ) {
         let has = |all: &[Arc<ServedCertificate>], wanted| {
             all.iter().any(|certificate| id(certificate) == wanted)
@@ -110,18 +110,18 @@ impl Rotations {
         }
     }
 
-    pub fn set_rejected(&mut self, host: &HostPattern, now: i64) {
+    pub fn set_rejected(&mut self, host: &HostPattern, now: Timestamp) {
         if let Some(watched) = self.0.get_mut(&host.to_string()) {
             watched.rejected_at = now;
         }
     }
 
-    pub fn needs_pruning(&self, now: i64) -> bool {
+    pub fn needs_pruning(&self, now: Timestamp) -> bool {
         self.0.len() > MAX_HOSTS || self.0.values().any(|host| host.is_over(now))
     }
 
     /// Beyond the limit, keeps hosts with rejections first, then those with traffic, then the latest rotations.
-    pub fn prune(&mut self, now: i64) {
+    pub fn prune(&mut self, now: Timestamp) {
         let mut all: Vec<_> = std::mem::take(&mut self.0).into_iter().collect();
         all.retain(|(_, host)| !host.is_over(now));
         all.sort_by_key(|(_, host)| {
@@ -136,12 +136,14 @@ impl Rotations {
 }
 
 impl WatchedHost {
-    fn rotated_at(&self) -> i64 {
-        self.rotations.last().map_or(0, |rotation| rotation.at)
+    fn rotated_at(&self) -> Timestamp {
+        self.rotations
+            .last()
+            .map_or(Timestamp::EPOCH, |rotation| rotation.at)
     }
 
-    fn is_over(&self, now: i64) -> bool {
-        now.saturating_sub(self.rotated_at().max(self.rejected_at)) >= WATCHED
+    fn is_over(&self, now: Timestamp) -> bool {
+        now - self.rotated_at().max(self.rejected_at) >= WATCHED
     }
 }
 
@@ -156,17 +158,17 @@ mod tests {
                 at,
                 ..Rotation::default()
             }],
-            rejected_at: 0,
+            rejected_at: Timestamp::EPOCH,
         };
         let mut rotations = Rotations(
             (0..2000)
-                .map(|at| (format!("{at}.example"), watched(at)))
+                .map(|at| (format!("{at}.example"), watched(Timestamp::from_unix(at))))
                 .collect(),
         );
         let host = |number| HostPattern::parse(&format!("{number}.example")).unwrap();
-        rotations.set_rejected(&host(0), 1);
-        assert!(rotations.needs_pruning(2000));
-        rotations.prune(2000);
+        rotations.set_rejected(&host(0), Timestamp::from_unix(1));
+        assert!(rotations.needs_pruning(Timestamp::from_unix(2000)));
+        rotations.prune(Timestamp::from_unix(2000));
         assert_eq!(
             [0, 1, 1000, 1001].map(|it| rotations.of(&host(it)).is_some()),
             [true, false, false, true]

@@ -5,6 +5,7 @@ use std::mem;
 use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
@@ -24,16 +25,15 @@ use super::relays::{Relay, relays};
 use super::rotations::{Rotations, id};
 use super::series::STEP;
 
-/// When each current cause was first seen with its current effect, in Unix seconds.
-pub type Onsets = BTreeMap<String, i64>;
+/// When each current cause was first seen with its current effect.
+pub type Onsets = BTreeMap<String, Timestamp>;
 
 /// Seconds until the errors from before a repair have left the last minute of the history.
 const SETTLING: i64 = 60 + 2 * STEP as i64;
 
 /// The verdicts on all hosts and relayed ports.
 pub struct Survey {
-    /// In Unix seconds.
-    pub at: i64,
+    pub at: Timestamp,
     pub configuration: Arc<Configuration>,
     /// Sorted by host.
     pub verdicts: Vec<HostVerdict>,
@@ -54,15 +54,15 @@ pub struct HostVerdict {
     /// The worst first, and one for each cause. Hosts share equal ones.
     pub problems: Box<[Arc<Problem>]>,
     /// Until then, errors in the traffic are attributed to a known problem.
-    explained_until: i64,
+    explained_until: Timestamp,
     /// Until then, only a new configuration, a failing endpoint or errors in the traffic can change the verdict.
-    steady_until: i64,
+    steady_until: Timestamp,
 }
 
 impl Survey {
     pub fn empty(configuration: Arc<Configuration>) -> Self {
         Self {
-            at: 0,
+            at: Timestamp::EPOCH,
             configuration,
             verdicts: Vec::new(),
             relays: Vec::new(),
@@ -75,7 +75,7 @@ impl Survey {
     }
 
     /// The hosts whose verdict can differ at `now`, with the same configuration.
-    pub(super) fn hosts_to_recheck(&self, history: &History, now: i64) -> Affected {
+    pub(super) fn hosts_to_recheck(&self, history: &History, now: Timestamp) -> Affected {
         let clusters = self.configuration.snapshot.clusters.0.iter();
         let failing = clusters.filter(|(_, cluster)| cluster.live().failing().next().is_some());
         let failing: HashSet<&ClusterKey> = failing.map(|(key, _)| &**key).collect();
@@ -161,7 +161,7 @@ impl Survey {
         history: &History,
         onsets: &Onsets,
         rotations: &Rotations,
-        now: i64,
+        now: Timestamp,
     ) -> Self {
         let mut checks = Checks::new(&configuration, now);
         let mut pool = ProblemPool {
@@ -297,7 +297,7 @@ fn judge_host(
     pool: &mut ProblemPool,
     history: &History,
     rotations: &Rotations,
-    now: i64,
+    now: Timestamp,
 ) -> HostVerdict {
     let tls = checks.check_tls(&host);
     let presented = checks.presented(&host);
@@ -310,7 +310,7 @@ fn judge_host(
     problems.extend(checks.check_requests(&host));
 
     // Errors in the traffic are a problem of their own only if no known failure explains them.
-    let mut explained_until = previous.map_or(0, |verdict| verdict.explained_until);
+    let mut explained_until = previous.map_or(Timestamp::EPOCH, |verdict| verdict.explained_until);
     if problems.iter().any(|problem| problem.state == State::Fails) {
         explained_until = now + SETTLING;
     } else if now >= explained_until {
@@ -323,7 +323,11 @@ fn judge_host(
     // server that can fail at any time.
     let is_steady =
         problems.is_empty() && !host.routes.iter().any(ServedRoute::needs_external_server);
-    let steady_until = if is_steady { tls.valid_until } else { i64::MIN };
+    let steady_until = if is_steady {
+        tls.valid_until
+    } else {
+        Timestamp::MIN
+    };
 
     HostVerdict {
         host,
@@ -343,7 +347,7 @@ fn traffic_problem(
     known: &[Problem],
     history: &History,
     rotations: &Rotations,
-    now: i64,
+    now: Timestamp,
 ) -> Option<Problem> {
     if let Some(problem) = checks.check_server_errors(host, history) {
         return Some(problem);

@@ -23,7 +23,7 @@ struct Gateway {
     /// Checks only the affected hosts.
     partial: Arc<Monitor>,
     complete: Arc<Monitor>,
-    now: i64,
+    now: Timestamp,
 }
 
 impl Gateway {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::Method;
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::keys::Algorithm;
 use portcullis_certs::map::Stapling;
 use portcullis_certs::ocsp::{OcspState, OcspStatus};
@@ -20,7 +21,7 @@ use crate::monitor::affected::Affected;
 use crate::monitor::configuration::Configuration;
 use crate::server::API;
 
-fn get(state: &AdminState, resource: &str, now: i64) -> Value {
+fn get(state: &AdminState, resource: &str, now: Timestamp) -> Value {
     let (_, render) = API
         .iter()
         .find(|(path, _)| path.ends_with(resource))
@@ -127,7 +128,7 @@ fn a_revoked_certificate_fails() {
 #[test]
 fn the_summary_names_the_cause_of_blocked_changes() {
     let mut gateway = Gateway::sample();
-    gateway.view.sources[0].stale_since = Some(Time(0));
+    gateway.view.sources[0].stale_since = Some(Time(Timestamp::EPOCH));
     gateway.view.settings.error = Some("invalid".into());
     let overview = get(&gateway.state().0, "overview", now());
     let clauses: Vec<_> = overview["sentence"]

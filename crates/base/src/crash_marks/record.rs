@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use super::{RefusedVersion, Version};
+use crate::clock::Timestamp;
 
 /// Size of a record. Word 0 is `FORMAT`, then follow the slots, then the refusals.
 pub const WORDS: usize = 1024;
@@ -151,7 +152,7 @@ impl<'a> Record<'a> {
                 Some(RefusedVersion { version, retry_at }) => [
                     version.id,
                     version.digest,
-                    retry_at.unwrap_or(0).cast_unsigned(),
+                    retry_at.map_or(0, Timestamp::unix).cast_unsigned(),
                 ],
                 None => [0; 3],
             };
@@ -161,7 +162,7 @@ impl<'a> Record<'a> {
         }
     }
 
-    fn stored_refusals(self, now: i64) -> Vec<RefusedVersion> {
+    fn stored_refusals(self, now: Timestamp) -> Vec<RefusedVersion> {
         // A retry can only be later than this if the clock was set back.
         let latest_retry = now + PROBATION + STAGGER * SLOTS as i64;
         self.rows()
@@ -170,7 +171,8 @@ impl<'a> Record<'a> {
             .filter(|[id, ..]| *id != 0)
             .map(|[id, digest, retry_at]| RefusedVersion {
                 version: Version { id, digest },
-                retry_at: (retry_at != 0).then(|| retry_at.cast_signed().min(latest_retry)),
+                retry_at: (retry_at != 0)
+                    .then(|| Timestamp::from_unix(retry_at.cast_signed()).min(latest_retry)),
             })
             .collect()
     }
@@ -186,9 +188,8 @@ impl<'a> Record<'a> {
         suspects
     }
 
-    /// The refusals for the next process: those of this one, and those that follow from its marks. `now` is in Unix
-    /// seconds.
-    pub fn refusals_after(self, exit: Exit, now: i64) -> Vec<RefusedVersion> {
+    /// The refusals for the next process: those of this one, and those that follow from its marks.
+    pub fn refusals_after(self, exit: Exit, now: Timestamp) -> Vec<RefusedVersion> {
         // The process never initialized the record, or used another layout.
         if self.0[0].load(Relaxed) != FORMAT {
             return Vec::new();
@@ -241,7 +242,7 @@ pub fn merge(refusals: &mut Vec<RefusedVersion>, others: impl IntoIterator<Item 
 pub(super) mod tests {
     use super::*;
 
-    pub const NOW: i64 = 1_900_000_000;
+    pub const NOW: Timestamp = Timestamp::from_unix(1_900_000_000);
 
     /// A record with a mark for each id.
     pub fn marked(refusals: &[RefusedVersion], ids: &[u64]) -> Record<'static> {

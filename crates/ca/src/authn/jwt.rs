@@ -55,7 +55,7 @@ impl JwtIssuer {
         let claims = token.verify(
             &self.keys,
             Expected::strict(&self.issuer, &audiences),
-            now.unix_timestamp(),
+            now.into(),
         );
         let claims = claims.map_err(|error| self.explain(error))?;
 
@@ -89,9 +89,7 @@ impl JwtIssuer {
             TokenError::Issuer => JwtError::Issuer(vec![self.issuer.clone()]),
             TokenError::NoAudience | TokenError::NoExpiry => JwtError::Legacy,
             TokenError::Audience => JwtError::Audience,
-            TokenError::Expired(at) => {
-                OffsetDateTime::from_unix_timestamp(at).map_or(error.into(), JwtError::Expired)
-            }
+            TokenError::Expired(at) => at.to_date_time().map_or(error.into(), JwtError::Expired),
             _ => error.into(),
         }
     }

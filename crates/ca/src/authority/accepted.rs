@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Mutex, PoisonError};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use portcullis_base::clock::Timestamp;
 use portcullis_tls::path::{Purpose, Trust};
 
 use crate::certificate::ParsedCertificate;
@@ -13,14 +14,14 @@ use crate::certificate::ParsedCertificate;
 /// A full cache is cleared, and all chains are verified again.
 const MAX_CHAINS: usize = 200_000;
 
-/// Verified chains by their digest, each with the Unix seconds in which it is known to be valid.
+/// Verified chains by their digest, each with the period in which it is known to be valid.
 #[derive(Debug, Default)]
-pub struct AcceptedChains(Mutex<HashMap<Box<[u8]>, RangeInclusive<u64>>>);
+pub struct AcceptedChains(Mutex<HashMap<Box<[u8]>, RangeInclusive<Timestamp>>>);
 
 impl AcceptedChains {
     /// Whether `chain`, leaf first, is valid at `now`. Successes are cached by the chain alone, so
     /// `trust` must be the same in each call.
-    pub fn check(&self, trust: &Trust, chain: &[ParsedCertificate], now: u64) -> bool {
+    pub fn check(&self, trust: &Trust, chain: &[ParsedCertificate], now: Timestamp) -> bool {
         let Some((leaf, above)) = chain.split_first() else {
             return false;
         };

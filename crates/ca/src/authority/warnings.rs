@@ -3,7 +3,7 @@
 use portcullis_tls::path::{ChainRefusal, RevocationList};
 use time::OffsetDateTime;
 
-use super::{Authority, seconds};
+use super::Authority;
 use crate::certificate::ParsedCertificate;
 
 /// A problem of a loaded authority that only its operator can solve.
@@ -77,7 +77,7 @@ impl Authority {
 
         let mut found = Vec::new();
         for list in &lists {
-            let is_expired = list.next_update.is_some_and(|end| end <= seconds(now));
+            let is_expired = list.next_update.is_some_and(|end| end <= now.into());
             if is_expired && let Some(dated) = list.dated() {
                 found.push(TrustWarning::ListExpired(dated.issuer));
             }

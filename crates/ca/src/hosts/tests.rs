@@ -55,7 +55,7 @@ fn ingress(
     };
     IngressHosts {
         ingress,
-        created,
+        created: created.map(Timestamp::from_unix),
         claims: owned(claims),
         requests,
     }

@@ -1,5 +1,6 @@
 //! Translation of an Ingress for the CA. A change of its paths or other annotations starts no reconciliation.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::object::ObjectName;
 use portcullis_store::annotations::requests_certificate;
 use portcullis_store::objects::{Ingress, IngressTls};
@@ -8,8 +9,8 @@ use portcullis_store::objects::{Ingress, IngressTls};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IngressHosts {
     pub ingress: ObjectName,
-    /// `metadata.creationTimestamp` as Unix time; manifests may have none.
-    pub created: Option<i64>,
+    /// `metadata.creationTimestamp`; manifests may have none.
+    pub created: Option<Timestamp>,
     /// Hosts of the rules, in lower case.
     pub claims: Vec<String>,
     pub requests: Vec<CertificateRequest>,

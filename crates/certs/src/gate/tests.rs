@@ -183,7 +183,7 @@ fn a_chain_is_completed_only_with_certificates_that_signed_it() {
         leaf.completed(&known(&[&root, &middle.intermediate("issuing")]))
             .is_none()
     );
-    let expired = root.intermediate_valid("old", 0, 1000);
+    let expired = root.intermediate_valid("old", Timestamp::EPOCH, Timestamp::from_unix(1000));
     assert!(
         bare(expired.leaf(NAMES))
             .completed(&known(&[&expired]))

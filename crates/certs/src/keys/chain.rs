@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_base::names::HostPattern;
 use rustls::pki_types::CertificateDer;
@@ -73,8 +74,8 @@ impl KeyPair {
             addresses: addresses(leaf).into(),
             serial: serial(leaf.x509.raw_serial()).into(),
             algorithm,
-            not_before: validity.not_before.timestamp(),
-            not_after: validity.not_after.timestamp(),
+            not_before: Timestamp::from_unix(validity.not_before.timestamp()),
+            not_after: Timestamp::from_unix(validity.not_after.timestamp()),
             accepted_from: accepted.from,
             accepted_until: accepted.until,
             lineage,
@@ -124,24 +125,28 @@ impl<'a> ChainCertificate<'a> {
     }
 }
 
-/// The first and the last second of a validity, in Unix time.
+/// The first and the last second of a validity.
 #[derive(Clone, Copy)]
 struct Period {
-    from: i64,
-    until: i64,
+    from: Timestamp,
+    until: Timestamp,
 }
 
 impl Period {
     const ALWAYS: Self = Self {
-        from: i64::MIN,
-        until: i64::MAX,
+        from: Timestamp::MIN,
+        until: Timestamp::MAX,
     };
 
     /// Narrows the period to the time in which `certificate` is valid.
     fn limit_to(&mut self, certificate: &ChainCertificate<'_>) {
         let validity = certificate.x509.validity();
-        self.from = self.from.max(validity.not_before.timestamp());
-        self.until = self.until.min(validity.not_after.timestamp());
+        self.from = self
+            .from
+            .max(Timestamp::from_unix(validity.not_before.timestamp()));
+        self.until = self
+            .until
+            .min(Timestamp::from_unix(validity.not_after.timestamp()));
     }
 }
 

@@ -1,6 +1,9 @@
 //! Completion of a chain with certificates from elsewhere. Each one must have signed the certificate below it, so where
 //! it comes from needs no trust.
 
+use std::cmp::Reverse;
+
+use portcullis_base::clock::Timestamp;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -115,13 +118,15 @@ impl KeyPair {
             .filter(|child| !chain.iter().any(|issuer| may_have_issued(issuer, child)))
             .collect();
 
-        let expiry = |issuer: &ChainCertificate<'_>| issuer.x509.validity().not_after.timestamp();
+        let expiry = |issuer: &ChainCertificate<'_>| {
+            Timestamp::from_unix(issuer.x509.validity().not_after.timestamp())
+        };
         let mut issuers: Vec<_> = named
             .filter_map(|ca| Some((ca, ChainCertificate::parse(0, &ca.der).ok()?)))
             .filter(|(_, issuer)| expiry(issuer) >= self.not_before)
             .collect();
         // Roots come first: a chain ends at a root, even if another CA has cross-signed that.
-        issuers.sort_by_key(|(ca, issuer)| (!ca.is_root, -expiry(issuer)));
+        issuers.sort_by_key(|(ca, issuer)| (!ca.is_root, Reverse(expiry(issuer))));
 
         let mut tried = 0;
         for (ca, issuer) in &issuers {

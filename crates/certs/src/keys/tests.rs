@@ -553,7 +553,7 @@ fn the_fields_of_the_leaf_are_read() {
     let url = "http://ocsp.example.test/r";
     let pair = leaf
         .serial(0xab01)
-        .valid(1_000, 2_000)
+        .valid(Timestamp::from_unix(1_000), Timestamp::from_unix(2_000))
         .ocsp_responder(url)
         .must_staple()
         .issue()
@@ -562,7 +562,11 @@ fn the_fields_of_the_leaf_are_read() {
     assert_eq!(*pair.warnings, [KeyPairWarning::NamesIgnored { count: 2 }]);
     assert_eq!(
         (&*pair.serial, pair.not_before, pair.not_after),
-        ("ab01", 1_000, 2_000)
+        (
+            "ab01",
+            Timestamp::from_unix(1_000),
+            Timestamp::from_unix(2_000)
+        )
     );
     assert_eq!(pair.ocsp_responder.as_deref(), Some(url));
     assert!(pair.must_staple);

@@ -4,8 +4,8 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
+use portcullis_base::clock::Timestamp;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage};
 use x509_cert::der::oid::AssociatedOid;
@@ -21,30 +21,29 @@ use super::request::{RequestError, cert_id, key_hash};
 use super::signed::{SignatureFault, Signed, certificates};
 
 /// Tolerance for a thisUpdate in the future, in seconds, because clocks differ.
-pub const MAX_SKEW: u64 = 300;
+pub const MAX_SKEW: i64 = 300;
 /// How long a response without nextUpdate is used, in seconds.
-pub const VALIDITY_WITHOUT_NEXT_UPDATE: u64 = 3600;
+pub const VALIDITY_WITHOUT_NEXT_UPDATE: i64 = 3600;
 /// Maximum number of certificates in a response that are checked; each may cost a signature verification.
 const MAX_CERTIFICATES: usize = 4;
 /// id-kp-OCSPSigning (1.3.6.1.5.5.7.3.9) in DER, for webpki.
 const OCSP_SIGNING: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x09];
 
-/// A verified OCSP response with the status "good". Times are in Unix seconds.
+/// A verified OCSP response with the status "good".
 #[derive(Clone, PartialEq, Eq)]
 pub struct Staple {
     /// The response as sent by the responder.
     pub der: Arc<[u8]>,
-    pub this_update: u64,
+    pub this_update: Timestamp,
     /// The response must not be sent from this second on: nextUpdate, or one hour after thisUpdate if it is missing,
     /// but at most the expiry of the delegated responder's certificate.
-    pub next_update: u64,
+    pub next_update: Timestamp,
     /// Time of the signature.
-    pub produced_at: u64,
+    pub produced_at: Timestamp,
 }
 
 impl Staple {
-    /// `now` is in Unix seconds.
-    pub fn is_fresh(&self, now: u64) -> bool {
+    pub fn is_fresh(&self, now: Timestamp) -> bool {
         now < self.next_update
     }
 }
@@ -100,17 +99,15 @@ pub enum ResponseError {
     DelegateUnusable,
     #[error("the issuer's certificate cannot verify signatures")]
     IssuerUnusable,
-    /// `this_update` is in Unix seconds.
     #[error("the certificate is revoked")]
-    Revoked { this_update: u64 },
-    /// `this_update` is in Unix seconds.
+    Revoked { this_update: Timestamp },
     #[error("the responder does not know the certificate")]
-    Unknown { this_update: u64 },
+    Unknown { this_update: Timestamp },
     #[error(transparent)]
     Request(#[from] RequestError),
 }
 
-/// Verifies an OCSP response for `leaf`, issued by `issuer`. `now` is in Unix seconds.
+/// Verifies an OCSP response for `leaf`, issued by `issuer`.
 ///
 /// [`ResponseError::Revoked`] and [`ResponseError::Unknown`] are verified statuses; all other errors say nothing about
 /// the certificate.
@@ -118,7 +115,7 @@ pub fn verify(
     der: &[u8],
     leaf: &CertificateDer<'_>,
     issuer: &CertificateDer<'_>,
-    now: u64,
+    now: Timestamp,
 ) -> Result<Staple, ResponseError> {
     let basic = basic_response(der)?;
     let signed = Signed::read(&basic).map_err(|_| ResponseError::Malformed)?;
@@ -144,18 +141,18 @@ pub fn verify(
         der: der.into(),
         this_update,
         next_update,
-        produced_at: seconds(&data.produced_at),
+        produced_at: timestamp(&data.produced_at),
     })
 }
 
 /// thisUpdate and nextUpdate of the first entry, without verification, to detect expired files in the cache.
-pub fn unverified_window(der: &[u8]) -> Option<(u64, u64)> {
+pub fn unverified_window(der: &[u8]) -> Option<(Timestamp, Timestamp)> {
     let basic = basic_response(der).ok()?;
     let signed = Signed::read(&basic).ok()?;
     let data = ResponseData::from_der(signed.message).ok()?;
     data.responses
         .first()
-        .map(|single| (seconds(&single.this_update), next_update(single)))
+        .map(|single| (timestamp(&single.this_update), next_update(single)))
 }
 
 fn basic_response(der: &[u8]) -> Result<Vec<u8>, ResponseError> {
@@ -222,13 +219,16 @@ fn has_critical(extensions: &Option<Extensions>) -> bool {
 }
 
 /// Returns thisUpdate and the end of use if `now` is between them.
-fn window(single: &SingleResponse, now: u64) -> Result<(u64, u64), ResponseError> {
-    let this_update = seconds(&single.this_update);
+fn window(
+    single: &SingleResponse,
+    now: Timestamp,
+) -> Result<(Timestamp, Timestamp), ResponseError> {
+    let this_update = timestamp(&single.this_update);
     let next_update = next_update(single);
     if next_update < this_update {
         return Err(ResponseError::Inverted);
     }
-    if this_update > now.saturating_add(MAX_SKEW) {
+    if this_update > now + MAX_SKEW {
         return Err(ResponseError::FromFuture);
     }
     if next_update <= now {
@@ -237,15 +237,15 @@ fn window(single: &SingleResponse, now: u64) -> Result<(u64, u64), ResponseError
     Ok((this_update, next_update))
 }
 
-fn next_update(single: &SingleResponse) -> u64 {
+fn next_update(single: &SingleResponse) -> Timestamp {
     match &single.next_update {
-        Some(next_update) => seconds(next_update),
-        None => seconds(&single.this_update).saturating_add(VALIDITY_WITHOUT_NEXT_UPDATE),
+        Some(next_update) => timestamp(next_update),
+        None => timestamp(&single.this_update) + VALIDITY_WITHOUT_NEXT_UPDATE,
     }
 }
 
-fn seconds(time: &OcspGeneralizedTime) -> u64 {
-    time.0.to_unix_duration().as_secs()
+fn timestamp(time: &OcspGeneralizedTime) -> Timestamp {
+    Timestamp::after_epoch(time.0.to_unix_duration())
 }
 
 /// Verifies that the issuer or a delegated responder signed the response. Returns when the
@@ -254,12 +254,12 @@ fn verify_signer(
     signed: &Signed<'_>,
     responder: &ResponderId,
     issuer: &CertificateDer<'_>,
-    now: u64,
-) -> Result<u64, ResponseError> {
+    now: Timestamp,
+) -> Result<Timestamp, ResponseError> {
     let mut refusal = ResponseError::UnknownResponder;
     if is_responder(issuer, responder) {
         match signed.verify(issuer) {
-            Ok(()) => return Ok(u64::MAX),
+            Ok(()) => return Ok(Timestamp::MAX),
             // A delegated responder can have the same name as the issuer, so continue.
             Err(fault) => refusal = signature_refusal(fault, ResponseError::IssuerUnusable),
         }
@@ -299,8 +299,8 @@ fn verify_delegate(
     signed: &Signed<'_>,
     delegate: &CertificateDer<'_>,
     issuer: &CertificateDer<'_>,
-    now: u64,
-) -> Result<u64, ResponseError> {
+    now: Timestamp,
+) -> Result<Timestamp, ResponseError> {
     let anchor =
         webpki::anchor_from_trusted_cert(issuer).map_err(|_| ResponseError::IssuerUnusable)?;
     let certificate =
@@ -310,7 +310,7 @@ fn verify_delegate(
             webpki::ALL_VERIFICATION_ALGS,
             &[anchor],
             &[],
-            UnixTime::since_unix_epoch(Duration::from_secs(now)),
+            UnixTime::since_unix_epoch(now.since_epoch()),
             KeyUsage::required(OCSP_SIGNING),
             None,
             None,
@@ -323,7 +323,9 @@ fn verify_delegate(
 
     let (_, parsed) =
         X509Certificate::from_der(delegate).map_err(|_| ResponseError::DelegateUnusable)?;
-    Ok(u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0))
+    Ok(Timestamp::from_unix(
+        parsed.validity().not_after.timestamp(),
+    ))
 }
 
 fn signature_refusal(fault: SignatureFault, bad_signer: ResponseError) -> ResponseError {

@@ -26,8 +26,8 @@ const REFRESH_SPREAD: f64 = 0.1;
 /// time.
 pub fn refresh_delay(staple: &Staple, now: Duration, chance: f64) -> Duration {
     let share = 0.5 + (chance.clamp(0.0, 1.0) - 0.5) * REFRESH_SPREAD;
-    let issued = Duration::from_secs(staple.this_update);
-    let ends = Duration::from_secs(staple.next_update);
+    let issued = staple.this_update.since_epoch();
+    let ends = staple.next_update.since_epoch();
     let half_life = issued + ends.saturating_sub(issued).mul_f64(share);
     let delay = match half_life.checked_sub(now) {
         Some(delay) if !delay.is_zero() => delay,
@@ -47,11 +47,14 @@ pub fn retry_delay(failures: u32, chance: f64) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_base::clock::Timestamp;
     use proptest::prelude::*;
 
     use super::*;
 
     fn staple(this_update: u64, next_update: u64) -> Staple {
+        let this_update = Timestamp::after_epoch(secs(this_update));
+        let next_update = Timestamp::after_epoch(secs(next_update));
         Staple {
             der: [].into(),
             this_update,

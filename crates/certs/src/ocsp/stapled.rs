@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use rustls::sign::CertifiedKey;
 
 use super::Staple;
@@ -12,8 +13,8 @@ use crate::keys::KeyPair;
 /// A chain, its key and its OCSP response, in the form that rustls sends.
 pub struct Stapled {
     certified: Arc<CertifiedKey>,
-    /// In Unix seconds; the response must not be sent from then on.
-    ends: u64,
+    /// The response must not be sent from this time on.
+    ends: Timestamp,
 }
 
 impl Stapled {
@@ -28,9 +29,9 @@ impl Stapled {
         }
     }
 
-    /// `None` if the response has expired at `now`, in Unix seconds.
+    /// `None` if the response has expired at `now`.
     #[inline]
-    pub fn certified(&self, now: u64) -> Option<&Arc<CertifiedKey>> {
+    pub fn certified(&self, now: Timestamp) -> Option<&Arc<CertifiedKey>> {
         (now < self.ends).then_some(&self.certified)
     }
 }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use serde::{Deserialize, Serialize};
 
@@ -59,8 +60,7 @@ impl OcspState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Withdrawal {
     pub revoked: bool,
-    /// In Unix seconds.
-    pub this_update: u64,
+    pub this_update: Timestamp,
 }
 
 impl Withdrawal {
@@ -93,7 +93,7 @@ impl Withdrawal {
     }
 }
 
-/// OCSP status of one certificate. Times are in Unix seconds.
+/// OCSP status of one certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OcspStatus {
     /// SHA-256 of the leaf in DER.
@@ -103,9 +103,9 @@ pub struct OcspStatus {
     pub staple: Option<Arc<Staple>>,
     /// Set while older "good" responses must not be used.
     pub withdrawal: Option<Withdrawal>,
-    pub this_update: Option<u64>,
-    pub next_update: Option<u64>,
-    pub next_fetch: Option<u64>,
+    pub this_update: Option<Timestamp>,
+    pub next_update: Option<Timestamp>,
+    pub next_fetch: Option<Timestamp>,
     /// Why the last request failed. Never contains text from the responder.
     pub last_error: Option<Arc<str>>,
 }

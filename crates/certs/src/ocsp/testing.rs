@@ -1,8 +1,8 @@
 //! Test CA and OCSP signer, which can also create invalid certificates and responses.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use portcullis_base::clock::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, PKCS_RSA_SHA256, RsaKeySize, SigningKey,
@@ -117,8 +117,7 @@ impl Order<'_> {
         self
     }
 
-    /// In Unix seconds.
-    pub fn valid(mut self, from: u64, to: u64) -> Self {
+    pub fn valid(mut self, from: Timestamp, to: Timestamp) -> Self {
         self.params.not_before = date(from);
         self.params.not_after = date(to);
         self
@@ -181,18 +180,18 @@ pub struct Signer<'a> {
 /// An unsigned response, which tests can modify.
 #[derive(Clone)]
 pub struct UnsignedResponse {
-    pub produced_at: u64,
+    pub produced_at: Timestamp,
     pub singles: Vec<SingleResponse>,
     pub extensions: Option<Extensions>,
 }
 
 impl UnsignedResponse {
     /// Status "good" for an hour from `now`.
-    pub fn good(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>, now: u64) -> Self {
+    pub fn good(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>, now: Timestamp) -> Self {
         Self::new(cert_id(leaf, issuer).unwrap(), CertStatus::good(), now)
     }
 
-    pub fn revoked(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>, now: u64) -> Self {
+    pub fn revoked(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>, now: Timestamp) -> Self {
         let info = RevokedInfo {
             revocation_time: time_of(now - 60),
             revocation_reason: None,
@@ -204,11 +203,11 @@ impl UnsignedResponse {
         )
     }
 
-    pub fn unknown(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>, now: u64) -> Self {
+    pub fn unknown(leaf: &CertificateDer<'_>, issuer: &CertificateDer<'_>, now: Timestamp) -> Self {
         Self::new(cert_id(leaf, issuer).unwrap(), CertStatus::unknown(), now)
     }
 
-    pub fn new(cert_id: CertId, cert_status: CertStatus, now: u64) -> Self {
+    pub fn new(cert_id: CertId, cert_status: CertStatus, now: Timestamp) -> Self {
         let single = SingleResponse {
             cert_id,
             cert_status,
@@ -224,7 +223,7 @@ impl UnsignedResponse {
     }
 
     /// Sets thisUpdate and nextUpdate of all entries.
-    pub fn window(mut self, this_update: u64, next_update: Option<u64>) -> Self {
+    pub fn window(mut self, this_update: Timestamp, next_update: Option<Timestamp>) -> Self {
         for single in &mut self.singles {
             single.this_update = time_of(this_update);
             single.next_update = next_update.map(time_of);
@@ -281,8 +280,8 @@ pub fn unsuccessful(status: u8) -> Vec<u8> {
     vec![0x30, 3, 0x0a, 1, status]
 }
 
-pub fn time_of(seconds: u64) -> OcspGeneralizedTime {
-    OcspGeneralizedTime(GeneralizedTime::from_unix_duration(Duration::from_secs(seconds)).unwrap())
+pub fn time_of(time: Timestamp) -> OcspGeneralizedTime {
+    OcspGeneralizedTime(GeneralizedTime::from_unix_duration(time.since_epoch()).unwrap())
 }
 
 fn ecdsa_with_sha256() -> AlgorithmIdentifierOwned {
@@ -292,8 +291,8 @@ fn ecdsa_with_sha256() -> AlgorithmIdentifierOwned {
     }
 }
 
-fn date(seconds: u64) -> OffsetDateTime {
-    OffsetDateTime::from_unix_timestamp(seconds as i64).unwrap()
+fn date(time: Timestamp) -> OffsetDateTime {
+    time.to_date_time().unwrap()
 }
 
 fn element(tag: u8, contents: &[u8]) -> Vec<u8> {

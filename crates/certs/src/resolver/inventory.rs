@@ -1,7 +1,6 @@
 //! Mutable state of a resolver: all certificates, their OCSP status, and the channel to the stapler.
 //!
-//! The cost of a change depends on the certificates that it touches, not on the number of others. Times are in Unix
-//! seconds.
+//! The cost of a change depends on the certificates that it touches, not on the number of others.
 
 use std::cmp::Reverse;
 use std::collections::hash_map::Entry;
@@ -9,6 +8,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostPattern;
 use rustls::server::ResolvesServerCert;
@@ -90,7 +90,7 @@ impl Leaf {
 // Every change adds before it removes, so that a leaf that stays keeps its staple.
 impl Inventory {
     /// Adds `pair`, and removes the certificates that it renews.
-    pub fn insert(&mut self, pair: KeyPair, now: i64) {
+    pub fn insert(&mut self, pair: KeyPair, now: Timestamp) {
         let predecessors = self
             .by_lineage
             .get(&lineage(&pair))
@@ -125,7 +125,7 @@ impl Inventory {
         true
     }
 
-    pub fn replace(&mut self, old: &KeyPair, new: KeyPair, now: i64) -> bool {
+    pub fn replace(&mut self, old: &KeyPair, new: KeyPair, now: Timestamp) -> bool {
         let had = self.sequence_numbers.contains_key(old);
         let is_same = *old == new;
         self.insert(new, now);
@@ -167,7 +167,7 @@ impl Inventory {
     }
 
     /// Replaces `old` wherever it is used. If it is not, inserts `new`.
-    pub fn renew(&mut self, old: &KeyPair, new: &KeyPair, now: i64) {
+    pub fn renew(&mut self, old: &KeyPair, new: &KeyPair, now: Timestamp) {
         let is_default = self.table.default.contains(old);
         if is_default {
             let pairs = self
@@ -196,7 +196,7 @@ impl Inventory {
         ordered.into_values().cloned().collect()
     }
 
-    pub fn table(&mut self, now: i64) -> Table {
+    pub fn table(&mut self, now: Timestamp) -> Table {
         for name in HashSet::<HostPattern>::from_iter(std::mem::take(&mut self.changed)) {
             let candidates = self.by_name.get(&name).map(|all| candidates(all, now));
             let (names, name) = match name {
@@ -318,7 +318,7 @@ impl Inventory {
     }
 
     /// Reports whether `pair` has a staple, and why not. Returns `None` if it is not in the resolver.
-    pub fn ocsp_status(&self, pair: &KeyPair, now: u64) -> Option<OcspStatus> {
+    pub fn ocsp_status(&self, pair: &KeyPair, now: Timestamp) -> Option<OcspStatus> {
         if !self.sequence_numbers.contains_key(pair) && !self.table.default.contains(pair) {
             return None;
         }
@@ -394,7 +394,7 @@ impl Inventory {
     }
 }
 
-fn candidates(algorithms: &BTreeMap<Algorithm, Inserted>, now: i64) -> Candidates {
+fn candidates(algorithms: &BTreeMap<Algorithm, Inserted>, now: Timestamp) -> Candidates {
     let mut candidates = Vec::new();
     for inserted in algorithms.values() {
         let mut latest_first = inserted.iter().rev();

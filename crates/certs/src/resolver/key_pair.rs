@@ -1,8 +1,9 @@
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::pem;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
@@ -112,12 +113,12 @@ impl KeyPair {
 
     /// The start of the period in which the leaf and its intermediates are valid.
     pub fn valid_from(&self) -> SystemTime {
-        system_time(self.inner().accepted_from.try_into().unwrap_or(0))
+        system_time(self.inner().accepted_from)
     }
 
     /// The end of the period in which the leaf and its intermediates are valid.
     pub fn valid_until(&self) -> SystemTime {
-        system_time(self.inner().accepted_until.try_into().unwrap_or(0))
+        system_time(self.inner().accepted_until)
     }
 
     pub(super) fn inner(&self) -> &keys::KeyPair {
@@ -139,9 +140,9 @@ impl TryFrom<CertifiedKey> for KeyPair {
 }
 
 /// Dates in certificates and OCSP responses end with the year 9999, which every platform can represent.
-pub(super) fn system_time(unix_seconds: u64) -> SystemTime {
+pub(super) fn system_time(time: Timestamp) -> SystemTime {
     UNIX_EPOCH
-        .checked_add(Duration::from_secs(unix_seconds))
+        .checked_add(time.since_epoch())
         .unwrap_or(UNIX_EPOCH)
 }
 

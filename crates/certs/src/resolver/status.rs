@@ -1,6 +1,8 @@
 use std::fmt;
 use std::time::SystemTime;
 
+use portcullis_base::clock::Timestamp;
+
 use super::key_pair::system_time;
 use crate::ocsp::{self, OcspState};
 
@@ -38,8 +40,8 @@ pub enum OcspStatus {
 
 impl OcspStatus {
     /// Translates the stapler's last report for the public API. `running` says whether the stapler
-    /// still runs, and `now` is in Unix seconds.
-    pub(super) fn of(reported: &ocsp::OcspStatus, running: bool, now: u64) -> Self {
+    /// still runs.
+    pub(super) fn of(reported: &ocsp::OcspStatus, running: bool, now: Timestamp) -> Self {
         if let Some(staple) = &reported.staple
             && staple.is_fresh(now)
         {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostName;
 use portcullis_base::shared_map::SharedMap;
 use rustls::server::ResolvesServerCert;
@@ -36,13 +37,13 @@ impl Table {
 
     /// Selects the certificate for a handshake, with its staple if it has a fresh one.
     ///
-    /// `sni` must be canonical, `now` is in Unix seconds. Validity is checked here, so that a
-    /// certificate takes over on time without a background task.
+    /// `sni` must be canonical. Validity is checked here, so that a certificate takes
+    /// over on time without a background task.
     pub fn resolve(
         &self,
         sni: Option<&str>,
         client: ClientKeys,
-        now: u64,
+        now: Timestamp,
     ) -> Option<&Arc<CertifiedKey>> {
         let named = sni
             .into_iter()
@@ -53,10 +54,7 @@ impl Table {
             .chain(default)
             .flat_map(|candidates| candidates.iter());
 
-        let is_valid = |pair: &&KeyPair| {
-            pair.inner()
-                .is_accepted_at(now.try_into().unwrap_or(i64::MAX))
-        };
+        let is_valid = |pair: &&KeyPair| pair.inner().is_accepted_at(now);
         let pair = map::select(candidates.clone().filter(is_valid), KeyPair::inner, client)
             // An expired certificate is better than none, because the client can report the cause.
             .or_else(|| map::select(candidates.clone(), KeyPair::inner, client))

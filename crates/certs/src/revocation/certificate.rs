@@ -1,7 +1,5 @@
 //! The fields of a leaf certificate that locate its CRL and its renewal information. None of them is trusted.
 
-use std::time::Duration;
-
 use data_encoding::BASE64URL_NOPAD;
 use rustls_pki_types::{TrustAnchor, UnixTime};
 use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage};
@@ -119,8 +117,7 @@ fn chains_to(pair: &KeyPair, roots: &[TrustAnchor<'_>]) -> bool {
     let Some((leaf, others)) = pair.certified.cert.split_first() else {
         return false;
     };
-    let start = Duration::from_secs(u64::try_from(pair.accepted_from).unwrap_or(0));
-    let time = UnixTime::since_unix_epoch(start);
+    let time = UnixTime::since_unix_epoch(pair.accepted_from.since_epoch());
     let usage = KeyUsage::server_auth();
     EndEntityCert::try_from(leaf).is_ok_and(|leaf| {
         leaf.verify_for_usage(

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use portcullis_base::clock::Timestamp;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_cert::der::{self, Decode, Encode};
@@ -35,11 +36,11 @@ pub struct Scope {
     pub aliases: Vec<Vec<u8>>,
 }
 
-/// The part of a valid list that concerns the requested serial numbers. Times are in Unix seconds.
+/// The part of a valid list that concerns the requested serial numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Excerpt {
-    pub this_update: i64,
-    pub next_update: i64,
+    pub this_update: Timestamp,
+    pub next_update: Timestamp,
     pub revoked: HashMap<Box<[u8]>, Revocation>,
 }
 
@@ -83,7 +84,7 @@ pub fn verify(
     body: &[u8],
     scope: &Scope,
     serials: &HashSet<Box<[u8]>>,
-    now: i64,
+    now: Timestamp,
 ) -> Result<Excerpt, CrlError> {
     let der = match body.first() {
         Some(&SEQUENCE) => CertificateRevocationListDer::from(body),
@@ -103,21 +104,21 @@ pub(crate) fn read(
     message: &[u8],
     scope: &Scope,
     serials: &HashSet<Box<[u8]>>,
-    now: i64,
+    now: Timestamp,
 ) -> Result<Excerpt, CrlError> {
     let (mut parser, header) = CrlParser::start(message, Encoding::Strict)?;
     check_issuer(header.issuer.whole, scope)?;
 
     let dates = parser.dates()?;
-    let this_update = seconds(dates.this_update)?;
-    let next_update = seconds(dates.next_update.ok_or(CrlError::NoNextUpdate)?)?;
+    let this_update = timestamp(dates.this_update)?;
+    let next_update = timestamp(dates.next_update.ok_or(CrlError::NoNextUpdate)?)?;
 
     let body = parser.finish()?;
     if let Some(extensions) = body.extensions {
         check_extensions(extensions, scope)?;
     }
 
-    if this_update > now.saturating_add(CLOCK_SKEW) {
+    if this_update > now + CLOCK_SKEW {
         return Err(CrlError::NotYetValid);
     }
     if next_update <= now {
@@ -202,7 +203,7 @@ fn find_revoked(
         if reason != REMOVE_FROM_CRL
             && let Some(serial) = serials.get(entry.serial)
         {
-            let at = seconds(entry.revoked_at)?;
+            let at = timestamp(entry.revoked_at)?;
             revoked.insert(serial.clone(), Revocation { at, reason });
         }
     }
@@ -231,9 +232,9 @@ fn check_size(part: &[u8]) -> Result<(), CrlError> {
     Ok(())
 }
 
-fn seconds(time: Element<'_>) -> Result<i64, CrlError> {
+fn timestamp(time: Element<'_>) -> Result<Timestamp, CrlError> {
     let since_epoch = Time::from_der(time.whole)?.to_unix_duration();
-    Ok(i64::try_from(since_epoch.as_secs()).unwrap_or(i64::MAX))
+    Ok(Timestamp::after_epoch(since_epoch))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! CRLs for tests, valid or not.
 
+use portcullis_base::clock::Timestamp;
 use rcgen::SigningKey;
 use x509_cert::crl::{CertificateList, RevokedCert, TbsCertList};
 use x509_cert::der::asn1::{BitString, Ia5String, ObjectIdentifier, OctetString, UtcTime};
@@ -19,8 +20,8 @@ pub struct UnsignedList<'a> {
 }
 
 impl<'a> UnsignedList<'a> {
-    /// An empty list. Times are in Unix seconds.
-    pub fn new(issuer: &'a Authority, this_update: i64, next_update: i64) -> Self {
+    /// An empty list.
+    pub fn new(issuer: &'a Authority, this_update: Timestamp, next_update: Timestamp) -> Self {
         let ecdsa_with_sha256 = ObjectIdentifier::new_unwrap("1.2.840.10045.4.3.2");
         let fields = TbsCertList {
             version: Version::V2,
@@ -110,8 +111,8 @@ fn extension(oid: &str, critical: bool, value: Vec<u8>) -> Extension {
     }
 }
 
-fn time(seconds: i64) -> Time {
-    UtcTime::from_unix_duration(std::time::Duration::from_secs(seconds.cast_unsigned()))
+fn time(at: Timestamp) -> Time {
+    UtcTime::from_unix_duration(at.since_epoch())
         .unwrap()
         .into()
 }

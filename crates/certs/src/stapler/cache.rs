@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::state_files;
 use rustls_pki_types::CertificateDer;
@@ -27,7 +28,7 @@ const ORPHAN_AGE: Duration = Duration::from_secs(3600);
 
 /// In seconds after `thisUpdate`: 400 days, longer than the lifetime of public certificates. This exceeds
 /// `nextUpdate`, because an older response with the status `good` may be valid for longer.
-const WITHDRAWAL_KEPT: u64 = 400 * 24 * 3600;
+const WITHDRAWAL_KEPT: i64 = 400 * 24 * 3600;
 
 /// Cached responses for a certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,13 +50,13 @@ impl Cache {
         Self { dir: dir.into() }
     }
 
-    /// Loads and verifies the responses for a certificate. `now` is in seconds since the Unix epoch.
+    /// Loads and verifies the responses for a certificate.
     pub fn recall(
         &self,
         fingerprint: &Fingerprint,
         leaf: &CertificateDer<'_>,
         issuer: &CertificateDer<'_>,
-        now: u64,
+        now: Timestamp,
     ) -> Stored {
         let withdrawal = read_bounded(&self.path(fingerprint, WITHDRAWN))
             .ok()
@@ -71,14 +72,14 @@ impl Cache {
         Stored { staple, withdrawal }
     }
 
-    /// The staple, if it is valid at `now` (seconds since the Unix epoch). An expired one is deleted; other invalid
-    /// files are kept until they are overwritten.
+    /// The staple, if it is valid at `now`. An expired one is deleted; other invalid files are kept
+    /// until they are overwritten.
     pub fn load(
         &self,
         fingerprint: &Fingerprint,
         leaf: &CertificateDer<'_>,
         issuer: &CertificateDer<'_>,
-        now: u64,
+        now: Timestamp,
     ) -> Option<Staple> {
         let path = self.path(fingerprint, STAPLE);
         let der = read_bounded(&path).ok()?;
@@ -130,9 +131,8 @@ impl Cache {
         state_files::sync_folder(&self.dir)
     }
 
-    /// Deletes expired responses and temporary files of crashed processes. `now` is in seconds since the Unix epoch.
-    /// Other files are kept.
-    pub fn sweep(&self, now: u64) {
+    /// Deletes expired responses and temporary files of crashed processes. Other files are kept.
+    pub fn sweep(&self, now: Timestamp) {
         let Ok(files) = fs::read_dir(&self.dir) else {
             return;
         };
@@ -152,12 +152,13 @@ impl Cache {
 }
 
 /// Whether a file of the cache is of no further use. An unreadable response is not stale.
-fn is_stale(path: &Path, now: u64) -> bool {
+fn is_stale(path: &Path, now: Timestamp) -> bool {
     let window = || unverified_window(&read_bounded(path).ok()?);
     match path.extension().and_then(|extension| extension.to_str()) {
         Some(STAPLE) => window().is_some_and(|(_, next_update)| next_update <= now),
-        Some(WITHDRAWN) => window()
-            .is_some_and(|(this_update, _)| this_update.saturating_add(WITHDRAWAL_KEPT) <= now),
+        Some(WITHDRAWN) => {
+            window().is_some_and(|(this_update, _)| this_update + WITHDRAWAL_KEPT <= now)
+        }
         Some("tmp") => is_orphan(path),
         _ => false,
     }

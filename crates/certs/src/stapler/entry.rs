@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::http_url::{HttpUrl, UrlHost};
 use portcullis_base::outgoing::{ConnectError, is_permitted};
 use rustls_pki_types::CertificateDer;
@@ -65,8 +66,8 @@ pub struct OcspEntry {
     /// The request for the next attempt; `None` if there is no responder or it is not allowed.
     pub order: Option<Order>,
     pub staple: Option<Arc<Staple>>,
-    /// For display only, in seconds since the Unix epoch.
-    pub next_fetch: Option<u64>,
+    /// For display only.
+    pub next_fetch: Option<Timestamp>,
     state: OcspState,
     /// The newest response with the status `revoked` or `unknown`, unless there is a newer good one.
     withdrawal: Option<Withdrawal>,
@@ -188,8 +189,8 @@ impl OcspEntry {
         })
     }
 
-    /// Verifies a response. `now` is in seconds since the Unix epoch.
-    pub fn verify(&self, body: &[u8], now: u64) -> Result<Staple, Failure> {
+    /// Verifies a response.
+    pub fn verify(&self, body: &[u8], now: Timestamp) -> Result<Staple, Failure> {
         let issuer = self.wanted.issuer.as_ref().ok_or(Failure::Internal)?;
         let staple = verify(body, &self.wanted.leaf, issuer, now)?;
 
@@ -220,7 +221,7 @@ impl OcspEntry {
             Ok(staple) => self.renewed(staple, now, chance),
             Err(failure) => self.record_failure(&failure, now, chance),
         };
-        self.next_fetch = Some((now + delay).as_secs());
+        self.next_fetch = Some(Timestamp::after_epoch(now + delay));
         delay
     }
 
@@ -229,7 +230,7 @@ impl OcspEntry {
         let held = self
             .staple
             .take()
-            .filter(|held| held.is_fresh(now.as_secs()));
+            .filter(|held| held.is_fresh(Timestamp::after_epoch(now)));
         let staple = match held {
             Some(held) if held.this_update > staple.this_update => held,
             _ => Arc::new(staple),
@@ -247,7 +248,7 @@ impl OcspEntry {
     /// Records an attempt that brought no staple, and returns the delay until the next one. `chance`
     /// is a random number for its jitter.
     fn record_failure(&mut self, failure: &Failure, now: Duration, chance: f64) -> Duration {
-        self.expire(now.as_secs());
+        self.expire(Timestamp::after_epoch(now));
         self.failures = self.failures.saturating_add(1);
         self.last_error = Some(failure.to_string().into());
 
@@ -280,8 +281,8 @@ impl OcspEntry {
         retry_delay(self.failures, chance)
     }
 
-    /// Drops the staple if it is expired at `now` (seconds since the Unix epoch). Returns whether it was.
-    pub fn expire(&mut self, now: u64) -> bool {
+    /// Drops the staple if it is expired at `now`. Returns whether it was.
+    pub fn expire(&mut self, now: Timestamp) -> bool {
         if self
             .staple
             .as_ref()

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::mpsc;
@@ -40,8 +41,8 @@ pub struct OcspTask {
     withdrawals: HashMap<Fingerprint, Withdrawal>,
     /// Times of the next requests.
     timers: BTreeSet<(Instant, Fingerprint)>,
-    /// Expiry of staples, in seconds since the Unix epoch.
-    expiries: BTreeSet<(u64, Fingerprint)>,
+    /// Expiry of staples.
+    expiries: BTreeSet<(Timestamp, Fingerprint)>,
     queue: Queue,
     jobs: JoinSet<Job>,
     /// The OCSP requests among `jobs`.
@@ -59,7 +60,7 @@ struct Slot {
     /// Unique for each entry, because fingerprints can be removed and added again.
     ticket: u64,
     timer: Option<Instant>,
-    expiry: Option<u64>,
+    expiry: Option<Timestamp>,
     attempt: Option<AbortHandle>,
 }
 
@@ -77,7 +78,7 @@ struct CacheLookup {
 }
 
 impl CacheLookup {
-    fn read(&self, cache: &Cache, now: u64) -> (Ticket, Stored) {
+    fn read(&self, cache: &Cache, now: Timestamp) -> (Ticket, Stored) {
         let (fingerprint, _) = &self.ticket;
         (
             self.ticket,
@@ -257,7 +258,7 @@ impl OcspTask {
             }
             return;
         };
-        let now = (self.environment.now)().as_secs();
+        let now = Timestamp::after_epoch((self.environment.now)());
         for batch in to_load.chunks(LOAD_BATCH) {
             let cache = cache.clone();
             let batch = batch.to_vec();
@@ -280,7 +281,7 @@ impl OcspTask {
         }
         let withdrawal = slot.entry.withdrawal();
         let is_good = |staple: &Staple| {
-            staple.is_fresh(now.as_secs())
+            staple.is_fresh(Timestamp::after_epoch(now))
                 && !withdrawal.is_some_and(|withdrawal| withdrawal.outdates(staple))
         };
         let delay = match stored.staple.filter(is_good) {
@@ -391,7 +392,7 @@ impl OcspTask {
         slot.attempt = None;
 
         let body = result.as_ref().ok().cloned();
-        let result = result.and_then(|body| slot.entry.verify(&body, now.as_secs()));
+        let result = result.and_then(|body| slot.entry.verify(&body, Timestamp::after_epoch(now)));
         let label = match &result {
             Ok(_) => "good",
             Err(failure) => failure.label(),
@@ -473,7 +474,7 @@ impl OcspTask {
 
     /// Drops staples that are expired by the system clock.
     fn drop_expired(&mut self) {
-        let now = (self.environment.now)().as_secs();
+        let now = Timestamp::after_epoch((self.environment.now)());
         while let Some(&(expiry, fingerprint)) = self.expiries.first()
             && expiry <= now
         {
@@ -501,7 +502,9 @@ impl OcspTask {
         }
         if let Some(&(expiry, _)) = self.expiries.first() {
             let now = Instant::now();
-            let remaining = Duration::from_secs(expiry).saturating_sub((self.environment.now)());
+            let remaining = expiry
+                .since_epoch()
+                .saturating_sub((self.environment.now)());
             wake = wake.min(now + remaining.min(RECHECK));
         }
         wake
@@ -525,7 +528,7 @@ impl OcspTask {
 
     fn sweep_cache(&mut self) {
         if let Some(cache) = self.cache.clone() {
-            let now = (self.environment.now)().as_secs();
+            let now = Timestamp::after_epoch((self.environment.now)());
             self.jobs.spawn_blocking(move || {
                 cache.sweep(now);
                 Job::Done

@@ -385,7 +385,7 @@ async fn short_lived_staples_are_never_served_expired() {
     let started_at = Instant::now();
     let (side, leaf) = (pki.clone(), wanted.leaf.clone());
     let answer: ResponseFn = Box::new(move |_| {
-        let now = NOW + started_at.elapsed().as_secs();
+        let now = NOW + started_at.elapsed();
         let body = UnsignedResponse::good(&leaf, &side.ca.der, now)
             .window(now, Some(now + 3))
             .sign(&side.ca.signer());
@@ -399,7 +399,7 @@ async fn short_lived_staples_are_never_served_expired() {
         let staple = event
             .staple
             .expect("a responder that answers leaves no gap");
-        assert!(staple.is_fresh(NOW + harness.elapsed()));
+        assert!(staple.is_fresh(NOW + Duration::from_secs(harness.elapsed())));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Certificates for tests. Functions panic on errors.
 
+use portcullis_base::clock::{self, Timestamp};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer,
     CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyIdMethod,
@@ -73,19 +74,18 @@ impl Authority {
 
     /// Returns a CRL in PEM.
     pub fn revocation_list(&self, serials: &[u64]) -> String {
-        let now = OffsetDateTime::now_utc().unix_timestamp();
+        let now = clock::now();
         self.revocation_list_valid(serials, now - 3600, now + 24 * 3600)
     }
 
-    /// The times are in Unix seconds.
     pub fn revocation_list_valid(
         &self,
         serials: &[u64],
-        this_update: i64,
-        next_update: i64,
+        this_update: Timestamp,
+        next_update: Timestamp,
     ) -> String {
         let now = OffsetDateTime::now_utc();
-        let time = |seconds| OffsetDateTime::from_unix_timestamp(seconds).expect("a time");
+        let time = |time: Timestamp| time.to_date_time().expect("a time");
         let revoked = serials.iter().map(|serial| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
             revocation_time: now,
@@ -175,9 +175,13 @@ impl Authority {
         Self { issuer, chain_pem }
     }
 
-    /// Times are in seconds since the Unix epoch.
-    pub fn intermediate_valid(&self, name: &str, not_before: i64, not_after: i64) -> Self {
-        let at = |seconds| OffsetDateTime::from_unix_timestamp(seconds).expect("a date");
+    pub fn intermediate_valid(
+        &self,
+        name: &str,
+        not_before: Timestamp,
+        not_after: Timestamp,
+    ) -> Self {
+        let at = |time: Timestamp| time.to_date_time().expect("a date");
         let mut params = authority_params(name);
         (params.not_before, params.not_after) = (at(not_before), at(not_after));
         self.sign(params)
@@ -206,10 +210,9 @@ impl Leaf<'_> {
         self
     }
 
-    /// Times are in seconds since the Unix epoch.
     #[must_use]
-    pub fn valid(mut self, not_before: i64, not_after: i64) -> Self {
-        let at = |seconds| OffsetDateTime::from_unix_timestamp(seconds).expect("a date");
+    pub fn valid(mut self, not_before: Timestamp, not_after: Timestamp) -> Self {
+        let at = |time: Timestamp| time.to_date_time().expect("a date");
         (self.params.not_before, self.params.not_after) = (at(not_before), at(not_after));
         self
     }

@@ -12,6 +12,7 @@ use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use portcullis_admin::metrics::{self, process_metrics};
+use portcullis_base::clock::Timestamp;
 use portcullis_net::control_port::http1::{self, Timeouts};
 use portcullis_net::control_port::{ControlPort, Stop};
 use prometheus_client::encoding::prometheus_text;
@@ -60,7 +61,7 @@ fn answer(
     request: &Request<Incoming>,
     registry: &Registry,
     is_ready: bool,
-    started: i64,
+    started: Timestamp,
 ) -> Response<Full<Bytes>> {
     let (status, body) = match (request.method(), request.uri().path()) {
         (&Method::GET | &Method::HEAD, "/readyz") if !is_ready => (

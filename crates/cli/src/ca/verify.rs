@@ -54,7 +54,7 @@ pub async fn verify(
         .collect();
     // A workload is both a server and a client, so its certificate must be valid for both.
     let usages = [Purpose::Server, Purpose::Client];
-    let check = |usage| trust.validate(leaf.der(), &above, usage, clock::seconds());
+    let check = |usage| trust.validate(leaf.der(), &above, usage, clock::now());
     let reason = usages
         .into_iter()
         .find_map(|usage| check(usage).err())

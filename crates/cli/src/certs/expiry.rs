@@ -1,8 +1,8 @@
 //! `portcullis certs --expiry`: everything that stops traffic when it expires.
 
+use portcullis_base::clock::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
-use time::OffsetDateTime;
 
 use super::{CertificateRow, abbreviated, certificates, expiry};
 use crate::fields::list;
@@ -28,12 +28,12 @@ fn others(answer: &Value) -> impl Iterator<Item = Other> {
 }
 
 /// The table of CAs, CRLs and client certificates.
-pub(super) fn of_others(answer: &Value, now: OffsetDateTime, colors: Colors) -> Option<Text> {
+pub(super) fn of_others(answer: &Value, now: Timestamp, colors: Colors) -> Option<Text> {
     table(others(answer).collect(), now, colors)
 }
 
 /// The same table with the served certificates, except the generated one.
-pub(super) fn of_all(answer: &Value, now: OffsetDateTime, colors: Colors) -> Option<Text> {
+pub(super) fn of_all(answer: &Value, now: Timestamp, colors: Colors) -> Option<Text> {
     let served = certificates(answer).filter_map(|certificate| {
         Some(Other {
             kind: "server".into(),
@@ -48,7 +48,7 @@ pub(super) fn of_all(answer: &Value, now: OffsetDateTime, colors: Colors) -> Opt
 }
 
 /// The first to expire comes first. Without rows there is no table.
-fn table(mut rows: Vec<Other>, now: OffsetDateTime, colors: Colors) -> Option<Text> {
+fn table(mut rows: Vec<Other>, now: Timestamp, colors: Colors) -> Option<Text> {
     if rows.is_empty() {
         return None;
     }

@@ -3,7 +3,7 @@
 //! It answers "good" for certificates of the demo CA and "unknown" for others.
 
 use std::rc::Rc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -13,6 +13,7 @@ use http::{HeaderValue, Method, Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
+use portcullis_base::clock::{self, Timestamp};
 use rcgen::SigningKey;
 use x509_cert::Certificate;
 use x509_cert::der::asn1::{BitString, GeneralizedTime, ObjectIdentifier};
@@ -62,7 +63,7 @@ async fn read(request: Request<Incoming>) -> Option<Bytes> {
 /// Signs a response that is "good" for the demo's certificates and "unknown" for all others.
 /// `None` is an internal error.
 fn respond(authority: &DemoCa, request: &OcspRequest) -> Option<OcspResponse> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
+    let now = clock::now();
     let this_update = time(now)?;
     let next_update = time(now + VALID)?;
     let requested = request.tbs_request.request_list.iter();
@@ -100,9 +101,8 @@ fn respond(authority: &DemoCa, request: &OcspRequest) -> Option<OcspResponse> {
     OcspResponse::successful(basic).ok()
 }
 
-fn time(since_epoch: Duration) -> Option<OcspGeneralizedTime> {
-    let seconds = Duration::from_secs(since_epoch.as_secs());
-    GeneralizedTime::from_unix_duration(seconds)
+fn time(at: Timestamp) -> Option<OcspGeneralizedTime> {
+    GeneralizedTime::from_unix_duration(at.since_epoch())
         .ok()
         .map(OcspGeneralizedTime)
 }

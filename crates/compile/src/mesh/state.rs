@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
 use portcullis_snapshot::Snapshot;
@@ -81,7 +82,7 @@ impl MeshState {
         let next_root_expiry = roots
             .as_ref()
             .map(|roots| roots.next_expiry())
-            .filter(|end| now < *end && *end < i64::MAX);
+            .filter(|end| now < *end && *end < Timestamp::MAX);
         out.snapshot.trust = roots;
 
         let (own, about_own) =

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_certs::keys::KeyPair;
 use portcullis_settings::Settings;
@@ -26,12 +27,12 @@ pub(crate) fn is_about(settings: &Settings, secret: &ObjectName) -> bool {
     own.as_ref() == Some(secret) || settings.mesh_trust_bundle.object() == *secret
 }
 
-/// The roots that verify peers in the mesh. `now` is in seconds since the Unix epoch.
+/// The roots that verify peers in the mesh.
 pub(crate) fn compile_trust(
     store: &Store,
     settings: &Settings,
     previous: Option<Arc<MeshTrust>>,
-    now: i64,
+    now: Timestamp,
 ) -> (Option<Arc<MeshTrust>>, Vec<Diagnostic>) {
     let (trust, finding) = match load_roots(store, settings, previous.as_ref(), now) {
         Ok(trust) => {
@@ -93,7 +94,7 @@ fn load_roots(
     store: &Store,
     settings: &Settings,
     previous: Option<&Arc<MeshTrust>>,
-    now: i64,
+    now: Timestamp,
 ) -> Result<Arc<MeshTrust>, RootsError> {
     let (kind, name) = location(settings);
     let bundle = find_bundle(store, settings, kind, &name).ok_or(RootsError::NotFound)?;
@@ -230,8 +231,8 @@ fn check_identity(pair: &KeyPair) -> Option<Finding> {
 pub(crate) fn validity_of_own(
     settings: &Settings,
     own: Option<&KeyPair>,
-    now: i64,
-) -> (Option<Diagnostic>, Option<i64>) {
+    now: Timestamp,
+) -> (Option<Diagnostic>, Option<Timestamp>) {
     let (Some(place), Some(pair)) = (&settings.hbone_certificate, own) else {
         return (None, None);
     };

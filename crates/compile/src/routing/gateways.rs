@@ -50,6 +50,7 @@ use occupancy::Occupancy;
 #[cfg(test)]
 pub(crate) use parents::CHECKED;
 use parents::{Parent, Parents};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
 use portcullis_snapshot::Snapshot;
@@ -135,7 +136,7 @@ struct GatewayCompiler<'a> {
 
 impl GatewayCompiler<'_> {
     /// The work that the changes cause directly.
-    fn changed_by(&mut self, changes: &Changes, scope: &Scope, now: i64) -> Dirty {
+    fn changed_by(&mut self, changes: &Changes, scope: &Scope, now: Timestamp) -> Dirty {
         let mut dirty = Dirty {
             parents: scope.parents.iter().cloned().collect(),
             ..Dirty::default()

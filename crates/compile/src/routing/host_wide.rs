@@ -10,6 +10,7 @@ pub(crate) mod snippets;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -40,8 +41,8 @@ pub(crate) struct HostWide {
     /// `None` if the cipher suites of the settings apply.
     pub tls: Option<Arc<TlsPolicy>>,
     pub client_auth: Option<Arc<ClientAuth>>,
-    /// When to compile the host again without a change, in seconds since the Unix epoch.
-    pub recheck_at: Option<i64>,
+    /// When to compile the host again without a change.
+    pub recheck_at: Option<Timestamp>,
     pub snippet: Option<Arc<Snippet>>,
     pub owner: Option<HostOwner>,
     /// The sets whose snippets forward requests.

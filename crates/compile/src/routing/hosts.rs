@@ -21,6 +21,7 @@ use canaries::Canaries;
 use claims::{Claimed, PathClaim, PathClaims, guests};
 use paths::Patterns;
 use policies::{PolicyDefaults, RoutePolicies};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
@@ -56,7 +57,7 @@ pub(crate) struct Hosts<'a> {
     /// The route that the hosts of a refused set share.
     refused: HashMap<Identity, Arc<Route>>,
     tls: Arc<TlsPolicy>,
-    now: i64,
+    now: Timestamp,
 }
 
 /// The result for one host.
@@ -66,8 +67,8 @@ pub(crate) struct CompiledHost {
     pub host: Option<Arc<Host>>,
     pub reserved: Vec<Reservation>,
     pub found: Vec<Diagnostic>,
-    /// When to compile it again although nothing changed, in seconds since the Unix epoch.
-    pub recheck_at: Option<i64>,
+    /// When to compile it again although nothing changed.
+    pub recheck_at: Option<Timestamp>,
 }
 
 /// The owner of each path of a host, before the routes are built.
@@ -79,14 +80,14 @@ struct AssignedPaths<'a> {
 }
 
 impl<'a> Hosts<'a> {
-    /// `tls` is the TLS policy of hosts without client certificates, `now` in seconds since the Unix epoch.
+    /// `tls` is the TLS policy of hosts without client certificates.
     pub fn new(
         store: &'a Store,
         classes: &'a Classes<'a>,
         settings: &'a Settings,
         defaults: Arc<PolicyDefaults>,
         tls: Arc<TlsPolicy>,
-        now: i64,
+        now: Timestamp,
     ) -> Self {
         let policies = RoutePolicies::new(store, settings, defaults);
         Self {

@@ -1,6 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::balancing::{Balancing, ZoneHints};
 use portcullis_snapshot::routing::hosts::RouteAction;
@@ -387,7 +388,7 @@ fn unchanged_endpoints_keep_their_health() {
             .collect()
     };
     let before = cluster(&world);
-    assert!(before.health(1).unwrap().check_failed(0));
+    assert!(before.health(1).unwrap().check_failed(Timestamp::EPOCH));
     before.failures.add_one();
     world.apply([slice(&["10.0.0.0", "10.0.0.2"])]);
     assert_eq!(failing(&world), ["10.0.0.2:8080"]);

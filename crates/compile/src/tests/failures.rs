@@ -1,5 +1,6 @@
 //! A version that is refused, or a match that is invalid, never allows more than its author wants.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::message::Request;
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_snapshot::routing::hosts::RouteAction;
@@ -208,7 +209,7 @@ fn a_removed_guard_is_reported_for_a_day() {
         assert_eq!(world.has("GuardRemoved"), is_reported, "{new:?}");
         world.apply([new.path("a.test", "/c", "admin").object()]);
         for (now, lasts) in [(1000, true), (1000 + 86_399, true), (1000 + 86_400, false)] {
-            world.store.expire_removed_guards(now);
+            world.store.expire_removed_guards(Timestamp::from_unix(now));
             world.compile();
             assert_eq!(world.has("GuardRemoved"), is_reported && lasts, "at {now}");
         }

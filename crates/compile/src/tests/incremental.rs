@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_settings::Settings;
 use portcullis_snapshot::routing::hosts::{Host, RouteAction};
 use portcullis_store::Event;
@@ -164,7 +165,7 @@ fn unrelated_classes_and_settings_compile_no_host() {
             &changes,
             &Arc::new(settings),
             &world.compiled,
-            0,
+            Timestamp::EPOCH,
         )
         .hosts
         .len()

@@ -1,5 +1,6 @@
 //! Builders for test objects. The default namespace is `a`.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_store::objects::{
     EndpointPort, EndpointSlice, Ingress, IngressBackend, IngressClass, IngressPath, IngressRule,
     IngressTls, Metadata, Object, ObjectName, PathType, PortProtocol, Service, ServiceKind,
@@ -89,7 +90,7 @@ impl IngressBuilder for Ingress {
     }
 
     fn created(mut self, seconds: i64) -> Self {
-        self.metadata.created = Some(seconds);
+        self.metadata.created = Some(Timestamp::from_unix(seconds));
         self
     }
 

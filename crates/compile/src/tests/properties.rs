@@ -1,5 +1,6 @@
 use std::sync::{Arc, LazyLock};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::testing::certificates::Authority;
 use portcullis_settings::Settings;
@@ -200,7 +201,7 @@ fn ingress() -> impl Strategy<Value = Ingress> {
             |((namespace, name), created, class, annotations, default_backend, tls, rules)| {
                 let mut metadata = metadata(&name);
                 metadata.name = ObjectName::new(namespace, metadata.name.name.clone());
-                metadata.created = created;
+                metadata.created = created.map(Timestamp::from_unix);
                 metadata.annotations.extend(annotations);
                 Ingress {
                     metadata,

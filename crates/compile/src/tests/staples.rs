@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::Stapling;
 use portcullis_certs::ocsp::{OcspState, OcspStatus, Staple};
@@ -82,7 +83,8 @@ fn status(pair: &KeyPair, state: OcspState) -> OcspStatus {
 }
 
 /// A good status as of `this_update`. The staple is not verified here.
-fn good(pair: &KeyPair, this_update: u64) -> OcspStatus {
+fn good(pair: &KeyPair, this_update: i64) -> OcspStatus {
+    let this_update = Timestamp::from_unix(this_update);
     let next_update = this_update + 3600;
     let staple = Staple {
         der: [1, 2, 3].into(),
@@ -237,7 +239,7 @@ fn a_new_staple_affects_only_its_certificate() {
             .as_ref()
             .unwrap()
             .this_update
-            == 2000
+            == Timestamp::from_unix(2000)
     );
     assert!(Arc::ptr_eq(
         &certificates,

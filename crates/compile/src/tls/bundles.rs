@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 use portcullis_certs::lifetime::Dated;
 use portcullis_snapshot::Snapshot;
@@ -47,15 +48,14 @@ pub(crate) fn read(store: &Store, (kind, name): &ObjectKey) -> Option<Arc<Client
 }
 
 /// Examines a bundle that is in use, and updates its entry in `wanted`. If the bundle is invalid,
-/// its users report that. `now` is in Unix seconds.
+/// its users report that.
 pub(crate) fn examine(
     store: &Store,
     snapshot: &Snapshot,
     source: &Source,
     wanted: &mut CrlDownloadsByBundle,
-    now: i64,
+    now: Timestamp,
 ) -> Examined {
-    let now = now.max(0).cast_unsigned();
     match (source.role, &snapshot.trust) {
         (Role::ClientCa, _) => examine_with_downloads(store, source, Purpose::Client, wanted, now),
         (Role::BackendCa, _) => examine_with_downloads(store, source, Purpose::Server, wanted, now),
@@ -75,7 +75,7 @@ fn examine_with_downloads(
     source: &Source,
     purpose: Purpose,
     wanted: &mut CrlDownloadsByBundle,
-    now: u64,
+    now: Timestamp,
 ) -> Examined {
     let mut examined = Examined::default();
     let object = (source.object.kind, source.object.id.clone());

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use claims::{Claim, ClaimResolver, Claimant};
 pub use entries::TlsEntries;
 pub use gate::RenewalGate;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -39,8 +40,8 @@ pub struct Outcome {
     /// `None` if the host has no certificate of its own. Clients then get that of a wildcard, or the default one.
     pub certificates: Option<Arc<HostCertificates>>,
     pub diagnostics: Vec<Diagnostic>,
-    /// When the result can change without a new event, in seconds since the Unix epoch.
-    pub recheck_at: Option<i64>,
+    /// When the result can change without a new event.
+    pub recheck_at: Option<Timestamp>,
 }
 
 /// Like [`Outcome`], for the default certificate, which always exists.
@@ -48,7 +49,7 @@ pub struct Outcome {
 pub struct DefaultOutcome {
     pub certificates: Arc<HostCertificates>,
     pub diagnostics: Vec<Diagnostic>,
-    pub recheck_at: Option<i64>,
+    pub recheck_at: Option<Timestamp>,
 }
 
 /// Selects the certificates of `host`. The catch-all host always uses the default certificate.
@@ -196,7 +197,7 @@ struct Offer<'a> {
 }
 
 impl Offer<'_> {
-    fn is_valid(&self, now: i64) -> bool {
+    fn is_valid(&self, now: Timestamp) -> bool {
         self.wants_default
             || self
                 .bindings
@@ -292,7 +293,7 @@ fn claim_of<'a>(set: &'a Arc<RouteSet>, entry: &TlsBinding) -> Option<Claim<'a>>
 }
 
 /// The oldest valid offer, otherwise the oldest one with any certificate.
-fn winner<'o, 'a>(offers: &'o [Offer<'a>], now: i64) -> Option<&'o Offer<'a>> {
+fn winner<'o, 'a>(offers: &'o [Offer<'a>], now: Timestamp) -> Option<&'o Offer<'a>> {
     let valid = offers.iter().find(|offer| offer.is_valid(now));
     valid.or_else(|| offers.iter().find(|offer| !offer.bindings.is_empty()))
 }
@@ -339,7 +340,7 @@ fn report_conflicts(
 fn report_duplicates(
     winner: &Offer<'_>,
     host: &HostPattern,
-    now: i64,
+    now: Timestamp,
     diagnostics: &mut Vec<Diagnostic>,
 ) {
     let is_valid = |binding: &&Binding| binding.certificate.pair.is_accepted_at(now);

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_settings::Settings;
 use portcullis_snapshot::routing::closure::{Cause, Closure};
@@ -30,8 +31,8 @@ const GUEST_CLOSED: &str = "the paths of its namespace get 503";
 pub(crate) struct CompiledClientAuth {
     pub auth: Option<Arc<ClientAuth>>,
     pub found: Vec<Diagnostic>,
-    /// When to compile the host again without a change, in seconds since the Unix epoch.
-    pub recheck_at: Option<i64>,
+    /// When to compile the host again without a change.
+    pub recheck_at: Option<Timestamp>,
     /// Guests whose paths are closed, each with the annotation that cannot be enforced.
     pub closed: Vec<Closure>,
 }
@@ -43,8 +44,7 @@ pub(crate) struct ClientAuths<'a> {
     pub settings: &'a Settings,
     /// TLS policy of the host, without client certificates.
     pub tls: &'a TlsPolicy,
-    /// In seconds since the Unix epoch.
-    pub now: i64,
+    pub now: Timestamp,
 }
 
 impl ClientAuths<'_> {
@@ -330,10 +330,8 @@ impl Builder<'_> {
 
     /// Reports expired CA certificates and revocation lists, with which clients cannot be verified.
     fn report_expiry(&mut self, set: &RouteSet, secret: &str, authorities: &ClientAuthorities) {
-        let now = u64::try_from(self.context.now).unwrap_or(0);
-        self.outcome.recheck_at = authorities
-            .next_change(now)
-            .and_then(|time| i64::try_from(time).ok());
+        let now = self.context.now;
+        self.outcome.recheck_at = authorities.next_change(now);
         let mut warn = |severity, reason, message| {
             self.report(
                 set,

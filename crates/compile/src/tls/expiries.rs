@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use imbl::OrdMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity, quoted};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::Dated;
@@ -130,7 +131,7 @@ impl ExpiryIndex {
 }
 
 /// Replaces the recheck, the diagnostics and the listed dates of `source`.
-fn publish(source: Source, examined: Examined, now: i64, out: &mut Output<'_>) {
+fn publish(source: Source, examined: Examined, now: Timestamp, out: &mut Output<'_>) {
     let subject = Subject::Expiry(source.clone());
     let items = relevant(examined.dates);
     let next_change = items
@@ -301,7 +302,7 @@ fn diagnose(
     Source { role, object }: &Source,
     item: &Dated,
     all: &[Dated],
-    now: i64,
+    now: Timestamp,
 ) -> Option<Diagnostic> {
     let is_expired = now >= item.expiry_time();
     // The trust of the mesh and the hosts with `auth-tls-secret` report these, with their consequences.

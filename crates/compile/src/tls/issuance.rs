@@ -1,5 +1,6 @@
 //! Selection of the hosts that get a certificate from ACME or the local CA.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::ObjectRef;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -30,7 +31,7 @@ impl Compiled {
         &self,
         store: &Store,
         host: &HostPattern,
-        now: i64,
+        now: Timestamp,
     ) -> Vec<Requester> {
         let mut requesters = self.requesting_ingresses(store, host, now);
         let of_gateways = self.routing.gateways.certificate_requesters(host);
@@ -54,7 +55,12 @@ impl Compiled {
 
     /// The Ingresses that list `host` in a `tls` entry without `secretName`, unless its owner has a
     /// certificate for it.
-    fn requesting_ingresses(&self, store: &Store, host: &HostPattern, now: i64) -> Vec<Requester> {
+    fn requesting_ingresses(
+        &self,
+        store: &Store,
+        host: &HostPattern,
+        now: Timestamp,
+    ) -> Vec<Requester> {
         let snapshot = &self.snapshot;
         let settings = &self.snapshot.settings;
         if snapshot
@@ -89,7 +95,7 @@ impl Compiled {
         store: &Store,
         host: &HostPattern,
         owner: Option<&str>,
-        now: i64,
+        now: Timestamp,
     ) -> bool {
         let certificates = &self.snapshot.certificates;
         let issued = issued_secret(host);

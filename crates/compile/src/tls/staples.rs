@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Reason};
 use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_certs::map::{CertificateMap, HostCertificates, ServedCertificate, Stapling};
@@ -302,7 +303,7 @@ impl LeafChange<'_> {
     }
 
     /// Removes the gate's warning when its time is over or its chain is no longer in use.
-    fn expire_warning(&self, renewal_warnings: &mut RenewalWarnings, now: i64) {
+    fn expire_warning(&self, renewal_warnings: &mut RenewalWarnings, now: Timestamp) {
         if let Some(warning) = renewal_warnings.get(&self.leaf)
             && (now >= warning.until || !self.uses_chain(warning.chain))
         {

@@ -8,6 +8,7 @@ mod secrets;
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_compile::{Compiled, compile, is_served};
 use portcullis_settings::Settings;
@@ -85,14 +86,13 @@ impl Candidate {
     }
 }
 
-/// `compiled` must be the last result for `store`, which is unchanged afterwards. `now` is in seconds since the Unix
-/// epoch.
+/// `compiled` must be the last result for `store`, which is unchanged afterwards.
 pub fn judge(
     candidate: Candidate,
     store: &mut Store,
     compiled: &Compiled,
     settings: &Arc<Settings>,
-    now: i64,
+    now: Timestamp,
 ) -> AdmissionDecision {
     match candidate {
         Candidate::Ingress(ingress) => judge_ingress(*ingress, store, compiled, settings, now),
@@ -110,7 +110,7 @@ fn judge_ingress(
     store: &mut Store,
     compiled: &Compiled,
     settings: &Arc<Settings>,
-    now: i64,
+    now: Timestamp,
 ) -> AdmissionDecision {
     let IngressCandidate {
         routes,

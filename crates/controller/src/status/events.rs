@@ -12,11 +12,11 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::events::v1::Event;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff;
 use kube::api::{Api, ListParams, ObjectMeta, PostParams};
 use kube::core::Status;
 use kube::{Client, Error};
-use portcullis_base::clock;
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_base::diagnostics::{Diagnostic, DiagnosticSet, ObjectRef, Reason, Severity};
 use portcullis_base::fair_queue::in_turns;
 use portcullis_store::objects::Kind;
@@ -215,7 +215,7 @@ impl EventWriter {
 
             let (about, _) = &key;
             let uid = uid_of(client, about, known_uid(about)).await;
-            let period = clock::seconds() / ROTATION_PERIOD;
+            let period = clock::now().since_epoch().as_secs() / ROTATION_PERIOD;
             let event = event(&notice, about, period, uid, &self.instance);
             match create(client, event).await {
                 Outcome::Done | Outcome::Forbidden(_) => self.rotations.remove(&key),
@@ -237,7 +237,7 @@ fn pending_events(
     diagnostics: &mut HashMap<Diagnostic, Tracked>,
     known_uid: impl Fn(&ObjectRef) -> Option<Arc<str>>,
 ) -> Vec<PendingEvent<'_>> {
-    let now = clock::seconds();
+    let now = clock::now();
     let mut pending = Vec::new();
     for (diagnostic, tracked) in diagnostics {
         let Some(about) = &diagnostic.object else {
@@ -262,8 +262,8 @@ fn pending_events(
 }
 
 /// Returns the number of the period. Periods of different diagnostics start at different times, to spread the Events.
-fn period(diagnostic: &Diagnostic, now: u64) -> u64 {
-    now.saturating_add(hash_of(diagnostic) % PERIOD) / PERIOD
+fn period(diagnostic: &Diagnostic, now: Timestamp) -> u64 {
+    (now.since_epoch().as_secs() + hash_of(diagnostic) % PERIOD) / PERIOD
 }
 
 /// Diagnostics of settings are reported immediately, because a restart may follow.
@@ -356,7 +356,7 @@ fn event(
     };
     Event {
         metadata,
-        event_time: Some(MicroTime(Timestamp::now())),
+        event_time: Some(MicroTime(jiff::Timestamp::now())),
         action: Some(action.into()),
         reason: Some(diagnostic.reason.to_string()),
         note: Some(note(diagnostic)),
@@ -548,13 +548,17 @@ mod tests {
                 .name
                 .unwrap()
         };
-        let names: std::collections::BTreeSet<_> = (0..24 * 3600).step_by(60).map(name).collect();
+        let names: std::collections::BTreeSet<_> = (0..24 * 3600)
+            .step_by(60)
+            .map(Timestamp::from_unix)
+            .map(name)
+            .collect();
         assert!(
             (28..=30).contains(&names.len()),
             "{} Events a day",
             names.len()
         );
-        assert_ne!(name(0), name(3600));
+        assert_ne!(name(Timestamp::EPOCH), name(Timestamp::from_unix(3600)));
     }
 
     #[test]

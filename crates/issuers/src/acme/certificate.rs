@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::rc::Rc;
 
 use data_encoding::HEXLOWER;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
@@ -17,8 +18,8 @@ use super::subject::Subject;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StoredCertificate {
     pub fingerprint: StoredFingerprint,
-    pub not_before: i64,
-    pub not_after: i64,
+    pub not_before: Timestamp,
+    pub not_after: Timestamp,
     /// Serialized apart, so that certificates share their intermediates.
     #[serde(skip)]
     pub pem: Pem,
@@ -41,7 +42,7 @@ impl StoredCertificate {
     }
 
     pub fn lifetime(&self) -> i64 {
-        self.not_after.saturating_sub(self.not_before)
+        self.not_after - self.not_before
     }
 
     /// Parses the pair, and removes names that the CA has added: the gateway serves a pair for all
@@ -66,8 +67,8 @@ impl StoredCertificate {
     }
 
     /// The time from which `1 / parts` of the lifetime is left.
-    pub fn start_of_last(&self, parts: i64) -> i64 {
-        self.not_after.saturating_sub(self.lifetime() / parts)
+    pub fn start_of_last(&self, parts: i64) -> Timestamp {
+        self.not_after - self.lifetime() / parts
     }
 }
 

@@ -10,6 +10,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use portcullis_base::clock::Timestamp;
 use room::Usage;
 use serde::{Deserialize, Serialize};
 
@@ -73,7 +74,7 @@ pub struct Pause {
 }
 
 impl Pause {
-    pub fn of(account: String, failure: &OrderFailure, now: i64) -> Option<Self> {
+    pub fn of(account: String, failure: &OrderFailure, now: Timestamp) -> Option<Self> {
         let domain = match &failure.cause {
             Cause::Limit(Scope::Domain(domain)) => Some(domain.clone()),
             _ if failure.concerns_all_names() => None,
@@ -195,7 +196,7 @@ impl Document {
         &mut self,
         claim: &Claim<'_>,
         expected: Option<&Rc<Record>>,
-        now: i64,
+        now: Timestamp,
     ) -> ClaimOutcome {
         // Once there are shards, the main document takes no new names.
         let belongs_in_shard = self.is_sharded && expected.is_none();

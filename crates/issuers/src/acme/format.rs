@@ -10,6 +10,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::text::SecretText;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -69,20 +70,20 @@ struct Host {
 struct HostCertificate {
     pem: SecretText,
     directory: Rc<str>,
-    not_after: i64,
+    not_after: Timestamp,
 }
 
 #[derive(Serialize, Deserialize)]
 struct HostLease {
     holder: String,
-    until: i64,
+    until: Timestamp,
     key_authorization: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
 struct HostFailure {
     count: usize,
-    at: i64,
+    at: Timestamp,
     message: String,
 }
 
@@ -235,7 +236,7 @@ fn mirror(record: &mut Record) -> Host {
         certificate,
         lease: record.lease.as_ref().map(|lease| HostLease {
             holder: lease.holder.clone(),
-            until: lease.term.from.saturating_add(ENVELOPE_LEASE),
+            until: lease.term.from + ENVELOPE_LEASE,
             key_authorization: record.key_authorization.clone(),
         }),
         failure: failure.map(|failure| HostFailure {
@@ -268,7 +269,7 @@ fn merge(record: &mut Record, host: Host, known: Option<&StoredCertificate>) {
 
 fn merge_lease(record: &mut Record, lease: HostLease) {
     let term = Delay {
-        from: lease.until.saturating_sub(ENVELOPE_LEASE),
+        from: lease.until - ENVELOPE_LEASE,
         seconds: ENVELOPE_LEASE,
     };
     record.written = record.written.max(term.from);

@@ -12,6 +12,7 @@ use http::header::{DATE, LINK, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::http_exchange::ExchangeError;
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing::Reach;
@@ -67,7 +68,7 @@ pub struct Exchange {
     pub is_bad_url: bool,
     pub is_for_nonce: bool,
     /// The clock of the CA.
-    pub date: Option<i64>,
+    pub date: Option<Timestamp>,
     /// The links with the relation `alternate`.
     pub alternates: Vec<String>,
     pub body: Bytes,
@@ -238,13 +239,11 @@ fn alternates(headers: &HeaderMap) -> Vec<String> {
         .collect()
 }
 
-fn date(headers: &HeaderMap) -> Option<i64> {
+fn date(headers: &HeaderMap) -> Option<Timestamp> {
     let time = httpdate::parse_http_date(headers.get(DATE)?.to_str().ok()?).ok()?;
     time.duration_since(SystemTime::UNIX_EPOCH)
-        .ok()?
-        .as_secs()
-        .try_into()
         .ok()
+        .map(Timestamp::after_epoch)
 }
 
 /// Reads `Retry-After` as seconds, plus one, because times are rounded down. A date counts from the

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use instant_acme::{AuthorizationStatus, Challenge, ChallengeStatus, OrderStatus};
 use portcullis_base::causes::with_causes;
-use portcullis_base::clock::now;
+use portcullis_base::clock::{Timestamp, now};
 use portcullis_certs::keys::{KeyPair, KeyPairError};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -510,7 +510,12 @@ impl Attempt<'_> {
     /// Checks that the issued certificate can be served.
     ///
     /// `date` is the time at the CA. Our own clock may be wrong, so it decides only if that keeps a valid certificate.
-    fn accept(&self, chain: &str, key: &str, date: Option<i64>) -> Result<KeyPair, OrderFailure> {
+    fn accept(
+        &self,
+        chain: &str,
+        key: &str,
+        date: Option<Timestamp>,
+    ) -> Result<KeyPair, OrderFailure> {
         let pair = KeyPair::parse(chain.as_bytes(), key.as_bytes()).map_err(|error| {
             let cause = match error {
                 KeyPairError::KeyMismatch => Cause::Unusable,
@@ -528,7 +533,7 @@ impl Attempt<'_> {
             "is for other names"
         } else if time.is_some_and(|time| pair.not_after <= time) {
             "has expired"
-        } else if time.is_some_and(|time| pair.not_before > time.saturating_add(CLOCK_SKEW)) {
+        } else if time.is_some_and(|time| pair.not_before > time + CLOCK_SKEW) {
             "is not valid yet"
         } else {
             return Ok(pair);

@@ -14,6 +14,7 @@ use std::rc::Rc;
 use ahash::AHashMap;
 use issuer::{Issuer, Ticket, Work};
 use name::{Deferral, Name, Step};
+use portcullis_base::clock::Timestamp;
 
 use super::accounts::{AccountConfig, Accounts};
 use super::certificate::{StoredCertificate, StoredFingerprint};
@@ -37,7 +38,7 @@ pub struct Planner {
     issuers: Vec<Issuer>,
     names: AHashMap<Subject, Name>,
     /// When names must be considered again.
-    agenda: BTreeSet<(i64, Subject)>,
+    agenda: BTreeSet<(Timestamp, Subject)>,
     /// Names that must be considered now.
     pending: Vec<Subject>,
     evictions: BTreeSet<Subject>,
@@ -58,7 +59,7 @@ pub enum Arrival {
 /// The jobs to start now, and the time of the next plan.
 pub struct Plan {
     pub jobs: Vec<Job>,
-    pub wake_at: Option<i64>,
+    pub wake_at: Option<Timestamp>,
     /// Whether certificates, challenges or problems may differ from those at the last plan.
     pub is_changed: bool,
 }
@@ -163,7 +164,7 @@ impl Planner {
         subject: &Subject,
         record: Option<Rc<Record>>,
         arrival: Arrival,
-        now: i64,
+        now: Timestamp,
     ) {
         let name = self
             .names
@@ -174,7 +175,7 @@ impl Planner {
         self.is_changed = true;
     }
 
-    pub fn observe_pauses(&mut self, pauses: &[Pause], arrival: Arrival, now: i64) {
+    pub fn observe_pauses(&mut self, pauses: &[Pause], arrival: Arrival, now: Timestamp) {
         if pauses == self.pauses {
             return;
         }
@@ -214,7 +215,7 @@ impl Planner {
             if let Some(deferral) = &mut name.deferred
                 && deferral.storage_error.is_some()
             {
-                deferral.until = i64::MIN;
+                deferral.until = Timestamp::MIN;
                 self.pending.push(subject.clone());
             }
         }
@@ -234,7 +235,7 @@ impl Planner {
     }
 
     /// Records the result of a job. The changes that the job has stored must be observed first.
-    pub fn report(&mut self, report: Report, now: i64) {
+    pub fn report(&mut self, report: Report, now: Timestamp) {
         let (Report::Order(Order { subject, .. }, _)
         | Report::Check(Check { subject, .. }, _)
         | Report::Evict(Eviction { subject, .. })) = &report;
@@ -272,7 +273,7 @@ impl Planner {
 
     /// Decides on the names that have changed or are due, and starts as many jobs as the limits
     /// allow.
-    pub fn plan(&mut self, now: i64) -> Plan {
+    pub fn plan(&mut self, now: Timestamp) -> Plan {
         while self.agenda.first().is_some_and(|(at, _)| *at <= now) {
             self.pending
                 .extend(self.agenda.pop_first().map(|(_, subject)| subject));
@@ -304,7 +305,7 @@ impl Planner {
     }
 
     /// The certificate to serve for each name that has one, also if it is not wanted.
-    pub fn served(&self, now: i64) -> impl Iterator<Item = (&Subject, &StoredCertificate)> {
+    pub fn served(&self, now: Timestamp) -> impl Iterator<Item = (&Subject, &StoredCertificate)> {
         self.names
             .iter()
             .filter_map(move |(subject, name)| Some((subject, name.served(&self.issuers, now)?)))
@@ -320,7 +321,7 @@ impl Planner {
     }
 
     /// Why wanted names lack the certificate that is due.
-    pub fn problems(&self, now: i64) -> impl Iterator<Item = (&Subject, String)> {
+    pub fn problems(&self, now: Timestamp) -> impl Iterator<Item = (&Subject, String)> {
         let names = self.names.iter();
         names.filter_map(move |(subject, name)| {
             Some((subject, name.problem(subject, &self.issuers, now)?))
@@ -328,7 +329,7 @@ impl Planner {
     }
 
     /// Whether the CA has reported an outage with `Retry-After`, which also stops running orders.
-    pub fn is_paused(&self, issuer: usize, now: i64) -> bool {
+    pub fn is_paused(&self, issuer: usize, now: Timestamp) -> bool {
         self.issuers[issuer].is_paused(now)
     }
 
@@ -338,7 +339,7 @@ impl Planner {
             .or_insert_with(|| Name::new(self.accounts.of(subject)))
     }
 
-    fn schedule_pending(&mut self, now: i64) {
+    fn schedule_pending(&mut self, now: Timestamp) {
         let mut pending = std::mem::take(&mut self.pending);
         pending.sort_unstable();
         pending.dedup();
@@ -347,7 +348,7 @@ impl Planner {
         }
     }
 
-    fn start_queued(&mut self, jobs: &mut Vec<Job>, now: i64) {
+    fn start_queued(&mut self, jobs: &mut Vec<Job>, now: Timestamp) {
         for issuer in 0..self.issuers.len() {
             for work in [Work::Order, Work::Check] {
                 while let Some(subject) = self.issuers[issuer].next(work, now) {
@@ -358,7 +359,7 @@ impl Planner {
     }
 
     /// Puts a name on the agenda, and into the queue of its next step.
-    fn schedule(&mut self, subject: &Subject, now: i64) {
+    fn schedule(&mut self, subject: &Subject, now: Timestamp) {
         let Some(name) = self.names.get_mut(subject) else {
             return;
         };
@@ -400,7 +401,13 @@ impl Planner {
     }
 
     /// Creates the job of a name whose turn has come.
-    fn start(&mut self, subject: Subject, issuer: usize, work: Work, now: i64) -> Option<Job> {
+    fn start(
+        &mut self,
+        subject: Subject,
+        issuer: usize,
+        work: Work,
+        now: Timestamp,
+    ) -> Option<Job> {
         let name = self.names.get_mut(&subject).filter(|name| !name.is_busy)?;
 
         // Queues keep names that no longer need their turn, so the decision is made again.
@@ -450,7 +457,7 @@ impl Planner {
         Some(job)
     }
 
-    fn evict(&mut self, subject: Subject, now: i64) -> Option<Job> {
+    fn evict(&mut self, subject: Subject, now: Timestamp) -> Option<Job> {
         let name = self.names.get_mut(&subject).filter(|name| !name.is_busy)?;
         if name.decide(&subject, &self.issuers, now).step != Some(Step::Evict) {
             return None;
@@ -470,7 +477,7 @@ fn finish_order(
     issuer: &mut Issuer,
     order: &Order,
     outcome: OrderOutcome,
-    now: i64,
+    now: Timestamp,
 ) {
     issuer.orders.finish(&order.request.namespace);
     name.deferred = None;

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use portcullis_base::clock::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::certificate::{Confidential, StoredCertificate};
@@ -27,7 +28,7 @@ pub struct Record {
     /// Increases with each change.
     pub revision: u64,
     /// Time of the last change. All delays are on the clock of that writer.
-    pub written: i64,
+    pub written: Timestamp,
     #[serde(skip_serializing_if = "is_default")]
     pub lease: Option<Lease>,
     /// Response to the pending challenge (RFC 8555, section 8.1). It is public.
@@ -40,7 +41,7 @@ pub struct Record {
     pub is_renewal_requested: bool,
     /// When `acme-ask-url` first approved the name as a customer domain.
     #[serde(skip_serializing_if = "is_default")]
-    pub approved: Option<i64>,
+    pub approved: Option<Timestamp>,
     /// One entry for each CA. The entry with the newest certificate comes last.
     pub entries: Vec<Entry>,
 }
@@ -68,13 +69,13 @@ pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 /// A start and a duration instead of a deadline, so that a reader with another clock can still observe it.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Delay {
-    pub from: i64,
+    pub from: Timestamp,
     pub seconds: i64,
 }
 
 impl Delay {
-    pub fn end(self) -> i64 {
-        self.from.saturating_add(self.seconds)
+    pub fn end(self) -> Timestamp {
+        self.from + self.seconds
     }
 }
 
@@ -113,36 +114,36 @@ pub struct Failure {
 #[serde(default)]
 pub struct Brake {
     /// When the last certificate was issued.
-    pub last: i64,
+    pub last: Timestamp,
     /// A certificate is early if it follows within these seconds: a third of the lifetime.
     pub gap: i64,
     /// When the early certificates of the last week were issued.
     #[serde(skip_serializing_if = "is_default")]
-    pub early: Vec<i64>,
+    pub early: Vec<Timestamp>,
 }
 
 impl Brake {
     /// The time until which another certificate is early, if that is after `now`.
-    pub fn early_until(&self, now: i64) -> Option<i64> {
-        let end = self.last.saturating_add(self.gap);
+    pub fn early_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let end = self.last + self.gap;
         (self.last..end).contains(&now).then_some(end)
     }
 
     /// The time until which no order may start, if that is after `now`.
-    pub fn holds_until(&self, now: i64) -> Option<i64> {
+    pub fn holds_until(&self, now: Timestamp) -> Option<Timestamp> {
         let oldest = self.early.iter().rev().nth(EARLY_PER_WEEK - 1)?;
-        let end = self.early_until(now)?.min(oldest.saturating_add(WEEK));
+        let end = self.early_until(now)?.min(*oldest + WEEK);
         (end > now).then_some(end)
     }
 
     /// Counts a certificate that was issued at `now`.
-    fn count(&mut self, lifetime: i64, now: i64) {
+    fn count(&mut self, lifetime: i64, now: Timestamp) {
         self.early.retain(|at| *at >= now - WEEK);
         for at in &mut self.early {
             *at = now.min(*at);
         }
 
-        let is_early = now < self.last.saturating_add(self.gap);
+        let is_early = now < self.last + self.gap;
         if is_early {
             self.early.push(now);
         }
@@ -185,7 +186,7 @@ impl Record {
     }
 
     /// The upper limit of all retry delays: four attempts fit into the last tenth of the lifetime.
-    pub fn longest_delay(&self, now: i64) -> i64 {
+    pub fn longest_delay(&self, now: Timestamp) -> i64 {
         let valid = self
             .certificates()
             .filter(|(_, certificate)| certificate.not_after > now);
@@ -201,7 +202,7 @@ impl Record {
             .is_some_and(|lease| lease.holder == holder)
     }
 
-    pub fn is_leased(&self, now: i64) -> bool {
+    pub fn is_leased(&self, now: Timestamp) -> bool {
         self.lease
             .as_ref()
             .is_some_and(|lease| lease.term.end() > now)
@@ -212,9 +213,9 @@ impl Record {
     }
 
     /// Takes the lease. `skew` is the lead of this clock over that of the last writer.
-    pub fn acquire(&mut self, holder: &str, skew: i64, now: i64) {
+    pub fn acquire(&mut self, holder: &str, skew: i64, now: Timestamp) {
         for failure in self.failures() {
-            failure.retry.from = failure.retry.from.saturating_add(skew);
+            failure.retry.from += skew;
         }
         self.lease = Some(Lease {
             holder: holder.to_owned(),
@@ -227,7 +228,12 @@ impl Record {
     }
 
     /// Extends the lease and applies `change`. Returns `false` if another process has the lease.
-    pub fn advance(&mut self, holder: &str, now: i64, change: impl FnOnce(&mut Self)) -> bool {
+    pub fn advance(
+        &mut self,
+        holder: &str,
+        now: Timestamp,
+        change: impl FnOnce(&mut Self),
+    ) -> bool {
         let is_held = self.is_held_by(holder);
         if is_held {
             change(self);
@@ -247,7 +253,7 @@ impl Record {
     }
 
     /// Returns whether `holder` had the lease.
-    pub fn release(&mut self, holder: &str, now: i64) -> bool {
+    pub fn release(&mut self, holder: &str, now: Timestamp) -> bool {
         let was_held = self.lease.take_if(|lease| lease.holder == holder).is_some();
         if was_held {
             self.touch(now);
@@ -261,7 +267,7 @@ impl Record {
         holder: &str,
         directory: &str,
         certificate: StoredCertificate,
-        now: i64,
+        now: Timestamp,
     ) {
         let (_, mut entry) = self.take_entry(directory);
         let is_new = entry
@@ -299,7 +305,7 @@ impl Record {
         holder: &str,
         directory: &str,
         failure: &OrderFailure,
-        now: i64,
+        now: Timestamp,
     ) -> bool {
         if !self.release(holder, now) {
             return false;
@@ -359,7 +365,7 @@ impl Record {
         true
     }
 
-    pub fn request_renewal(&mut self, now: i64) {
+    pub fn request_renewal(&mut self, now: Timestamp) {
         self.is_renewal_requested = true;
         for failure in self.failures().filter(|failure| !failure.is_retry_after) {
             failure.retry.seconds = 0;
@@ -391,7 +397,7 @@ impl Record {
     }
 
     /// No delay starts after `written`, so none lasts longer than its duration for any reader.
-    fn touch(&mut self, now: i64) {
+    fn touch(&mut self, now: Timestamp) {
         self.revision = self.revision.wrapping_add(1);
         self.written = now;
         for failure in self.failures() {
@@ -405,7 +411,7 @@ impl Record {
 
 impl Entry {
     /// Removes what no longer matters once another CA has issued a certificate.
-    fn drop_obsolete(&mut self, now: i64) {
+    fn drop_obsolete(&mut self, now: Timestamp) {
         self.certificate
             .take_if(|certificate| certificate.not_after <= now);
         self.failure
@@ -426,19 +432,26 @@ mod tests {
     use crate::acme::failure::Scope;
     use crate::acme::testing::{CA, certificate, order};
 
-    fn fail(record: &mut Record, cause: Cause, now: i64) -> i64 {
+    fn fail(record: &mut Record, cause: Cause, second: i64) -> i64 {
+        let now = Timestamp::from_unix(second);
         record.acquire("a", 0, now);
         assert!(record.fail("a", CA, &OrderFailure::new(cause, ""), now));
         record
             .failure(CA)
             .map_or(now, |failure| failure.retry.end())
+            .unix()
     }
 
     #[test]
     fn failed_validations_keep_the_certificate_and_stay_within_five_per_hour() {
         for lifetime in [DAY, 90 * DAY] {
             let mut record = Record::default();
-            record.succeed("a", CA, certificate(0, lifetime), 0);
+            record.succeed(
+                "a",
+                CA,
+                certificate(Timestamp::EPOCH, Timestamp::from_unix(lifetime)),
+                Timestamp::EPOCH,
+            );
             let times = std::iter::successors(Some(0), |now| {
                 Some(fail(&mut record, Cause::Validation, *now))
             });
@@ -505,20 +518,29 @@ mod tests {
     #[test]
     fn a_process_without_the_lease_can_store_only_a_certificate() {
         let mut record = Record::default();
-        record.acquire("b", 0, 0);
-        assert!(!record.advance("a", 0, |record| record.begin(CA, order())));
+        record.acquire("b", 0, Timestamp::EPOCH);
+        assert!(!record.advance("a", Timestamp::EPOCH, |record| record.begin(CA, order())));
         assert!(
-            !record.fail("a", CA, &OrderFailure::new(Cause::Refused, ""), 0)
-                && record.entries.is_empty()
+            !record.fail(
+                "a",
+                CA,
+                &OrderFailure::new(Cause::Refused, ""),
+                Timestamp::EPOCH
+            ) && record.entries.is_empty()
         );
-        record.succeed("a", CA, certificate(0, DAY), 0);
+        record.succeed(
+            "a",
+            CA,
+            certificate(Timestamp::EPOCH, Timestamp::from_unix(DAY)),
+            Timestamp::EPOCH,
+        );
         assert!(record.newest().is_some() && record.is_held_by("b"));
     }
 
     #[test]
     fn the_brake_holds_early_certificates_only() {
         let mut brake = Brake::default();
-        for now in (0..30).map(|renewal| renewal * DAY / 2) {
+        for now in (0..30).map(|renewal| Timestamp::from_unix(renewal * DAY / 2)) {
             assert_eq!(
                 brake.holds_until(now),
                 None,
@@ -526,8 +548,8 @@ mod tests {
             );
             brake.count(DAY, now);
         }
-        let start = 100 * DAY;
-        for now in start..start + 4 {
+        let start = Timestamp::from_unix(100 * DAY);
+        for now in (0..4).map(|seconds| start + seconds) {
             assert_eq!(brake.holds_until(now), None);
             brake.count(90 * DAY, now);
         }

@@ -1,5 +1,6 @@
 //! Renewal times, from the lifetime of a certificate or the renewal information of its CA (ARI, RFC 9773).
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use portcullis_certs::keys::KeyPair;
 
@@ -8,7 +9,7 @@ use super::record::{Brake, DAY, HOUR};
 use crate::revocation::RenewalInfo;
 
 /// The time of a renewal without ARI: after two thirds of the lifetime.
-pub fn default_renewal(pair: &KeyPair) -> i64 {
+pub fn default_renewal(pair: &KeyPair) -> Timestamp {
     pair.not_after - (pair.not_after - pair.not_before) / 3
 }
 
@@ -26,25 +27,25 @@ pub enum Suggestion {
 /// What this process knows about the renewal of one certificate.
 pub struct Renewal {
     pub of: StoredFingerprint,
-    at: i64,
+    at: Timestamp,
     /// Suggestions do not move the renewal before this time.
-    pub earliest: i64,
+    pub earliest: Timestamp,
     /// When to request renewal information.
-    pub check_at: i64,
+    pub check_at: Timestamp,
 }
 
 impl Renewal {
-    pub fn of_restored(certificate: &StoredCertificate, now: i64) -> Self {
+    pub fn of_restored(certificate: &StoredCertificate, now: Timestamp) -> Self {
         Self {
             of: certificate.fingerprint,
             at: certificate.start_of_last(3),
-            earliest: i64::MIN,
+            earliest: Timestamp::MIN,
             check_at: now,
         }
     }
 
     /// An early renewal is delayed, so that a window that is always in the past does not use up the brake at once.
-    pub fn of_new(certificate: &StoredCertificate, now: i64) -> Self {
+    pub fn of_new(certificate: &StoredCertificate, now: Timestamp) -> Self {
         Self {
             earliest: now + interval(certificate).min(HOUR),
             ..Self::of_restored(certificate, now)
@@ -53,10 +54,13 @@ impl Renewal {
 
     /// When the renewal is due. To a clock that is ahead every certificate looks old, so a regular renewal also waits
     /// for the time that has passed since the last one.
-    pub fn due(&self, certificate: &StoredCertificate, brake: Option<&Brake>, now: i64) -> i64 {
-        let regular_from = certificate
-            .not_before
-            .saturating_add(certificate.lifetime() / 3);
+    pub fn due(
+        &self,
+        certificate: &StoredCertificate,
+        brake: Option<&Brake>,
+        now: Timestamp,
+    ) -> Timestamp {
+        let regular_from = certificate.not_before + certificate.lifetime() / 3;
         if self.at >= regular_from
             && let Some(brake) = brake
             && let Some(mut held_until) = brake.early_until(now)
@@ -73,9 +77,14 @@ impl Renewal {
     }
 
     /// Moves the renewal into the window that the CA suggests.
-    pub fn follow(&mut self, certificate: &StoredCertificate, suggestion: Suggestion, now: i64) {
+    pub fn follow(
+        &mut self,
+        certificate: &StoredCertificate,
+        suggestion: Suggestion,
+        now: Timestamp,
+    ) {
         match suggestion {
-            Suggestion::Unsupported => self.check_at = i64::MAX,
+            Suggestion::Unsupported => self.check_at = Timestamp::MAX,
             Suggestion::Window { info, retry_after } => {
                 self.postpone(certificate, retry_after, now);
                 let Some(RenewalInfo { window, .. }) = info else {
@@ -99,7 +108,7 @@ impl Renewal {
         &mut self,
         certificate: &StoredCertificate,
         retry_after: Option<i64>,
-        now: i64,
+        now: Timestamp,
     ) {
         self.check_at = now
             + retry_after.map_or_else(|| interval(certificate), |seconds| seconds.clamp(60, DAY));
@@ -117,15 +126,22 @@ mod tests {
 
     #[test]
     fn suggestions_apply_within_limits() {
-        let certificate = certificate(0, 9000);
+        let certificate = certificate(Timestamp::EPOCH, Timestamp::from_unix(9000));
         let after = |start, end, retry_after| {
-            let mut renewal = Renewal::of_restored(&certificate, 0);
+            let mut renewal = Renewal::of_restored(&certificate, Timestamp::EPOCH);
             let info = (start < end).then_some(RenewalInfo {
-                window: start..end,
+                window: Timestamp::from_unix(start)..Timestamp::from_unix(end),
                 explanation: None,
             });
-            renewal.follow(&certificate, Suggestion::Window { info, retry_after }, 0);
-            (renewal.due(&certificate, None, 0), renewal.check_at)
+            renewal.follow(
+                &certificate,
+                Suggestion::Window { info, retry_after },
+                Timestamp::EPOCH,
+            );
+            (
+                renewal.due(&certificate, None, Timestamp::EPOCH).unix(),
+                renewal.check_at.unix(),
+            )
         };
         assert!(matches!(after(100, 200, Some(21_600)), (100..200, 21_600)));
         assert!(matches!(after(7000, 7100, Some(0)), (7000..7100, 60)));
@@ -139,11 +155,11 @@ mod tests {
 
     #[test]
     fn a_new_certificate_is_checked_at_once_but_not_renewed_at_once() {
-        let certificate = certificate(0, 9000);
-        let mut renewal = Renewal::of_new(&certificate, 10);
-        assert_eq!(renewal.check_at, 10);
+        let certificate = certificate(Timestamp::EPOCH, Timestamp::from_unix(9000));
+        let mut renewal = Renewal::of_new(&certificate, Timestamp::from_unix(10));
+        assert_eq!(renewal.check_at, Timestamp::from_unix(10));
         let info = Some(RenewalInfo {
-            window: 0..1,
+            window: Timestamp::EPOCH..Timestamp::from_unix(1),
             explanation: None,
         });
         renewal.follow(
@@ -152,21 +168,26 @@ mod tests {
                 info,
                 retry_after: None,
             },
-            10,
+            Timestamp::from_unix(10),
         );
-        assert_eq!(renewal.due(&certificate, None, 10), 385);
+        assert_eq!(
+            renewal.due(&certificate, None, Timestamp::from_unix(10)),
+            Timestamp::from_unix(385)
+        );
     }
 
     #[test]
     fn a_clock_that_is_ahead_causes_no_loop_and_no_late_renewal() {
-        let certificate = certificate(0, 9000);
+        let certificate = certificate(Timestamp::EPOCH, Timestamp::from_unix(9000));
         let due = |issued, now| {
             let brake = Brake {
-                last: issued,
+                last: Timestamp::from_unix(issued),
                 gap: 3000,
                 early: Vec::new(),
             };
-            Renewal::of_restored(&certificate, 0).due(&certificate, Some(&brake), now)
+            Renewal::of_restored(&certificate, Timestamp::EPOCH)
+                .due(&certificate, Some(&brake), Timestamp::from_unix(now))
+                .unix()
         };
         assert_eq!(due(0, 0), 6000);
         assert_eq!(due(50_000, 50_000), 53_000, "still ahead");

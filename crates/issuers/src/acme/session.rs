@@ -10,6 +10,7 @@ use instant_acme::{
     Order, OrderStatus, Problem,
 };
 use portcullis_base::causes::with_causes;
+use portcullis_base::clock::Timestamp;
 use tokio::time::{Instant, sleep};
 
 use super::accounts::AccountConfig;
@@ -138,7 +139,7 @@ impl<'a> Session<'a> {
     }
 
     /// The time of the last response, on the clock of the CA.
-    pub fn date(&self) -> Option<i64> {
+    pub fn date(&self) -> Option<Timestamp> {
         self.recorder.last().date
     }
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ca::Ca;
 use fastrand::Rng;
+use portcullis_base::clock::Timestamp;
 use replica::{Process, Step};
 
 use super::accounts::Accounts;
@@ -18,8 +19,8 @@ use super::record::{DAY, HOUR};
 use super::subject::{Subject, Wanted};
 use super::testing::{subject, wanted};
 
-const START: i64 = 1_800_000_000;
-const END: i64 = START + 365 * DAY;
+const START: Timestamp = Timestamp::from_unix(1_800_000_000);
+const END: Timestamp = Timestamp::from_unix(START.unix() + 365 * DAY);
 const REPLICAS: usize = 3;
 
 /// Name, lifetime, and whether the CA has ARI.
@@ -58,8 +59,8 @@ enum Event {
 
 struct World {
     rng: Rng,
-    now: i64,
-    events: BTreeMap<(i64, u64), Event>,
+    now: Timestamp,
+    events: BTreeMap<(Timestamp, u64), Event>,
     sequence: u64,
     wanted: Wanted,
     stored: Stored,
@@ -69,8 +70,8 @@ struct World {
     /// The stored certificate of each name that expires last.
     longest: BTreeMap<Subject, StoredCertificate>,
     /// When each certificate was stored, and when its successor was.
-    history: BTreeMap<StoredFingerprint, (i64, Option<i64>)>,
-    revoked: Vec<(i64, StoredCertificate)>,
+    history: BTreeMap<StoredFingerprint, (Timestamp, Option<Timestamp>)>,
+    revoked: Vec<(Timestamp, StoredCertificate)>,
     /// Rare situations that have occurred.
     seen: BTreeSet<&'static str>,
 }
@@ -157,11 +158,11 @@ impl World {
     }
 
     /// The last two weeks are calm, so that everything can be completed.
-    fn some_time(&mut self) -> i64 {
-        self.rng.i64(START + DAY..END - 14 * DAY)
+    fn some_time(&mut self) -> Timestamp {
+        Timestamp::from_unix(self.rng.i64((START + DAY).unix()..(END - 14 * DAY).unix()))
     }
 
-    fn at(&mut self, time: i64, event: Event) {
+    fn at(&mut self, time: Timestamp, event: Event) {
         self.sequence += 1;
         self.events.insert((time, self.sequence), event);
     }
@@ -213,7 +214,10 @@ impl World {
 
     fn request_renewal(&mut self) {
         let (name, now) = (
-            subject(&format!("shop-{}.moving.example", self.now / DAY % 15)),
+            subject(&format!(
+                "shop-{}.moving.example",
+                self.now.unix() / DAY % 15
+            )),
             self.now,
         );
         self.write(self.stored.home(&name), &name, |record| {
@@ -314,9 +318,9 @@ impl World {
             let (_, replaced) = self.history[&certificate.fingerprint];
             let was_down = self.cas[..2]
                 .iter()
-                .any(|ca| ca.was_down(at - DAY..at + 2 * DAY));
+                .any(|ca| ca.was_down(*at - DAY..*at + 2 * DAY));
             assert!(
-                was_down || replaced.is_some_and(|it| it < at + 2 * DAY),
+                was_down || replaced.is_some_and(|it| it < *at + 2 * DAY),
                 "not replaced after {at}"
             );
         }

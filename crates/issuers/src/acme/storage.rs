@@ -460,6 +460,7 @@ impl Storage {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_base::clock::Timestamp;
     use portcullis_certs::testing::certificates::Authority;
 
     use super::*;
@@ -507,7 +508,7 @@ mod tests {
                 "a",
                 CA,
                 StoredCertificate::of(&pair, Pem::split(&pair.to_pem())),
-                1,
+                Timestamp::from_unix(1),
             );
             true
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::causes::with_causes;
-use portcullis_base::clock::{now, since_epoch};
+use portcullis_base::clock::{Timestamp, now, since_epoch};
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::names::HostName;
 use portcullis_certs::keys::KeyPair;
@@ -295,9 +295,7 @@ impl AcmeTask {
             self.publish();
         }
 
-        let wake_at = plan
-            .wake_at
-            .map(|at| Duration::from_secs(at.unsigned_abs()));
+        let wake_at = plan.wake_at.map(Timestamp::since_epoch);
         wake_at.map_or(TICK, |at| at.saturating_sub(since_epoch()).min(TICK))
     }
 
@@ -341,7 +339,7 @@ impl AcmeTask {
 
     /// Parses the certificates to serve, each only once. The planner replaces those that are
     /// damaged.
-    fn served_pairs(&mut self, now: i64) -> BTreeMap<Subject, Arc<KeyPair>> {
+    fn served_pairs(&mut self, now: Timestamp) -> BTreeMap<Subject, Arc<KeyPair>> {
         let mut pairs = BTreeMap::new();
         let mut damaged = BTreeSet::new();
         for (subject, certificate) in self.planner.served(now) {

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::pem::encode;
 
@@ -22,7 +23,7 @@ thread_local! {
     static SERIAL: Cell<u64> = const { Cell::new(0) };
 }
 
-pub fn certificate(not_before: i64, not_after: i64) -> StoredCertificate {
+pub fn certificate(not_before: Timestamp, not_after: Timestamp) -> StoredCertificate {
     SERIAL.set(SERIAL.get() + 1);
     let mut fingerprint = [0; 32];
     fingerprint[..8].copy_from_slice(

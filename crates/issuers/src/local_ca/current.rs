@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use portcullis_base::causes::with_causes;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::state_files;
 use portcullis_certs::keys::KeyPair;
 
@@ -62,7 +63,7 @@ impl CurrentCa {
     }
 
     /// Whether a host with the certificate `pair` needs a new one at `now`, and can get it.
-    pub fn is_due(&self, pair: Option<&KeyPair>, now: i64) -> bool {
+    pub fn is_due(&self, pair: Option<&KeyPair>, now: Timestamp) -> bool {
         let Some(ca) = &self.ca else { return false };
         pair.is_none_or(|pair| {
             pair.local_root != Some(ca.id)

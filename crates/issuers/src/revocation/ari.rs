@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::fair_queue::FairSlots;
 use portcullis_base::http_exchange::ExchangeError;
 use portcullis_base::names::http_url::HttpUrl;
@@ -206,7 +207,7 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
 /// Renewal information with its `Retry-After`, or the failure of the request.
 type AriResult = Result<(RenewalInfo, Option<Duration>), Failure>;
 
-fn validity_of(pair: &KeyPair) -> Range<i64> {
+fn validity_of(pair: &KeyPair) -> Range<Timestamp> {
     pair.not_before..pair.not_after
 }
 

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use portcullis_base::clock;
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_certs::revocation::certificate::is_publicly_trusted;
@@ -30,8 +30,7 @@ pub struct Context {
 /// External dependencies, which tests replace.
 #[derive(Clone)]
 pub struct Environment {
-    /// In Unix seconds.
-    pub(super) clock: Rc<dyn Fn() -> i64>,
+    pub(super) clock: Rc<dyn Fn() -> Timestamp>,
     pub(super) get: HttpClient,
     pub(super) is_publicly_trusted: fn(&KeyPair) -> bool,
     pub(super) metrics: RevocationMetrics,
@@ -58,7 +57,7 @@ impl Context {
         }
     }
 
-    pub fn now(&self) -> i64 {
+    pub fn now(&self) -> Timestamp {
         (self.environment.clock)()
     }
 }

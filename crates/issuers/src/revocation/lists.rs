@@ -13,6 +13,7 @@ use http::StatusCode;
 use http::header::{
     ETAG, HeaderMap, HeaderName, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED,
 };
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::http_exchange::ExchangeError;
 use portcullis_base::names::http_url::HttpUrl;
@@ -75,7 +76,7 @@ struct List {
 struct Member {
     serial: Box<[u8]>,
     namespace: Arc<str>,
-    not_after: i64,
+    not_after: Timestamp,
 }
 
 /// Keeps a certificate in its list. The task of the list ends with its last member.
@@ -195,8 +196,8 @@ struct ListCheck {
 
 /// The last valid list.
 struct Known {
-    this_update: i64,
-    next_update: i64,
+    this_update: Timestamp,
+    next_update: Timestamp,
     /// For a conditional request; `None` unless all members were looked up in this list.
     condition: Option<(HeaderName, HeaderValue)>,
 }
@@ -394,11 +395,7 @@ impl ListCheck {
 
     /// Time until `nextUpdate`; `None` without a valid list.
     fn remaining(&self) -> Option<Duration> {
-        let seconds = self
-            .known
-            .as_ref()?
-            .next_update
-            .saturating_sub(self.context.now());
+        let seconds = self.known.as_ref()?.next_update - self.context.now();
         (seconds > 0).then(|| Duration::from_secs(seconds.cast_unsigned()))
     }
 }

@@ -1,11 +1,12 @@
-//! Responses of an ACME CA about renewal (ARI, RFC 9773), and their meaning for a certificate that another client
-//! renews. Times are in Unix seconds.
+//! Responses of an ACME CA about renewal (ARI, RFC 9773), and their meaning for a certificate that
+//! another client renews.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{HeaderMap, RETRY_AFTER};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_certs::revocation::{AriAnswer, Verdict};
 use serde::Deserialize;
@@ -28,13 +29,13 @@ pub fn endpoint(directory: &[u8]) -> Option<HttpUrl> {
     HttpUrl::parse_trusted(&directory.renewal_info).ok()
 }
 
-pub fn retry_after(headers: &HeaderMap, now: i64) -> Option<Duration> {
+pub fn retry_after(headers: &HeaderMap, now: Timestamp) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
     let seconds = match text.parse() {
         Ok(seconds) => seconds,
         Err(_) => {
             let until = OffsetDateTime::parse(text, &Rfc2822).ok()?;
-            u64::try_from(until.unix_timestamp().saturating_sub(now)).ok()?
+            u64::try_from(Timestamp::from(until) - now).ok()?
         }
     };
     Some(Duration::from_secs(seconds.min(MAX_RETRY_AFTER)))
@@ -44,7 +45,7 @@ pub fn retry_after(headers: &HeaderMap, now: i64) -> Option<Duration> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RenewalInfo {
     /// Never empty.
-    pub window: Range<i64>,
+    pub window: Range<Timestamp>,
     pub explanation: Option<Arc<str>>,
 }
 
@@ -77,14 +78,14 @@ impl RenewalInfo {
                 && (url.starts_with("https://") || url.starts_with("http://"))
         };
         (start < end).then(|| Self {
-            window: start.unix_timestamp()..end.unix_timestamp().max(start.unix_timestamp() + 1),
+            window: start.into()..Timestamp::from(end).max(Timestamp::from(start) + 1),
             explanation: explanation.filter(is_plain_url).map(Into::into),
         })
     }
 
     /// ARI has no field for a revocation: a CA announces one by moving the window forward. Regular windows are at two
     /// thirds of the lifetime, or at half of it for short-lived certificates.
-    pub fn answer(&self, validity: &Range<i64>, now: i64) -> AriAnswer {
+    pub fn answer(&self, validity: &Range<Timestamp>, now: Timestamp) -> AriAnswer {
         let ends_before = |percent: i64| {
             self.window.end < validity.start + (validity.end - validity.start) * percent / 100
         };
@@ -132,7 +133,7 @@ mod tests {
             RenewalInfo::parse(&document(start, end, ""))
                 .unwrap()
                 .window,
-            10..60
+            Timestamp::from_unix(10)..Timestamp::from_unix(60)
         );
         assert_eq!(RenewalInfo::parse(&document(end, end, "")), None);
         assert_eq!(
@@ -161,11 +162,15 @@ mod tests {
             (78..79, true, 80, Verdict::RevocationAnnounced),
         ] {
             let info = RenewalInfo {
-                window,
+                window: Timestamp::from_unix(window.start)..Timestamp::from_unix(window.end),
                 explanation: is_explained.then(|| "https://ca.example/".into()),
             };
             assert_eq!(
-                info.answer(&(0..100), now).verdict,
+                info.answer(
+                    &(Timestamp::EPOCH..Timestamp::from_unix(100)),
+                    Timestamp::from_unix(now)
+                )
+                .verdict,
                 verdict,
                 "{info:?} at {now}"
             );
@@ -177,7 +182,7 @@ mod tests {
         let seconds = |text: &str| {
             retry_after(
                 &[(RETRY_AFTER, text.parse().unwrap())].into_iter().collect(),
-                60,
+                Timestamp::from_unix(60),
             )
             .map(|it| it.as_secs())
         };

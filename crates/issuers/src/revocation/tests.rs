@@ -8,6 +8,7 @@ use std::cell::RefCell;
 
 use ::http::Response;
 use bytes::Bytes;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::fetch::FetchError;
 use portcullis_certs::revocation::{RevocationStatus, Verdict};
@@ -21,12 +22,12 @@ use tokio::time::Instant;
 use super::http::{Get, Outcome};
 use super::*;
 
-const START: i64 = 1_800_000_000;
+const START: Timestamp = Timestamp::from_unix(1_800_000_000);
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
 
 /// Gets the request and the time. Without a response, the request times out after a minute.
-type Server = Box<dyn Fn(&Get, i64) -> Option<Outcome>>;
+type Server = Box<dyn Fn(&Get, Timestamp) -> Option<Outcome>>;
 
 struct Bench {
     updates: mpsc::UnboundedSender<Update>,
@@ -59,7 +60,7 @@ impl Bench {
             bench.statuses.clone(),
         );
         let started = Instant::now();
-        let clock = move || START + started.elapsed().as_secs().cast_signed();
+        let clock = move || START + started.elapsed();
         let get = move |get: Get| {
             requests
                 .borrow_mut()
@@ -107,7 +108,7 @@ impl Bench {
         bench
     }
 
-    fn serve(&self, server: impl Fn(&Get, i64) -> Option<Outcome> + 'static) {
+    fn serve(&self, server: impl Fn(&Get, Timestamp) -> Option<Outcome> + 'static) {
         *self.server.borrow_mut() = Box::new(server);
     }
 

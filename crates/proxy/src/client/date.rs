@@ -1,25 +1,24 @@
 //! The `Date` field (RFC 9110, section 6.6.1) for responses without one. Formatted once per second.
 
 use std::cell::RefCell;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use http::HeaderValue;
+use portcullis_base::clock::{self, Timestamp};
 
 thread_local! {
-    /// Unix time in seconds, and its text.
-    static WRITTEN: RefCell<(u64, HeaderValue)> = const { RefCell::new((0, HeaderValue::from_static(""))) };
+    /// The second that was last formatted, and its text.
+    static WRITTEN: RefCell<(Timestamp, HeaderValue)> =
+        const { RefCell::new((Timestamp::EPOCH, HeaderValue::from_static(""))) };
 }
 
 pub fn now() -> HeaderValue {
-    let now = SystemTime::now();
-    let second = now
-        .duration_since(UNIX_EPOCH)
-        .map_or(0, |since| since.as_secs());
+    let now = clock::now();
     WRITTEN.with_borrow_mut(|(written, value)| {
-        if *written != second || value.is_empty() {
-            let text = httpdate::fmt_http_date(now);
+        if *written != now || value.is_empty() {
+            let text = httpdate::fmt_http_date(UNIX_EPOCH + now.since_epoch());
             *value = HeaderValue::from_str(&text).unwrap_or(HeaderValue::from_static(""));
-            *written = second;
+            *written = now;
         }
         value.clone()
     })
@@ -27,6 +26,8 @@ pub fn now() -> HeaderValue {
 
 #[cfg(test)]
 mod tests {
+    use std::time::SystemTime;
+
     use super::*;
 
     #[test]

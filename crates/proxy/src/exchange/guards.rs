@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use portcullis_base::clock;
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_base::names::object::ObjectName;
 use portcullis_net::connections::OpenConnection;
 use portcullis_snapshot::Snapshot;
@@ -43,9 +43,9 @@ struct Inner {
     exchanges: RefCell<Slab<Exchange>>,
     /// Change count of the workloads at the last [`ExchangeRegistry::reauthorize`].
     change_count: Cell<u64>,
-    /// Earliest expiry of a client certificate, in Unix seconds. Closed exchanges do not update it, so it can be too
+    /// Earliest expiry of a client certificate. Closed exchanges do not update it, so it can be too
     /// early but never too late.
-    next_expiry: Cell<u64>,
+    next_expiry: Cell<Timestamp>,
     checked: Cell<Checked>,
     decisions: RefCell<HashMap<PolicyDecision, u64>>,
     dry_run_results: RefCell<HashMap<DryRunResult, u64>>,
@@ -56,7 +56,7 @@ impl Default for Inner {
         Self {
             exchanges: RefCell::default(),
             change_count: Cell::default(),
-            next_expiry: Cell::new(u64::MAX),
+            next_expiry: Cell::new(Timestamp::MAX),
             checked: Cell::default(),
             decisions: RefCell::default(),
             dry_run_results: RefCell::default(),
@@ -159,15 +159,19 @@ impl Denial {
 }
 
 impl Exchange {
-    /// The end of the client certificate in Unix seconds, or `u64::MAX` without one.
-    fn certificate_expiry(&self) -> u64 {
+    /// The end of the client certificate, or `Timestamp::MAX` without one.
+    fn certificate_expiry(&self) -> Timestamp {
         self.peer
             .client
             .as_ref()
-            .map_or(u64::MAX, |client| client.not_after())
+            .map_or(Timestamp::MAX, |client| client.not_after())
     }
 
-    fn verify_certificate(&self, snapshot: &Snapshot, now: impl Fn() -> u64) -> Result<(), Reason> {
+    fn verify_certificate(
+        &self,
+        snapshot: &Snapshot,
+        now: impl Fn() -> Timestamp,
+    ) -> Result<(), Reason> {
         let Some(client) = &self.peer.client else {
             return Ok(());
         };
@@ -188,7 +192,7 @@ impl Exchange {
     fn authorize(
         &self,
         snapshot: &Snapshot,
-        now: impl Fn() -> u64,
+        now: impl Fn() -> Timestamp,
     ) -> Result<PolicyDecision, Denial> {
         self.verify_certificate(snapshot, now)
             .map_err(Denial::without_policy)?;
@@ -291,24 +295,22 @@ impl ExchangeRegistry {
         self.0.exchanges.borrow().is_empty()
     }
 
-    /// `now` is in Unix seconds.
-    pub fn time_to_next_expiry(&self, now: u64) -> Option<Duration> {
+    pub fn time_to_next_expiry(&self, now: Timestamp) -> Option<Duration> {
         let expiry = self.0.next_expiry.get();
         // `notAfter` is inclusive (RFC 5280, section 4.1.2.5).
-        (expiry < u64::MAX)
-            .then(|| Duration::from_secs(expiry.saturating_sub(now).saturating_add(1)))
+        (expiry < Timestamp::MAX).then(|| expiry.duration_since(now) + Duration::from_secs(1))
     }
 
-    /// Closes exchanges that are no longer allowed, after a change of policies or an expired client certificate. `now`
-    /// is in Unix seconds.
-    pub fn reauthorize(&self, snapshot: &Snapshot, now: u64) {
+    /// Closes exchanges that are no longer allowed, after a change of policies or an expired client
+    /// certificate.
+    pub fn reauthorize(&self, snapshot: &Snapshot, now: Timestamp) {
         let change_count = snapshot.workloads.change_count;
         let unchanged = self.0.change_count.replace(change_count) == change_count;
         if unchanged && now <= self.0.next_expiry.get() {
             return;
         }
 
-        let mut next_expiry = u64::MAX;
+        let mut next_expiry = Timestamp::MAX;
         let mut wakers = Vec::new();
         for (_, exchange) in self.0.exchanges.borrow_mut().iter_mut() {
             if exchange.denied {
@@ -457,7 +459,7 @@ impl ExchangeGuard {
             return Ok(PolicyDecision::BY_DEFAULT);
         }
 
-        let result = exchange.authorize(snapshot, clock::seconds);
+        let result = exchange.authorize(snapshot, clock::now);
         let workloads = snapshot.workloads.at(address.ip(), service_namespace);
         exchange.authorization = AuthorizationRecord {
             endpoint,
@@ -520,7 +522,7 @@ impl ExchangeGuard {
     pub fn check(&self, snapshot: &Snapshot) -> Result<(), Denial> {
         let exchanges = self.registry.0.exchanges.borrow();
         if let Some(exchange) = exchanges.get(self.key) {
-            exchange.authorize(snapshot, clock::seconds)?;
+            exchange.authorize(snapshot, clock::now)?;
         }
         Ok(())
     }

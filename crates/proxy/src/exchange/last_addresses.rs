@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ahash::AHashMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_snapshot::backends::endpoint_host::EndpointHost;
 use serde::{Deserialize, Serialize};
 
@@ -32,12 +33,12 @@ impl Entry {
     }
 }
 
-/// Lookups of a name that have failed in a row. Times are Unix seconds.
+/// Lookups of a name that have failed in a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DnsOutage {
     pub error: Arc<str>,
-    pub since: i64,
-    until: i64,
+    pub since: Timestamp,
+    until: Timestamp,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -83,7 +84,7 @@ impl LastAddresses {
         Some(self.table().get(&Name::new(host, port))?.addresses.clone())
     }
 
-    pub fn outage(&self, host: &EndpointHost, port: u16, now: i64) -> Option<DnsOutage> {
+    pub fn outage(&self, host: &EndpointHost, port: u16, now: Timestamp) -> Option<DnsOutage> {
         self.table()
             .get(&Name::new(host, port))?
             .outage
@@ -91,7 +92,7 @@ impl LastAddresses {
             .filter(|outage| now < outage.until)
     }
 
-    pub fn has_outage(&self, now: i64) -> bool {
+    pub fn has_outage(&self, now: Timestamp) -> bool {
         self.table()
             .values()
             .flat_map(|entry| &entry.outage)
@@ -99,7 +100,7 @@ impl LastAddresses {
     }
 
     /// Records a failed lookup, until the next [`set`](Self::set).
-    pub fn fail(&self, host: &EndpointHost, port: u16, error: &str, now: i64) {
+    pub fn fail(&self, host: &EndpointHost, port: u16, error: &str, now: Timestamp) {
         if let Some(Entry { outage, .. }) = self.table().get_mut(&Name::new(host, port)) {
             let since = outage
                 .take()
@@ -150,12 +151,15 @@ mod tests {
     #[test]
     fn an_outage_ends_with_an_answer_or_with_the_requests() {
         let (last, host) = (LastAddresses::default(), EndpointHost::from("store"));
-        let since = |now| last.outage(&host, 80, now).map(|it| it.since);
+        let since = |now| {
+            last.outage(&host, 80, Timestamp::from_unix(now))
+                .map(|it| it.since.unix())
+        };
         let answer = || last.set(&host, 80, &[([192, 0, 2, 1], 80).into()]);
         answer();
         [100, 150]
             .into_iter()
-            .for_each(|now| last.fail(&host, 80, "no response", now));
+            .for_each(|now| last.fail(&host, 80, "no response", Timestamp::from_unix(now)));
         assert_eq!([since(200), since(210)], [Some(100), None]);
         answer();
         assert_eq!(since(200), None);

@@ -1,4 +1,4 @@
-//! The documents of identity providers, which all workers share, and when to fetch them. Times are Unix seconds.
+//! The documents of identity providers, which all workers share, and when to fetch them.
 //!
 //! Requests drive the fetches, so a provider without traffic costs nothing. Documents stay until valid ones replace
 //! them: an outage of a provider does not end the tokens that it has issued.
@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::fair_queue::FairSlots;
 use portcullis_snapshot::access::providers::Provider;
 use portcullis_tokens::claims::Claims;
@@ -67,7 +68,7 @@ pub struct Fetched {
 pub struct ProviderOutage {
     /// The error of the last fetch.
     pub error: String,
-    pub since: u64,
+    pub since: Timestamp,
 }
 
 /// A valid token.
@@ -116,7 +117,7 @@ impl Providers {
         &self,
         provider: &Provider,
         insufficient: Option<&Weak<Documents>>,
-        now: u64,
+        now: Timestamp,
     ) -> (Lookup, Option<Fetch>) {
         self.lock()
             .update(&provider.namespace, &provider.id, |entry| {
@@ -138,7 +139,7 @@ impl Providers {
     }
 
     /// Stores the outcome of a fetch, and then wakes the requests that wait for it.
-    pub fn finish(&self, provider: &Provider, fetch: Fetch, outcome: Fetched, now: u64) {
+    pub fn finish(&self, provider: &Provider, fetch: Fetch, outcome: Fetched, now: Timestamp) {
         self.lock()
             .update(&provider.namespace, &provider.id, |entry| {
                 entry.store(outcome, now)
@@ -205,7 +206,7 @@ impl Providers {
 pub struct SavedProvider {
     namespace: Arc<str>,
     id: Arc<str>,
-    checked: u64,
+    checked: Timestamp,
     keys: String,
     metadata: Option<Metadata>,
 }
@@ -214,11 +215,11 @@ pub struct SavedProvider {
 struct Entry {
     documents: Option<Arc<Documents>>,
     /// The end of the last fetch.
-    checked: u64,
+    checked: Timestamp,
     outage: Option<ProviderOutage>,
     /// The start of the last fetch for an unknown key.
-    searched: u64,
-    used: u64,
+    searched: Timestamp,
+    used: Timestamp,
     /// Open during a fetch.
     fetching: Option<watch::Receiver<()>>,
 }
@@ -231,7 +232,7 @@ impl Entry {
     fn look_up(
         &mut self,
         insufficient: Option<&Weak<Documents>>,
-        now: u64,
+        now: Timestamp,
     ) -> (Lookup, Option<Fetch>) {
         self.used = now;
         // The channel closes when a fetch ends, however it ends.
@@ -268,7 +269,7 @@ impl Entry {
         }
     }
 
-    fn store(&mut self, Fetched { documents, error }: Fetched, now: u64) {
+    fn store(&mut self, Fetched { documents, error }: Fetched, now: Timestamp) {
         let since = self.outage.as_ref().map_or(now, |outage| outage.since);
         self.outage = error.map(|error| ProviderOutage { error, since });
         self.checked = now;

@@ -1,4 +1,4 @@
-//! The renewals of sessions, which all workers share. Times are Unix seconds.
+//! The renewals of sessions, which all workers share.
 //!
 //! A provider can end a session whose refresh token is used twice. Requests with the same session therefore wait for
 //! one renewal, and those that a browser sent before it had the new cookie get the same result.
@@ -7,6 +7,7 @@ use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Sha256;
 use tokio::sync::watch;
 
@@ -31,14 +32,14 @@ pub enum Renewal {
     Granted(Arc<str>),
     Refused,
     /// The provider gave no decision at this time.
-    Unreachable(u64),
+    Unreachable(Timestamp),
 }
 
 /// The cookies of a renewed session, on their way into a response.
 pub struct RenewedCookies {
     pub cookies: SetCookies,
     /// After this time, the browser may have a newer session, which a slow response must not replace.
-    pub until: u64,
+    pub until: Timestamp,
 }
 
 /// The running renewals and the recent results, by session.
@@ -68,7 +69,7 @@ struct Table {
 /// When an entry was added, and the bytes that it counts for.
 struct Added {
     key: Sha256,
-    since: u64,
+    since: Timestamp,
     size: usize,
 }
 
@@ -86,7 +87,7 @@ impl Renewals {
         &self,
         key: Sha256,
         size: usize,
-        now: u64,
+        now: Timestamp,
     ) -> (Pending, Option<watch::Sender<Option<Renewal>>>) {
         let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
         table.prune(now, self.memory);
@@ -115,7 +116,7 @@ impl Renewals {
     }
 
     /// Records a logout.
-    pub fn end(&self, login: Sha256, now: u64) {
+    pub fn end(&self, login: Sha256, now: Timestamp) {
         if let (_, Some(sender)) = self.join(login, 0, now) {
             sender.send_replace(Some(Renewal::Refused));
         }
@@ -131,7 +132,7 @@ impl Renewals {
 }
 
 impl Table {
-    fn prune(&mut self, now: u64, memory: u64) {
+    fn prune(&mut self, now: Timestamp, memory: u64) {
         while let Some(&Added { key, since, size }) = self.order.front()
             && (self.bytes > MAX_BYTES || now.abs_diff(since) >= memory)
         {
@@ -149,16 +150,28 @@ mod tests {
     #[test]
     fn a_session_is_renewed_once_unless_the_provider_was_not_reached() {
         let renewals = Renewals::default();
-        let starts = |now| renewals.join(Sha256([0; 32]), 100, now).1;
+        let starts = |now: u64| {
+            renewals
+                .join(
+                    Sha256([0; 32]),
+                    100,
+                    Timestamp::from_unix(now.cast_signed()),
+                )
+                .1
+        };
         drop(starts(0).unwrap());
         let first = starts(0).expect("the attempt before was abandoned");
         assert!(starts(0).is_none());
-        first.send_replace(Some(Renewal::Unreachable(1)));
+        first.send_replace(Some(Renewal::Unreachable(Timestamp::from_unix(1))));
         assert!(starts(RETRY).is_none());
         starts(RETRY + 1)
             .unwrap()
             .send_replace(Some(Renewal::Granted("next".into())));
-        let (known, sender) = renewals.join(Sha256([0; 32]), 100, MEMORY - 1);
+        let (known, sender) = renewals.join(
+            Sha256([0; 32]),
+            100,
+            Timestamp::from_unix(MEMORY.cast_signed() - 1),
+        );
         assert_eq!(
             (known.borrow().clone(), sender.is_none()),
             (Some(Renewal::Granted("next".into())), true)
@@ -173,7 +186,7 @@ mod tests {
             let mut key = [0; 32];
             key[..4].copy_from_slice(&number.to_be_bytes());
             renewals
-                .join(Sha256(key), 1000, 0)
+                .join(Sha256(key), 1000, Timestamp::EPOCH)
                 .1
                 .map(|sender| sender.send_replace(Some(Renewal::Refused)))
                 .is_some()

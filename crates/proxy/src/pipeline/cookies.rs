@@ -8,7 +8,7 @@ use portcullis_snapshot::backends::affinity::{Affinity, Token};
 
 /// Returns the first valid token of a session.
 pub fn session(headers: &Fields, affinity: &Affinity) -> Option<Token> {
-    let read = |value| affinity.read(value, clock::seconds);
+    let read = |value| affinity.read(value, clock::now);
     match &affinity.header {
         Some(name) => headers
             .get_all(name)

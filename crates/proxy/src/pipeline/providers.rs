@@ -133,7 +133,7 @@ async fn documents(
 ) -> Option<Arc<Documents>> {
     let (lookup, fetch) = pipeline
         .providers
-        .look_up(provider, insufficient, clock::seconds());
+        .look_up(provider, insufficient, clock::now());
     if let Some(fetch) = fetch {
         // Other requests wait for it too, so it must outlive this one.
         spawn_local(refresh(pipeline.clone(), provider.clone(), fetch));
@@ -173,12 +173,9 @@ async fn refresh(pipeline: Rc<Pipeline>, provider: Arc<Provider>, fetch: Fetch) 
     }
 
     let error = failure.map(|(document, error)| format!("{error} (document: {document})"));
-    pipeline.providers.finish(
-        &provider,
-        fetch,
-        Fetched { documents, error },
-        clock::seconds(),
-    );
+    pipeline
+        .providers
+        .finish(&provider, fetch, Fetched { documents, error }, clock::now());
 }
 
 /// Downloads the discovery document and the keys. `failure` gets the last error with the name of

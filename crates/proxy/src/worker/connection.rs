@@ -7,7 +7,6 @@ use std::os::fd::RawFd;
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::Poll;
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use portcullis_base::clock;
@@ -421,14 +420,14 @@ impl Worker {
         mut serving: Pin<&mut impl Future<Output = ()>>,
     ) {
         /// Time for the client to learn of the drain while its certificate still opens streams, in seconds.
-        const NOTICE: u64 = 5;
+        const NOTICE: i64 = 5;
         let Some((client, connection)) = client else {
             return serving.await;
         };
 
-        let until_notice = client.not_after().saturating_sub(clock::seconds() + NOTICE);
+        let until_notice = client.not_after().duration_since(clock::now() + NOTICE);
         // Boxed, to keep the connections of other clients small.
-        let mut notice = Box::pin(tokio::time::sleep(Duration::from_secs(until_notice)));
+        let mut notice = Box::pin(tokio::time::sleep(until_notice));
 
         let source = peer.ip().to_canonical();
         let guard = self.state.exchanges.register(Peer {

@@ -78,7 +78,7 @@ impl Worker {
                 return Ok(HelloAction::Passthrough(passed));
             }
 
-            let answer = snapshot.answer_client_hello(port, site, hello, local, clock::seconds());
+            let answer = snapshot.answer_client_hello(port, site, hello, local, clock::now());
             if let (Some(acme), TlsPort::Https) = (&snapshot.challenges, port) {
                 acme.on_answer(hello, &answer, client);
             }

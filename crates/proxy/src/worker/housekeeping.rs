@@ -37,7 +37,7 @@ impl Housekeeping {
         state.journal.flush();
         self.worker.pipeline.refresh();
 
-        let wall_clock = clock::seconds();
+        let wall_clock = clock::now();
         let revision = state.with_snapshot(|snapshot| {
             state.exchanges.reauthorize(snapshot, wall_clock);
             snapshot.revision

@@ -71,13 +71,7 @@ fn decide(snapshot: &Snapshot, hello: &Hello<'_>) -> Result<HandshakeParameters,
     {
         return Err(HandshakeError::NoRoute);
     }
-    snapshot.answer_client_hello(
-        TlsPort::Https,
-        SiteKey::Https,
-        hello,
-        None,
-        clock::seconds(),
-    )
+    snapshot.answer_client_hello(TlsPort::Https, SiteKey::Https, hello, None, clock::now())
 }
 
 /// Receives the packets of `endpoint`. Once `is_accepting` is off, new connections are refused, and

@@ -4,7 +4,10 @@
 //! depends on nothing but the endpoints, so all workers and replicas agree. It is a [`Token`], or with the controller
 //! class of ingress-nginx a value for the [ring](super::clusters::ring).
 
+use std::time::Duration;
+
 use http::HeaderName;
+use portcullis_base::clock::Timestamp;
 use portcullis_snippets::request_text::RequestText;
 
 use super::split::WeightedShare;
@@ -87,21 +90,21 @@ impl SameSite {
 
 impl Affinity {
     /// The token in a value that a client sent, unless its session has ended by `now`.
-    pub fn read(&self, value: &[u8], now: impl FnOnce() -> u64) -> Option<Token> {
+    pub fn read(&self, value: &[u8], now: impl FnOnce() -> Timestamp) -> Option<Token> {
         if self.lifetime.is_none() {
             return Token::parse(value);
         }
 
         let (token, end) = str::from_utf8(value).ok()?.split_once('-')?;
         let token = Token::parse(token.as_bytes())?;
-        let end: u64 = end.parse().ok()?;
+        let end = Timestamp::after_epoch(Duration::from_secs(end.parse().ok()?));
         (end > now()).then_some(token)
     }
 
-    /// The value for a session that starts `now`, in seconds since the Unix epoch.
-    pub fn write(&self, token: Token, now: u64) -> String {
+    /// The value for a session that starts `now`.
+    pub fn write(&self, token: Token, now: Timestamp) -> String {
         match self.lifetime {
-            Some(lifetime) => format!("{token}-{}", now + u64::from(lifetime)),
+            Some(lifetime) => format!("{token}-{}", now + i64::from(lifetime)),
             None => token.to_string(),
         }
     }
@@ -259,12 +262,15 @@ mod tests {
             },
             Token { key: 1, tag: 2 },
         );
-        let value = affinity.write(token, 1000);
+        let value = affinity.write(token, Timestamp::from_unix(1000));
         assert_eq!(
-            [1059, 1060].map(|now| affinity.read(value.as_bytes(), || now)),
+            [1059, 1060].map(|now| affinity.read(value.as_bytes(), || Timestamp::from_unix(now))),
             [Some(token), None]
         );
-        assert_eq!(affinity.read(token.to_string().as_bytes(), || 0), None);
+        assert_eq!(
+            affinity.read(token.to_string().as_bytes(), || Timestamp::EPOCH),
+            None
+        );
     }
 
     proptest! {

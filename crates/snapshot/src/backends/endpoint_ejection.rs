@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64};
 use std::time::Duration;
 
 use portcullis_base::backoff::Backoff;
+use portcullis_base::clock::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::moment::Moment;
@@ -120,8 +121,7 @@ pub struct SavedEjection {
     level: u8,
     /// Milliseconds until the next probe.
     pause: u64,
-    /// In seconds since the Unix epoch.
-    since: i64,
+    since: Timestamp,
 }
 
 /// The state machine: strikes make an endpoint a suspect, a lost comparison ejects it, and
@@ -245,9 +245,10 @@ impl Ejection {
         matches!(self.standing(), Standing::Ejected { .. })
     }
 
-    /// When the endpoint was ejected, in seconds since the Unix epoch.
-    pub fn since(&self) -> Option<i64> {
-        self.is_ejected().then(|| self.since.load(Relaxed))
+    /// When the endpoint was ejected.
+    pub fn since(&self) -> Option<Timestamp> {
+        self.is_ejected()
+            .then(|| Timestamp::from_unix(self.since.load(Relaxed)))
     }
 
     /// Whether a request for this endpoint takes part in a comparison. One that `is_pinned` may depend on state in the
@@ -445,8 +446,8 @@ impl Ejection {
         });
     }
 
-    /// Returns whether the endpoint was still a suspect. `at` is in seconds since the Unix epoch.
-    pub(crate) fn eject(&self, now: Moment, at: i64) -> bool {
+    /// Returns whether the endpoint was still a suspect.
+    pub(crate) fn eject(&self, now: Moment, at: Timestamp) -> bool {
         let earlier_level = if now.0 < self.memory_end.load(Relaxed) {
             self.last_level.load(Relaxed)
         } else {
@@ -457,7 +458,7 @@ impl Ejection {
             .update(|standing| matches!(standing, Standing::Suspect { .. }).then_some(ejected))
             .is_some();
         if is_new {
-            self.since.store(at, Relaxed);
+            self.since.store(at.unix(), Relaxed);
         }
         is_new
     }
@@ -472,7 +473,7 @@ impl Ejection {
         Some(SavedEjection {
             level,
             pause: probe_at.0.saturating_sub(now.0),
-            since: self.since.load(Relaxed),
+            since: Timestamp::from_unix(self.since.load(Relaxed)),
         })
     }
 
@@ -486,7 +487,7 @@ impl Ejection {
             probe_at: now.after(remaining.saturating_sub(age)),
         };
 
-        self.since.store(known.since, Relaxed);
+        self.since.store(known.since.unix(), Relaxed);
         self.standing.store(standing.pack(), Relaxed);
     }
 
@@ -578,7 +579,10 @@ mod tests {
         let (ejection, mut now) = (Ejection::default(), 0);
         let eject = |now| {
             suspect(&ejection, seconds(now));
-            assert!(ejection.eject(seconds(now), 7) && !ejection.eject(seconds(now), 8));
+            assert!(
+                ejection.eject(seconds(now), Timestamp::from_unix(7))
+                    && !ejection.eject(seconds(now), Timestamp::from_unix(8))
+            );
         };
         let pass = |now| {
             let probe = || {
@@ -594,7 +598,7 @@ mod tests {
         for pause in [10, 20, 40, 80, 80] {
             assert_eq!(
                 (next_probe(&ejection, now), ejection.since()),
-                (pause, Some(7))
+                (pause, Some(Timestamp::from_unix(7)))
             );
             now += pause;
             assert!(ejection.claim_probe(seconds(now)) && !ejection.claim_probe(seconds(now)));
@@ -613,6 +617,9 @@ mod tests {
             Duration::from_secs(3),
             seconds(0),
         );
-        assert_eq!((next_probe(&next, 0), next.since()), (15, Some(7)));
+        assert_eq!(
+            (next_probe(&next, 0), next.since()),
+            (15, Some(Timestamp::from_unix(7)))
+        );
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use http::uri::PathAndQuery;
 use portcullis_base::backoff::Backoff;
+use portcullis_base::clock::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::abandoned_requests::AbandonedRequests;
@@ -49,8 +50,7 @@ pub struct HealthCheck {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub kind: FailureKind,
-    /// In seconds since the Unix epoch.
-    pub since: i64,
+    pub since: Timestamp,
 }
 
 /// What made an endpoint unhealthy.
@@ -80,8 +80,7 @@ pub struct SavedHealth {
     failures: u8,
     /// Milliseconds until the next attempt.
     pause: u64,
-    /// In seconds since the Unix epoch.
-    since: i64,
+    since: Timestamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ejection: Option<SavedEjection>,
 }
@@ -200,9 +199,9 @@ impl EndpointHealth {
         has_recovered
     }
 
-    /// Records a failed connection; of several concurrent ones, only the first counts. `at` is in seconds since the
-    /// Unix epoch. Returns whether the endpoint was healthy.
-    pub fn connect_failed(&self, trial: Trial, now: Moment, at: i64) -> bool {
+    /// Records a failed connection; of several concurrent ones, only the first counts. Returns
+    /// whether the endpoint was healthy.
+    pub fn connect_failed(&self, trial: Trial, now: Moment, at: Timestamp) -> bool {
         let Trial(Some(before)) = trial else {
             return false;
         };
@@ -218,16 +217,16 @@ impl EndpointHealth {
 
         let is_new = self.replace(before, after) && before == State::HEALTHY;
         if is_new {
-            self.since.store(at, Ordering::Relaxed);
+            self.since.store(at.unix(), Ordering::Relaxed);
         }
         is_new
     }
 
     /// Returns whether the endpoint was healthy.
-    pub fn check_failed(&self, at: i64) -> bool {
+    pub fn check_failed(&self, at: Timestamp) -> bool {
         let bits = self.state.fetch_or(State::CHECK, Ordering::Relaxed);
         if bits == State::HEALTHY {
-            self.since.store(at, Ordering::Relaxed);
+            self.since.store(at.unix(), Ordering::Relaxed);
         }
         bits == State::HEALTHY
     }
@@ -258,7 +257,7 @@ impl EndpointHealth {
         };
         Some(Failure {
             kind,
-            since: self.since.load(Ordering::Relaxed),
+            since: Timestamp::from_unix(self.since.load(Ordering::Relaxed)),
         })
     }
 
@@ -271,7 +270,7 @@ impl EndpointHealth {
             retry_at,
         } = State::unpack(bits);
         let pause = retry_at.0.saturating_sub(now.0);
-        let since = self.since.load(Ordering::Relaxed);
+        let since = Timestamp::from_unix(self.since.load(Ordering::Relaxed));
         let ejection = self.ejection.save_state(now);
         (!self.is_healthy()).then_some(SavedHealth {
             check_failed,
@@ -293,7 +292,7 @@ impl EndpointHealth {
             failures: known.failures.min(State::MAX_FAILURES),
             retry_at: now.after(pause),
         };
-        self.since.store(known.since, Ordering::Relaxed);
+        self.since.store(known.since.unix(), Ordering::Relaxed);
         self.state.store(state.pack(), Ordering::Relaxed);
     }
 
@@ -316,12 +315,12 @@ mod tests {
     fn an_endpoint_that_fails_again_is_skipped_for_longer() {
         let health = EndpointHealth::default();
         assert!(health.is_healthy() && health.failure().is_none());
-        assert!(health.connect_failed(Trial::HEALTHY, seconds(100), 7));
+        assert!(health.connect_failed(Trial::HEALTHY, seconds(100), Timestamp::from_unix(7)));
         assert_eq!(
             health.failure(),
             Some(Failure {
                 kind: FailureKind::Connect,
-                since: 7
+                since: Timestamp::from_unix(7)
             })
         );
         let mut now = 100;
@@ -332,27 +331,27 @@ mod tests {
             let trial = health.claim(seconds(now)).unwrap();
             assert_eq!(health.claim(seconds(now)), None, "one request at a time");
             assert!(
-                !health.connect_failed(trial, seconds(now), 8),
+                !health.connect_failed(trial, seconds(now), Timestamp::from_unix(8)),
                 "no state change"
             );
         }
-        assert_eq!(health.failure().unwrap().since, 7);
+        assert_eq!(health.failure().unwrap().since, Timestamp::from_unix(7));
         assert!(health.connected() && health.is_healthy() && !health.connected());
     }
 
     #[test]
     fn requests_that_fail_together_count_once() {
         let health = EndpointHealth::default();
-        assert!(health.connect_failed(Trial::HEALTHY, seconds(1), 0));
-        assert!(!health.connect_failed(Trial::HEALTHY, seconds(2), 0));
-        assert!(!health.connect_failed(Trial::WITHOUT_CHOICE, seconds(10), 0));
+        assert!(health.connect_failed(Trial::HEALTHY, seconds(1), Timestamp::EPOCH));
+        assert!(!health.connect_failed(Trial::HEALTHY, seconds(2), Timestamp::EPOCH));
+        assert!(!health.connect_failed(Trial::WITHOUT_CHOICE, seconds(10), Timestamp::EPOCH));
         assert!(health.is_usable(seconds(11)));
     }
 
     #[test]
     fn a_trial_without_an_outcome_is_followed_by_another() {
         let health = EndpointHealth::default();
-        health.connect_failed(Trial::HEALTHY, seconds(0), 0);
+        health.connect_failed(Trial::HEALTHY, seconds(0), Timestamp::EPOCH);
         assert!(health.claim(seconds(10)).is_some());
         assert_eq!(health.claim(seconds(19)), None);
         assert!(health.claim(seconds(20)).is_some());
@@ -362,9 +361,9 @@ mod tests {
     fn the_next_generation_inherits_unhealthy_states() {
         let (before, minute) = (EndpointHealth::default(), Duration::from_secs(60));
         assert_eq!(before.save_state(seconds(0)), None);
-        before.connect_failed(Trial::HEALTHY, seconds(0), 7);
+        before.connect_failed(Trial::HEALTHY, seconds(0), Timestamp::from_unix(7));
         let trial = before.claim(seconds(10)).unwrap();
-        before.connect_failed(trial, seconds(10), 8);
+        before.connect_failed(trial, seconds(10), Timestamp::from_unix(8));
         let known = before.save_state(seconds(12)).unwrap();
 
         let after = EndpointHealth::default();
@@ -373,17 +372,17 @@ mod tests {
             after.failure(),
             Some(Failure {
                 kind: FailureKind::Connect,
-                since: 7
+                since: Timestamp::from_unix(7)
             })
         );
         assert!(!after.is_usable(seconds(114)) && after.is_usable(seconds(115)));
         let trial = after.claim(seconds(115)).unwrap();
-        after.connect_failed(trial, seconds(115), 9);
+        after.connect_failed(trial, seconds(115), Timestamp::from_unix(9));
         assert!(!after.is_usable(seconds(154)), "the third failure in a row");
         after.restore_state(known, minute, false, seconds(200));
         assert!(after.is_usable(seconds(200)) && !after.is_healthy());
 
-        before.check_failed(9);
+        before.check_failed(Timestamp::from_unix(9));
         let known = before.save_state(seconds(12)).unwrap();
         after.restore_state(known, minute, true, seconds(200));
         assert!(!after.is_usable(seconds(1_000_000)));
@@ -394,18 +393,21 @@ mod tests {
     #[test]
     fn only_a_passed_check_clears_a_failed_check() {
         let health = EndpointHealth::default();
-        assert!(health.check_failed(5) && !health.check_failed(6));
+        assert!(
+            health.check_failed(Timestamp::from_unix(5))
+                && !health.check_failed(Timestamp::from_unix(6))
+        );
         assert!(!health.connected() && !health.is_usable(seconds(1_000_000)));
         assert_eq!(
             health.failure(),
             Some(Failure {
                 kind: FailureKind::Check,
-                since: 5
+                since: Timestamp::from_unix(5)
             })
         );
         assert!(health.check_passed() && health.is_healthy() && !health.check_passed());
         // A passed health check also clears failed connections.
-        health.connect_failed(Trial::HEALTHY, seconds(0), 0);
+        health.connect_failed(Trial::HEALTHY, seconds(0), Timestamp::EPOCH);
         assert!(health.check_passed() && health.is_healthy());
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::iter::successors;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::message::Request;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -179,7 +180,7 @@ pub struct HostOwner {
 pub struct HostOwnership {
     pub namespace: Arc<str>,
     /// The creation time of its oldest route.
-    pub since: i64,
+    pub since: Timestamp,
     /// `allow-shared-hosts` is off.
     pub is_exclusive: bool,
     /// No request falls through to a wider host.
@@ -359,8 +360,8 @@ pub struct Route {
     /// The object with the rule, whose kind is `kind`.
     pub owner: ObjectName,
     pub kind: Kind,
-    /// When that object was created, in seconds since the Unix epoch.
-    pub created: Option<i64>,
+    /// When that object was created.
+    pub created: Option<Timestamp>,
     pub action: RouteAction,
     /// The Services of the rule, if the route does not forward.
     pub withheld: Box<[ObjectName]>,
@@ -430,8 +431,8 @@ impl Route {
     }
 
     /// Sort key: the oldest first, and those without a time last.
-    pub fn age_order(&self) -> (i64, &ObjectName) {
-        (self.created.unwrap_or(i64::MAX), &self.owner)
+    pub fn age_order(&self) -> (Timestamp, &ObjectName) {
+        (self.created.unwrap_or(Timestamp::MAX), &self.owner)
     }
 
     /// Whether its rule names `service`. A rule whose object is refused could name any Service of its namespace.

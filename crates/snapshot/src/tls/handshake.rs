@@ -7,6 +7,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostName;
 use portcullis_certs::map::{self, Fallback, HostCertificates, ServedCertificate};
 use portcullis_tls::accept::{HandshakeError, HandshakeParameters, Hello, ServedIdentity, TlsPort};
@@ -52,8 +53,8 @@ impl Snapshot {
         })
     }
 
-    /// Answers a ClientHello at `now`, in seconds since the Unix epoch. `local` is the address that the client
-    /// connected to; it matters only with several certificates for addresses.
+    /// Answers a ClientHello at `now`. `local` is the address that the client connected to; it
+    /// matters only with several certificates for addresses.
     ///
     /// # Errors
     /// The settings reject unknown names, or the mesh has no root certificates yet.
@@ -63,7 +64,7 @@ impl Snapshot {
         site: SiteKey,
         hello: &Hello<'_>,
         local: Option<IpAddr>,
-        now: u64,
+        now: Timestamp,
     ) -> Result<HandshakeParameters, HandshakeError> {
         let sni = hello.server_name();
         let sni = sni.as_deref();
@@ -88,7 +89,7 @@ impl Snapshot {
         hello: &Hello<'_>,
         sni: Option<&str>,
         local: Option<IpAddr>,
-        now: u64,
+        now: Timestamp,
     ) -> Result<HandshakeParameters, HandshakeError> {
         // A host with routes is known even without a certificate, and gets the default one.
         let bound = sni.and_then(|name| self.certificates.find(name));
@@ -106,13 +107,9 @@ impl Snapshot {
 
         // An expired certificate gives way to a valid one that covers the name.
         let preferred = self.certificates.select(certificates, sni, keys);
-        let certificate = self.certificates.valid_or_fallback(
-            preferred,
-            sni,
-            keys,
-            Fallback::Any,
-            now.cast_signed(),
-        );
+        let certificate =
+            self.certificates
+                .valid_or_fallback(preferred, sni, keys, Fallback::Any, now);
 
         let choice = Choice {
             certificate: certificate.clone(),
@@ -132,7 +129,7 @@ impl Snapshot {
         hello: &Hello<'_>,
         sni: Option<&str>,
         local: Option<IpAddr>,
-        now: u64,
+        now: Timestamp,
     ) -> Result<HandshakeParameters, HandshakeError> {
         // Without HTTP there is no 404: a name that has no route fails in the handshake.
         let is_relayed = listener.mode == ListenerMode::TlsTerminate;
@@ -171,7 +168,7 @@ impl Snapshot {
                 sni,
                 keys,
                 Fallback::NotFromIngress,
-                now.cast_signed(),
+                now,
             );
         }
 
@@ -207,7 +204,7 @@ impl Snapshot {
     }
 
     /// Attaches the current OCSP staple, and records the choice for the connection's requests.
-    fn parameters(&self, choice: Choice, sni: Option<&str>, now: u64) -> HandshakeParameters {
+    fn parameters(&self, choice: Choice, sni: Option<&str>, now: Timestamp) -> HandshakeParameters {
         let Choice {
             certificate,
             default,

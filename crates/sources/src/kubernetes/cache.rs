@@ -12,6 +12,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::state_files;
 use portcullis_store::manifest::files::is_hidden;
 use portcullis_store::objects::{Element, ObjectName};
@@ -49,8 +50,7 @@ pub(super) struct Label {
     server: String,
     /// The resource version.
     pub version: String,
-    /// In seconds since the Unix epoch.
-    pub confirmed: i64,
+    pub confirmed: Timestamp,
 }
 
 pub(super) struct Loaded {
@@ -102,7 +102,7 @@ impl ObjectCache {
     }
 
     /// Marks the partition as complete at `version`.
-    pub fn confirm(&self, partition: &Partition, version: &str, now: i64) -> io::Result<()> {
+    pub fn confirm(&self, partition: &Partition, version: &str, now: Timestamp) -> io::Result<()> {
         let label = Label {
             server: self.server.clone(),
             version: version.to_owned(),

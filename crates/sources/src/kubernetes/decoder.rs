@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_kube::ApiObject;
 use portcullis_store::Event;
@@ -26,8 +27,8 @@ pub(super) struct Decoder {
     pub is_cached: bool,
     /// Objects with sent or pending diagnostics.
     pub with_problems: HashSet<ObjectName>,
-    /// Refused objects that must be decoded again, and when, in Unix seconds.
-    pub retries: HashMap<ObjectName, i64>,
+    /// Refused objects that must be decoded again, and when.
+    pub retries: HashMap<ObjectName, Timestamp>,
 }
 
 impl Decoder {

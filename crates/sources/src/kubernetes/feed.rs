@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use portcullis_base::clock::now;
+use portcullis_base::clock::{Timestamp, now};
 use portcullis_kube::{ApiObject, Page, WatchEvent};
 use portcullis_store::objects::{Kind, ObjectName};
 use tokio::sync::watch::Receiver;
@@ -130,8 +130,8 @@ impl Feed {
         self.aggregator.mark_listed(self.id);
     }
 
-    /// When the next refused object is tried again, in Unix seconds.
-    pub fn next_retry(&self) -> Option<i64> {
+    /// When the next refused object is tried again.
+    pub fn next_retry(&self) -> Option<Timestamp> {
         self.decoder.retries.values().copied().min()
     }
 

@@ -50,9 +50,7 @@ impl TargetWatch {
 
         let mut watch = portcullis_kube::Watch::new(list);
         loop {
-            let retry = feed
-                .next_retry()
-                .map(|at| Duration::from_secs(u64::try_from(at - now()).unwrap_or(0)));
+            let retry = feed.next_retry().map(|at| at.duration_since(now()));
             let reason = tokio::select! {
                 event = watch.next() => {
                     feed.handle(event).await;

@@ -1,3 +1,4 @@
+use portcullis_base::clock::Timestamp;
 use portcullis_base::crash_marks::{admit, admit_text, refuse_as_if_crashed};
 use portcullis_store::objects::IngressBackend;
 use proptest::prelude::*;
@@ -6,7 +7,7 @@ use serde_json::{Value, json};
 use super::*;
 
 /// Refuses this version of an object in all tests of the process, so its name must be unique.
-pub fn refuse(kind: Kind, object: &Value, retry_at: Option<i64>) {
+pub fn refuse(kind: Kind, object: &Value, retry_at: Option<Timestamp>) {
     let element = Element::deserialize(object).unwrap();
     let (_, name) = identify(kind.api_versions()[0], kind.as_str(), &element).unwrap();
     refuse_as_if_crashed(retry_at, || {

@@ -1,6 +1,7 @@
 //! Guards that a change took from an object. A typo in a host or a path looks like an intended change, so the warning
 //! lasts until the guard is back, or for a day.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use serde::{Deserialize, Serialize};
 
@@ -19,8 +20,8 @@ const MAX_REMEMBERED: usize = 16;
 pub(super) struct RemovedGuard {
     description: String,
     id: u64,
-    /// Unix time in seconds. The store has no clock, so [`Store::expire_removed_guards`] sets it.
-    since: Option<i64>,
+    /// The store has no clock, so [`Store::expire_removed_guards`] sets it.
+    since: Option<Timestamp>,
 }
 
 /// The removed guards of an object, for the next generation.
@@ -54,14 +55,14 @@ impl Store {
         ))
     }
 
-    /// `now` is the Unix time in seconds. Returns whether a warning has ended.
-    pub fn expire_removed_guards(&mut self, now: i64) -> bool {
+    /// Returns whether a warning has ended.
+    pub fn expire_removed_guards(&mut self, now: Timestamp) -> bool {
         let mut changed = Vec::new();
         self.ledger.removed_guards.retain(|key, guards| {
             let count = guards.len();
             guards.retain_mut(|guard| {
                 let since = *guard.since.get_or_insert(now);
-                now.saturating_sub(since) < DURATION
+                now - since < DURATION
             });
             if guards.len() < count {
                 changed.push(key.clone());

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
 use portcullis_settings::serial::Serial;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::field::quoted;
 use super::secret::ACCEPT;
@@ -243,16 +242,14 @@ fn structured_annotations<'a>(
     })
 }
 
-fn decode_time(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<i64> {
+fn decode_time(field: &Field<'_>, diagnostics: &mut Diagnostics) -> Option<Timestamp> {
     let text = field.text(diagnostics)?;
-    match OffsetDateTime::parse(text, &Rfc3339) {
-        Ok(time) => Some(time.unix_timestamp()),
-        Err(_) => {
-            let message = format!("{} is not an RFC 3339 time and is ignored", quoted(text));
-            diagnostics.warning(field, Reason::InvalidTime, message);
-            None
-        }
+    let time = Timestamp::from_rfc3339(text);
+    if time.is_none() {
+        let message = format!("{} is not an RFC 3339 time and is ignored", quoted(text));
+        diagnostics.warning(field, Reason::InvalidTime, message);
     }
+    time
 }
 
 /// String values of the mapping `key`. Other values are reported and ignored.

@@ -58,7 +58,7 @@ fn metadata() {
     })));
     let metadata = object.metadata();
     assert_eq!(metadata.name, ObjectName::new("default", "a.b-1"));
-    assert_eq!(metadata.created, Some(1_709_208_000));
+    assert_eq!(metadata.created, Some(Timestamp::from_unix(1_709_208_000)));
     assert_eq!(
         (&*metadata.labels["team"], &*metadata.annotations["x/y"]),
         ("web", "z")

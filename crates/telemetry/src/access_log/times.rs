@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use time::OffsetDateTime;
+use portcullis_base::clock::Timestamp;
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 
@@ -24,17 +24,14 @@ pub struct Time {
 impl Time {
     pub fn set(&mut self, since_epoch: Duration) {
         if since_epoch.as_secs() != self.since_epoch.as_secs() || self.iso.is_empty() {
-            self.format(since_epoch.as_secs());
+            self.format(Timestamp::after_epoch(since_epoch));
         }
         self.since_epoch = since_epoch;
     }
 
     #[cold]
-    fn format(&mut self, seconds: u64) {
-        let time = seconds
-            .try_into()
-            .ok()
-            .and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
+    fn format(&mut self, time: Timestamp) {
+        let time = time.to_date_time();
         let text = |format| {
             time.and_then(|time| time.format(format).ok())
                 .unwrap_or_default()

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError, Weak};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::{BundleId, Sha256};
 use portcullis_base::pem;
 use portcullis_certs::lifetime::Dated;
@@ -117,8 +118,8 @@ pub struct ClientAuthorities {
     trust: Trust,
     /// The names of the authorities, for the CertificateRequest.
     hints: Vec<DistinguishedName>,
-    /// The `nextUpdate` of each current list, in Unix seconds.
-    list_ends: Vec<u64>,
+    /// The `nextUpdate` of each current list.
+    list_ends: Vec<Timestamp>,
     id: BundleId,
 }
 
@@ -132,7 +133,7 @@ impl ClientAuthorities {
     }
 
     fn new(trust: Trust, id: BundleId) -> Self {
-        let mut hints = trust.subjects(0);
+        let mut hints = trust.subjects(Timestamp::EPOCH);
         // Each name is sent with a length of two bytes.
         let encoded_size: usize = hints.iter().map(|hint| hint.as_ref().len() + 2).sum();
         if encoded_size > MAX_HINTS {
@@ -199,12 +200,12 @@ impl ClientAuthorities {
     }
 
     /// Whether a revocation list has expired at `now`, in which case the clients of its issuer are rejected.
-    pub fn has_expired_list(&self, now: u64) -> bool {
+    pub fn has_expired_list(&self, now: Timestamp) -> bool {
         self.list_ends.iter().any(|end| now >= *end)
     }
 
     /// Number of certificates that are not valid at `now`, and whether that is all of them.
-    pub fn expired(&self, now: u64) -> (usize, bool) {
+    pub fn expired(&self, now: Timestamp) -> (usize, bool) {
         let expired = self
             .trust
             .periods()
@@ -213,23 +214,23 @@ impl ClientAuthorities {
         (expired, expired == self.trust.periods().count())
     }
 
-    /// Next time at which a certificate becomes valid or something expires, in Unix seconds.
-    pub fn next_change(&self, now: u64) -> Option<u64> {
+    /// Next time at which a certificate becomes valid or something expires.
+    pub fn next_change(&self, now: Timestamp) -> Option<Timestamp> {
         let of_certificates = self
             .trust
             .periods()
-            .flat_map(|(first, last)| [first, last.saturating_add(1)]);
+            .flat_map(|(first, last)| [first, last + 1]);
         of_certificates
             .chain(self.list_ends.iter().copied())
             .filter(|time| *time > now)
             .min()
     }
 
-    /// Verifies a client certificate chain. `now` is in Unix seconds.
-    pub(super) fn verify(&self, chain: &[CertificateDer<'_>], now: u64) -> Verification {
+    /// Verifies a client certificate chain.
+    pub(super) fn verify(&self, chain: &[CertificateDer<'_>], now: Timestamp) -> Verification {
         let rejected = |refusal: ChainRefusal| Verification {
             trust: ChainTrust::Bad(refusal.error),
-            until: u64::MAX,
+            until: Timestamp::MAX,
         };
         let Some((leaf, above)) = chain.split_first() else {
             return rejected(ChainRefusal::unreadable());

@@ -4,6 +4,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use rustls::server::ProducesTickets;
 use rustls::{CertificateError, DistinguishedName, Error};
 
@@ -45,7 +46,7 @@ pub struct AnyClient(pub Arc<ClientAuthorities>);
 impl AnyClient {
     fn verify(&self, PresentedChain { leaf, above, now }: &PresentedChain<'_>) -> ChainTrust {
         let chain: Vec<_> = [*leaf].into_iter().chain(*above).cloned().collect();
-        let verification = self.0.verify(&chain, now.as_secs());
+        let verification = self.0.verify(&chain, Timestamp::from(*now));
         // Fails outside of `with_verification`; then the first request verifies the certificate.
         let _ = VERIFICATION.try_with(|current| current.set(Some(verification)));
         verification.trust

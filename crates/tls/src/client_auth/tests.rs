@@ -7,7 +7,6 @@ use portcullis_certs::testing::certificates::{Authority, Leaf};
 use proptest::prelude::*;
 
 use rustls::pki_types::pem::PemObject;
-use time::{Duration, OffsetDateTime};
 
 use x509_parser::prelude::X509Version;
 
@@ -44,7 +43,7 @@ fn authorities(
 fn judge(certificates: &str, lists: Option<&str>, chain: &[CertificateDer<'static>]) -> ChainTrust {
     authorities(certificates, lists)
         .unwrap()
-        .verify(chain, clock::seconds())
+        .verify(chain, clock::now())
         .trust
 }
 
@@ -105,12 +104,12 @@ fn validity_is_checked_for_clients_and_authorities() {
 
     let authorities = authorities(&root.pem(), None).unwrap();
     let soon = now + 100;
-    let verification = authorities.verify(&chain_of(now - 100, soon), clock::seconds());
+    let verification = authorities.verify(&chain_of(now - 100, soon), clock::now());
     assert_eq!(
         verification,
         Verification {
             trust: ChainTrust::Good { intermediates: 0 },
-            until: soon as u64
+            until: soon
         }
     );
 
@@ -119,23 +118,22 @@ fn validity_is_checked_for_clients_and_authorities() {
         Some((authorities.clone(), verification)),
     )
     .unwrap();
-    assert_eq!(shown.trust(&authorities, soon as u64), verification.trust);
+    assert_eq!(shown.trust(&authorities, soon), verification.trust);
     assert_eq!(
-        shown.trust(&authorities, soon as u64 + 1),
+        shown.trust(&authorities, soon + 1),
         bad(ChainError::Expired),
         "on an open connection too"
     );
 
     // The root is valid from 1975 to 4096, and not accepted at other times.
-    let then = OffsetDateTime::from_unix_timestamp(0).unwrap() + Duration::days(365);
-    let at = then.unix_timestamp();
-    let early = chain_of(0, now + 100);
+    let at = Timestamp::EPOCH + 365 * 24 * 3600;
+    let early = chain_of(Timestamp::EPOCH, now + 100);
     assert_eq!(
-        authorities.verify(&early, at as u64).trust,
+        authorities.verify(&early, at).trust,
         bad(ChainError::NotYetValid)
     );
-    assert_eq!(authorities.expired(at as u64), (1, true));
-    assert_eq!(authorities.expired(clock::seconds()), (0, false));
+    assert_eq!(authorities.expired(at), (1, true));
+    assert_eq!(authorities.expired(clock::now()), (0, false));
 }
 
 #[test]
@@ -170,20 +168,18 @@ fn every_authority_needs_a_revocation_list_if_there_is_one() {
 
     // An expired list counts as missing.
     let authorities = authorities(&root.pem(), Some(&none)).unwrap();
-    let tomorrow = clock::seconds() + 25 * 3600;
-    assert!(
-        !authorities.has_expired_list(clock::seconds()) && authorities.has_expired_list(tomorrow)
-    );
+    let tomorrow = clock::now() + 25 * 3600;
+    assert!(!authorities.has_expired_list(clock::now()) && authorities.has_expired_list(tomorrow));
     assert_eq!(
         authorities.verify(&direct, tomorrow).trust,
         bad(ChainError::ListExpired)
     );
-    let until = authorities.verify(&direct, clock::seconds()).until;
+    let until = authorities.verify(&direct, clock::now()).until;
     assert!(
         until < tomorrow,
         "a verification holds no longer than the list"
     );
-    assert_eq!(authorities.next_change(clock::seconds()), Some(until + 1));
+    assert_eq!(authorities.next_change(clock::now()), Some(until + 1));
     assert_eq!(
         judge(&root.pem(), Some(&none), &ders(&root.pem())),
         bad(ChainError::NoList)
@@ -258,7 +254,7 @@ fn files_are_read_as_people_save_them() {
         let trust = ca
             .authorities()
             .unwrap()
-            .verify(&chain(client(&root)), clock::seconds())
+            .verify(&chain(client(&root)), clock::now())
             .trust;
         assert_eq!(trust, ChainTrust::Bad(ChainError::Revoked));
         assert!(ca.dates().len() >= 2);
@@ -388,7 +384,7 @@ fn version_1_certificates_are_accepted_if_an_authority_signed_them() {
         assert_eq!(verify("limited.crt", "email.crt"), expected, "{address}");
     }
     let set = authorities(&read("ca.crt"), None).unwrap();
-    let later = clock::seconds() + 31 * 24 * 3600;
+    let later = clock::now() + 31 * 24 * 3600;
     assert_eq!(
         set.verify(&chain, later).trust,
         ChainTrust::Bad(ChainError::Expired)
@@ -406,7 +402,7 @@ fn certificates_with_too_long_names_are_rejected() {
     let shown = ClientCertificate::new(&long, None).unwrap();
     assert_eq!(shown.subject(), None);
     assert_eq!(
-        shown.trust(&set, clock::seconds()),
+        shown.trust(&set, clock::now()),
         ChainTrust::Bad(ChainError::Rejected)
     );
     let pattern = Arc::new(

@@ -1,3 +1,4 @@
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::testing::certificates::Authority;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -17,7 +18,10 @@ fn client(authority: &Authority, revocations: &str) -> HboneClient {
         .workload("spiffe://cluster.local/ns/gateway/sa/gateway")
         .issue()
         .parse();
-    HboneClient::new(Arc::new(MeshTrust::new(bundle, 0).unwrap()), Arc::new(own))
+    HboneClient::new(
+        Arc::new(MeshTrust::new(bundle, Timestamp::EPOCH).unwrap()),
+        Arc::new(own),
+    )
 }
 
 /// Verifies a workload with the certificate `leaf` when `WEB` is expected.

@@ -1,8 +1,10 @@
+use portcullis_base::clock::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer,
     CustomExtension, DnType, IsCa, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams,
     SanType, SerialNumber,
 };
+use rustls_pki_types::UnixTime;
 use time::{Duration, OffsetDateTime};
 
 use rustls_pki_types::pem::PemObject;
@@ -39,7 +41,7 @@ fn trust(pem: &str, trust_domains: &[&str]) -> Result<Arc<MeshTrust>, MeshTrustE
             trust_domains,
             ..TrustBundle::default()
         },
-        0,
+        Timestamp::EPOCH,
     )
     .map(Arc::new)
 }
@@ -194,7 +196,7 @@ fn with_lists(roots: &str, revocations: &str) -> Result<Arc<MeshTrust>, MeshTrus
         revocations: revocations.into(),
         trust_domains,
     };
-    MeshTrust::new(bundle, 0).map(Arc::new)
+    MeshTrust::new(bundle, Timestamp::EPOCH).map(Arc::new)
 }
 
 #[test]
@@ -307,24 +309,33 @@ fn a_chain_expires_with_its_first_relevant_certificate() {
             .clone()
     };
     let (late, early, over) = (ends_at(3000), ends_at(2000), ends_at(500));
-    assert_eq!(end_of(&[late.clone(), early.clone()], 1000), 2000);
     assert_eq!(
-        end_of(&[early, late.clone(), over.clone()], 1000),
-        2000,
+        end_of(&[late.clone(), early.clone()], Timestamp::from_unix(1000)),
+        Timestamp::from_unix(2000)
+    );
+    assert_eq!(
+        end_of(
+            &[early, late.clone(), over.clone()],
+            Timestamp::from_unix(1000)
+        ),
+        Timestamp::from_unix(2000),
         "an old root that the client sent"
     );
-    assert_eq!(end_of(&[over, late], 1000), 500);
+    assert_eq!(
+        end_of(&[over, late], Timestamp::from_unix(1000)),
+        Timestamp::from_unix(500)
+    );
 }
 
 #[test]
 fn expired_roots_are_ignored() {
-    const END: i64 = 1_000_000_000;
-    let ends_at = |name: &str, seconds: i64| {
+    const END: Timestamp = Timestamp::from_unix(1_000_000_000);
+    let ends_at = |name: &str, end: Timestamp| {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        params.not_after = OffsetDateTime::from_unix_timestamp(seconds).unwrap();
+        params.not_after = end.to_date_time().unwrap();
         CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
     };
     let (old, present) = (ends_at("old", END), ends_at("present", END + 1000));
@@ -343,7 +354,7 @@ fn expired_roots_are_ignored() {
             .map(|it| before.trust.validate(it, &[], Purpose::Client, now).is_ok())
     };
     assert_eq!(
-        [accepted(END as u64), accepted(END as u64 + 1)],
+        [accepted(END), accepted(END + 1)],
         [[true, true], [false, true]]
     );
     assert!(before.is_made_of(&bundle, END) && !before.is_made_of(&bundle, END + 1));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use data_encoding::HEXLOWER;
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::der::{self, BOOLEAN, Element, INTEGER, OCTET_STRING, OID, id_ce};
 use rustls_pki_types::ServerName;
 use x509_parser::asn1_rs::Oid;
@@ -47,9 +48,8 @@ pub struct PathCertificate {
     pub(super) subject: Name,
     pub(super) issuer: Name,
     pub(super) serial: Box<[u8]>,
-    /// In Unix seconds.
-    pub(super) not_before: u64,
-    pub not_after: u64,
+    pub(super) not_before: Timestamp,
+    pub not_after: Timestamp,
     pub key: PublicKey,
     is_version_1: bool,
     pub(super) extensions: Extensions,
@@ -89,15 +89,15 @@ impl PathCertificate {
             subject: Name::of(x509.subject()),
             issuer,
             serial: der::minimal(x509.raw_serial()).into(),
-            not_before: u64::try_from(validity.not_before.timestamp()).unwrap_or(0),
-            not_after: u64::try_from(validity.not_after.timestamp()).unwrap_or(0),
+            not_before: Timestamp::from_unix(validity.not_before.timestamp()).max(Timestamp::EPOCH),
+            not_after: Timestamp::from_unix(validity.not_after.timestamp()).max(Timestamp::EPOCH),
             key: PublicKey::read(x509.public_key().raw)?,
             is_version_1: x509.version() == X509Version::V1,
             extensions,
         })
     }
 
-    pub(super) fn check_time(&self, now: u64) -> Result<(), ChainError> {
+    pub(super) fn check_time(&self, now: Timestamp) -> Result<(), ChainError> {
         if now > self.not_after {
             Err(ChainError::Expired)
         } else if now < self.not_before {

@@ -1,6 +1,8 @@
 //! Validates one path (RFC 5280, section 6.1). As in OpenSSL, the extensions and dates of the anchor count too, and an
 //! extended key usage of a CA restricts its leaves.
 
+use portcullis_base::clock::Timestamp;
+
 use super::link::Link;
 use super::names::GeneralName;
 use super::signature::SignatureBudget;
@@ -10,16 +12,15 @@ use super::{
 };
 
 /// Stands for the last second of a list where none is required.
-const NO_EXPIRY: u64 = u64::MAX;
+const NO_EXPIRY: Timestamp = Timestamp::MAX;
 
 /// The inputs of validation, and the work that is left for all paths of one search.
 pub struct Checks<'a> {
     pub trust: &'a Trust,
     pub purpose: Purpose,
-    /// In Unix seconds.
-    pub now: u64,
+    pub now: Timestamp,
     /// Takes the place of `now` for the certificates of the peer.
-    pub presented_at: u64,
+    pub presented_at: Timestamp,
     pub signatures: SignatureBudget,
     /// How many names and policies may still be compared.
     pub comparisons: usize,
@@ -39,7 +40,7 @@ impl<'a> Checks<'a> {
                 .map_err(|error| (error, child.certificate()))?;
         }
 
-        let mut until = u64::MAX;
+        let mut until = Timestamp::MAX;
         for (at, link) in path.iter().enumerate().rev() {
             let below = path.get(..at).unwrap_or_default();
             let above = path.get(at + 1..).unwrap_or_default();
@@ -168,7 +169,7 @@ impl<'a> Checks<'a> {
     }
 
     /// Checks that a certificate is not revoked. Returns the last second of the list that shows it.
-    fn check_lists(&mut self, link: Link<'_>, above: &[Link<'_>]) -> Result<u64, ChainError> {
+    fn check_lists(&mut self, link: Link<'_>, above: &[Link<'_>]) -> Result<Timestamp, ChainError> {
         let certificate = link.certificate();
         let is_anchor = above.is_empty();
         let uses_lists = !self.trust.lists.is_empty() || self.trust.needs_lists;

@@ -1,5 +1,7 @@
 //! What an operator should know about a bundle before any peer connects.
 
+use portcullis_base::clock::Timestamp;
+
 use super::bundle::Trusted;
 use super::search::Search;
 use super::{ChainError, ChainRefusal, Purpose, RevocationList, Trust};
@@ -25,8 +27,8 @@ pub enum BundleWarning {
 }
 
 impl Trust {
-    /// `now` is in Unix seconds. The expiry of a certificate or list is no finding, except for the CAs below it.
-    pub fn findings(&self, purpose: Purpose, now: u64) -> Vec<BundleWarning> {
+    /// The expiry of a certificate or list is no finding, except for the CAs below it.
+    pub fn findings(&self, purpose: Purpose, now: Timestamp) -> Vec<BundleWarning> {
         let current = self
             .bundle
             .iter()
@@ -42,7 +44,7 @@ impl Trust {
         found
     }
 
-    fn finding_about_list(&self, list: &RevocationList, now: u64) -> Option<BundleWarning> {
+    fn finding_about_list(&self, list: &RevocationList, now: Timestamp) -> Option<BundleWarning> {
         let issuer = || list.issuer_text.clone();
         if let Some(fault) = list.fault_in(&self.bundle) {
             return Some(BundleWarning::UnusedList(issuer(), fault));
@@ -69,7 +71,12 @@ impl Trust {
     }
 
     /// Finds the reasons why a certificate of the bundle may not work as its operator expects.
-    fn findings_about(&self, trusted: &Trusted, purpose: Purpose, now: u64) -> Vec<BundleWarning> {
+    fn findings_about(
+        &self,
+        trusted: &Trusted,
+        purpose: Purpose,
+        now: Timestamp,
+    ) -> Vec<BundleWarning> {
         let certificate = &trusted.certificate;
         let name = || trusted.certificate.describe();
         if !certificate.is_ca() && !certificate.may_sign_certificates(trusted.is_anchor()) {

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::{CrlId, Sha256};
 use portcullis_certs::der::{self, Element, id_ce};
 use portcullis_certs::lifetime::{self, Dated};
@@ -17,7 +18,7 @@ use super::{ChainError, PathCertificate};
 /// The reason of an entry in a delta CRL that ends a hold, as an ENUMERATED.
 const REMOVE_FROM_CRL: &[u8] = &[0x0a, 1, 8];
 /// Seconds by which the clock of a CA may be ahead.
-const MAX_SKEW: u64 = 300;
+const MAX_SKEW: i64 = 300;
 /// CAs of one name that are tried as the signer of a list.
 const MAX_SIGNERS: usize = 8;
 
@@ -30,9 +31,8 @@ pub struct RevocationList {
     /// The short name of the issuer, for messages.
     pub(super) issuer_text: String,
     pub(super) issuer_key_id: Option<Box<[u8]>>,
-    /// In Unix seconds.
-    pub this_update: u64,
-    pub next_update: Option<u64>,
+    pub this_update: Timestamp,
+    pub next_update: Option<Timestamp>,
     number: Box<[u8]>,
     /// It only has the changes since a complete list.
     pub is_delta: bool,
@@ -205,8 +205,8 @@ impl RevocationList {
 
     /// Returns its issuer and period, or `None` if it does not expire.
     pub fn dated(&self) -> Option<Dated> {
-        let not_before = self.this_update.cast_signed();
-        let not_after = self.next_update?.cast_signed();
+        let not_before = self.this_update;
+        let not_after = self.next_update?;
         Some(Dated {
             subject: None,
             issuer: self.issuer_text.clone(),
@@ -270,9 +270,8 @@ impl RevocationList {
         self.scope.point.is_some()
     }
 
-    /// `now` is in Unix seconds.
-    pub fn has_started(&self, now: u64) -> bool {
-        self.this_update <= now.saturating_add(MAX_SKEW)
+    pub fn has_started(&self, now: Timestamp) -> bool {
+        self.this_update <= now + MAX_SKEW
     }
 
     pub fn is_newer_than(&self, other: &Self) -> bool {
@@ -355,6 +354,7 @@ fn well_formed(extensions: Extensions<'_>) -> Option<Vec<Extension<'_>>> {
         .collect()
 }
 
-fn time(field: Element<'_>) -> Option<u64> {
-    Some(u64::try_from(ASN1Time::from_der(field.whole).ok()?.1.timestamp()).unwrap_or(0))
+fn time(field: Element<'_>) -> Option<Timestamp> {
+    let (_, time) = ASN1Time::from_der(field.whole).ok()?;
+    Some(Timestamp::from_unix(time.timestamp()).max(Timestamp::EPOCH))
 }

@@ -2,18 +2,20 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
+
 use super::signature::SignatureBudget;
 use super::{ChainError, PathCertificate, RevocationList};
 
-/// Returns the last second in which a list shows that `certificate` is not revoked. `signers` are the certificates of its
-/// issuer. `now` is in Unix seconds.
+/// Returns the last second in which a list shows that `certificate` is not revoked. `signers` are
+/// the certificates of its issuer.
 pub fn check(
     lists: &[Arc<RevocationList>],
     certificate: &PathCertificate,
     signers: &[&PathCertificate],
-    now: u64,
+    now: Timestamp,
     signatures: &mut SignatureBudget,
-) -> Result<u64, ChainError> {
+) -> Result<Timestamp, ChainError> {
     // Only lists that the issuer has signed count. `fault` is the error if there is none.
     let mut verified = Vec::new();
     let mut fault = ChainError::NoList;
@@ -52,7 +54,7 @@ pub fn check(
     let covering = || verified.iter().filter(|list| list.covers(certificate));
     let ends = covering()
         .filter(|list| list.has_started(now))
-        .map(|list| list.next_update.unwrap_or(u64::MAX));
+        .map(|list| list.next_update.unwrap_or(Timestamp::MAX));
     match ends.max() {
         Some(end) if now < end => Ok(end - 1),
         Some(_) => Err(ChainError::ListExpired),

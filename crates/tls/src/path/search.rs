@@ -3,6 +3,8 @@
 //! Only paths that reach an anchor cost signatures, and those are verified from the top. So a peer cannot make the gateway
 //! compute with a key that no trusted CA has certified.
 
+use portcullis_base::clock::Timestamp;
+
 use super::bundle::Trusted;
 use super::checks::Checks;
 use super::link::Link;
@@ -28,7 +30,7 @@ impl<'a> Search<'a> {
         trust: &'a Trust,
         presented: &'a [PathCertificate],
         purpose: Purpose,
-        now: u64,
+        now: Timestamp,
     ) -> Self {
         let signatures = SignatureBudget(MAX_SIGNATURES);
         let comparisons = MAX_COMPARISONS;
@@ -52,7 +54,7 @@ impl<'a> Search<'a> {
     pub fn of_leaf(
         mut self,
         leaf: &'a PathCertificate,
-        presented_at: u64,
+        presented_at: Timestamp,
     ) -> Result<ValidPath, ChainRefusal> {
         self.checks.presented_at = presented_at;
         self.run(Link::Leaf(leaf))

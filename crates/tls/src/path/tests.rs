@@ -26,7 +26,7 @@ fn judge_as(
         Trust::new(profile, &ders(bundle), lists).unwrap(),
         ders(chain),
     );
-    let path = trust.validate(&chain[0], &chain[1..], Purpose::Client, clock::seconds());
+    let path = trust.validate(&chain[0], &chain[1..], Purpose::Client, clock::now());
     path.map(|path| path.intermediates)
         .map_err(|refusal| refusal.error)
 }
@@ -40,7 +40,7 @@ fn judge(bundle: &[Der], lists: &[Der], chain: &[Der]) -> Result<usize, ChainErr
 fn findings(bundle: &[Der], lists: &[Der]) -> Vec<String> {
     let all = Trust::new(Profile::Edge, &ders(bundle), lists)
         .unwrap()
-        .findings(Purpose::Client, clock::seconds());
+        .findings(Purpose::Client, clock::now());
     all.iter()
         .map(|it| format!("{it:?}").split('(').next().unwrap().to_owned())
         .collect()
@@ -112,7 +112,7 @@ fn an_intermediate_in_the_bundle_is_checked_but_needs_no_list_and_adds_no_depth(
         .unwrap()
         .with_lists([], true);
     let refusal = awaiting
-        .validate(&ders(&chain)[0], &[], Purpose::Client, clock::seconds())
+        .validate(&ders(&chain)[0], &[], Purpose::Client, clock::now())
         .unwrap_err();
     assert_eq!(
         refusal.error, NoList,
@@ -336,7 +336,7 @@ proptest! {
         crate::fuzz::certificate_path(&parts[part]);
         if let Ok(trust) = Trust::new(Profile::Edge, &ders(&chain[1..]), &parts[2..]) {
             let chain = ders(&parts[..2]);
-            prop_assert!(trust.validate(&chain[0], &chain[1..], Purpose::Client, clock::seconds()).is_err());
+            prop_assert!(trust.validate(&chain[0], &chain[1..], Purpose::Client, clock::now()).is_err());
         }
     }
 
@@ -352,7 +352,7 @@ proptest! {
         let list = issuing.list(&List { extensions: vec![odd.clone()], ..List::new(&[7]) });
         let leaf = issuing.certify(&Party::new("ann"), &Template::new(7, &[odd]));
         if let Ok(trust) = Trust::new(Profile::Edge, &ders(&[chain[2].clone(), above]), &[list]) {
-            prop_assert!(trust.validate(&leaf.into(), &[], Purpose::Client, clock::seconds()).is_err());
+            prop_assert!(trust.validate(&leaf.into(), &[], Purpose::Client, clock::now()).is_err());
         }
     }
 }

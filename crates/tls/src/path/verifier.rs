@@ -13,7 +13,7 @@ impl Trust {
         chain: &PresentedChain<'_>,
         purpose: Purpose,
     ) -> Result<ValidPath, ChainRefusal> {
-        self.validate(chain.leaf, chain.above, purpose, chain.now.as_secs())
+        self.validate(chain.leaf, chain.above, purpose, chain.now.into())
     }
 }
 

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::*;
 use crate::testing::Signer;
 
-const NOW: i64 = 1_800_000_000;
+const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 
 fn claims() -> Value {
     json!({"iss": "https://issuer", "aud": ["other", "api"], "exp": NOW + 1, "nbf": NOW + CLOCK_SKEW})
@@ -41,7 +41,11 @@ fn checks_issuer_audience_and_times() {
         ("aud", Some(json!("api other")), Err(Audience)),
         ("aud", Some(json!(["api", 1])), Err(Malformed)),
         ("aud", None, Err(NoAudience)),
-        ("exp", Some(json!(NOW as f64 + 0.5)), Err(Expired(NOW))),
+        (
+            "exp",
+            Some(json!(NOW.unix() as f64 + 0.5)),
+            Err(Expired(NOW)),
+        ),
         ("exp", Some(json!("1900000000")), Err(Malformed)),
         ("exp", Some(json!(1e300)), Err(Malformed)),
         ("exp", None, Err(NoExpiry)),

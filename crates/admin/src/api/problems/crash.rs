@@ -1,5 +1,6 @@
 //! A recent crash of a generation as a row of `problems`.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_telemetry::generations::Crash;
 
@@ -9,8 +10,8 @@ use crate::monitor::problem::date;
 const RECENT: i64 = 3600;
 
 /// A warning, because the generation that reports it has replaced the one that crashed.
-pub fn diagnostic(crash: Option<&Crash>, now: i64) -> Option<Diagnostic> {
-    let Crash { reason, at } = crash.filter(|crash| now.saturating_sub(crash.at) <= RECENT)?;
+pub fn diagnostic(crash: Option<&Crash>, now: Timestamp) -> Option<Diagnostic> {
+    let Crash { reason, at } = crash.filter(|crash| now - crash.at <= RECENT)?;
     Some(Diagnostic::general(
         Severity::Warning,
         "",
@@ -31,14 +32,17 @@ mod tests {
     fn the_row_names_the_cause_and_expires() {
         let crash = Crash {
             reason: "generation 1: killed by signal 9".into(),
-            at: 60,
+            at: Timestamp::from_unix(60),
         };
-        let row = diagnostic(Some(&crash), 60 + RECENT).unwrap();
+        let row = diagnostic(Some(&crash), Timestamp::from_unix(60 + RECENT)).unwrap();
         assert!(
             row.message.contains("at 1970-01-01 00:01 UTC") && row.message.contains(&crash.reason),
             "{row}"
         );
-        assert_eq!(diagnostic(Some(&crash), 61 + RECENT), None);
-        assert_eq!(diagnostic(None, 60), None);
+        assert_eq!(
+            diagnostic(Some(&crash), Timestamp::from_unix(61 + RECENT)),
+            None
+        );
+        assert_eq!(diagnostic(None, Timestamp::from_unix(60)), None);
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
 use portcullis_base::backend_tls_fault::TlsFault;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_telemetry::reasons::Cause;
 
@@ -16,7 +17,7 @@ const RECENT: i64 = 300;
 const NAMED_HOSTS: usize = 5;
 
 /// One warning for each status and cause, which names the first hosts that it affects.
-pub fn diagnostics(errors: &RecentErrors, now: i64) -> Vec<Diagnostic> {
+pub fn diagnostics(errors: &RecentErrors, now: Timestamp) -> Vec<Diagnostic> {
     let mut hosts = BTreeMap::<_, BTreeSet<_>>::new();
     for (host, counted) in errors.all() {
         let cause = counted.error.cause;
@@ -118,14 +119,14 @@ mod tests {
         let mut errors = RecentErrors::default();
         errors.add(
             (0..7).map(|number| ((host(number), refused(Reason::BodyTooLarge)), 1)),
-            0,
+            Timestamp::EPOCH,
         );
-        errors.add([((host(0), refused(Reason::NoRoute)), 1)], 0);
-        let rows = diagnostics(&errors, RECENT);
+        errors.add([((host(0), refused(Reason::NoRoute)), 1)], Timestamp::EPOCH);
+        let rows = diagnostics(&errors, Timestamp::from_unix(RECENT));
         assert!(
             matches!(&rows[..], [row] if row.message.contains("4.example and 2 more got 413")),
             "{rows:?}"
         );
-        assert!(diagnostics(&errors, RECENT + 1).is_empty());
+        assert!(diagnostics(&errors, Timestamp::from_unix(RECENT + 1)).is_empty());
     }
 }

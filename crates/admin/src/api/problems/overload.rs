@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_telemetry::overload::{OverloadStats, Shedding};
 use portcullis_telemetry::worker_stats::WorkerStats;
@@ -9,7 +10,7 @@ use portcullis_telemetry::worker_stats::WorkerStats;
 /// How long a row stays, in seconds.
 const RECENT: i64 = 300;
 
-pub fn diagnostics(workers: &[Arc<WorkerStats>], now: i64) -> Vec<Diagnostic> {
+pub fn diagnostics(workers: &[Arc<WorkerStats>], now: Timestamp) -> Vec<Diagnostic> {
     Shedding::ALL
         .into_iter()
         .rev()
@@ -18,7 +19,11 @@ pub fn diagnostics(workers: &[Arc<WorkerStats>], now: i64) -> Vec<Diagnostic> {
 }
 
 /// A warning if any worker has taken `action` recently.
-fn diagnostic(action: Shedding, workers: &[Arc<WorkerStats>], now: i64) -> Option<Diagnostic> {
+fn diagnostic(
+    action: Shedding,
+    workers: &[Arc<WorkerStats>],
+    now: Timestamp,
+) -> Option<Diagnostic> {
     let all = workers.iter().map(|worker| &worker.overload);
     let latest = all.clone().max_by_key(|stats| stats.last(action))?;
     let age = now - latest.last(action);
@@ -100,11 +105,15 @@ mod tests {
     #[test]
     fn a_row_has_the_sum_of_all_workers_and_expires() {
         let workers: [Arc<WorkerStats>; 2] = Default::default();
-        assert_eq!(diagnostics(&workers, 100), []);
-        workers[0].overload.count(Shedding::BackendLimit, 1000);
-        workers[1].overload.count(Shedding::BackendLimit, 1010);
+        assert_eq!(diagnostics(&workers, Timestamp::from_unix(100)), []);
+        workers[0]
+            .overload
+            .count(Shedding::BackendLimit, Timestamp::from_unix(1000));
+        workers[1]
+            .overload
+            .count(Shedding::BackendLimit, Timestamp::from_unix(1010));
         workers[1].overload.set_backend("shop/web:80".into());
-        let [row] = &diagnostics(&workers, 1015)[..] else {
+        let [row] = &diagnostics(&workers, Timestamp::from_unix(1015))[..] else {
             panic!("not one row")
         };
         assert!(
@@ -112,6 +121,9 @@ mod tests {
                 .contains("2 in this generation, the last 5 s ago. Check why shop/web:80 is"),
             "{row}"
         );
-        assert_eq!(diagnostics(&workers, 1011 + RECENT), []);
+        assert_eq!(
+            diagnostics(&workers, Timestamp::from_unix(1011 + RECENT)),
+            []
+        );
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::kind::Kind;
@@ -42,8 +43,8 @@ pub struct Tls {
     pub state: TlsState,
     pub certificate: Option<Arc<ServedCertificate>>,
     pub problem: Option<Problem>,
-    /// When the first of the certificates that were checked expires, in Unix seconds.
-    pub valid_until: i64,
+    /// When the first of the certificates that were checked expires.
+    pub valid_until: Timestamp,
 }
 
 impl Tls {
@@ -52,7 +53,7 @@ impl Tls {
             state,
             certificate: None,
             problem: None,
-            valid_until: i64::MAX,
+            valid_until: Timestamp::MAX,
         }
     }
 }
@@ -63,7 +64,7 @@ impl TlsState {
         certificate: &ServedCertificate,
         host: &HostPattern,
         snapshot: &Snapshot,
-        now: i64,
+        now: Timestamp,
     ) -> Self {
         let pair = &certificate.pair;
         if certificate.secret.is_none() {
@@ -200,7 +201,8 @@ impl Checks<'_> {
             .or_else(|| self.renewal_requested(certificate?))
             .or_else(|| self.gate_warning(certificate?));
 
-        let valid_until = certificate.map_or(i64::MAX, |presented| presented.pair.accepted_until);
+        let valid_until =
+            certificate.map_or(Timestamp::MAX, |presented| presented.pair.accepted_until);
         Tls {
             state,
             certificate: certificate.cloned(),

@@ -68,7 +68,7 @@ impl Checks<'_> {
             ),
             repair: self.repairs.edit(&served.owner(), &action),
             object: Some(served.owner()),
-            since: i64::try_from(since).unwrap_or(self.now),
+            since,
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{ObjectRef, Reason};
 use portcullis_base::few::Few;
 use portcullis_base::names::HostPattern;
@@ -111,7 +112,7 @@ fn replacement(rotation: &Rotation, secret: &str, serial: &str) -> String {
     }
 }
 
-fn alerts(host: &HostPattern, history: &History, since: i64) -> String {
+fn alerts(host: &HostPattern, history: &History, since: Timestamp) -> String {
     let names = history
         .errors
         .of(host)

@@ -1,5 +1,7 @@
 use std::os::unix::fs::PermissionsExt;
 
+use portcullis_base::clock::Timestamp;
+
 use super::*;
 use crate::fixtures::{NOW, start_twenty};
 use crate::roots::{RootOptions, load_or_create, rotate};
@@ -439,7 +441,10 @@ metadata: {name: given, namespace: shop}
     assert_eq!(
         claims,
         [
-            (Some(1_767_225_600), "b.example".to_owned()),
+            (
+                Some(Timestamp::from_unix(1_767_225_600)),
+                "b.example".to_owned()
+            ),
             (None, "d.example".to_owned())
         ]
     );

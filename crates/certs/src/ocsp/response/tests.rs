@@ -1,6 +1,7 @@
 use std::fs;
 use std::process::Command;
 
+use portcullis_base::clock::Timestamp;
 use proptest::prelude::*;
 use rcgen::ExtendedKeyUsagePurpose;
 
@@ -8,7 +9,7 @@ use super::super::request::Request;
 use super::super::testing::{Ca, Issued, UnsignedResponse, critical_extension, unsuccessful};
 use super::*;
 
-const NOW: u64 = 1_800_000_000;
+const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 
 struct Kit {
     ca: Ca,
@@ -491,13 +492,6 @@ fn hex_upper(bytes: &[u8]) -> String {
     text.strip_prefix("00").unwrap_or(&text).to_owned()
 }
 
-fn wall_clock() -> u64 {
-    std::time::SystemTime::now()
-        .duration_since(std::time::UNIX_EPOCH)
-        .unwrap()
-        .as_secs()
-}
-
 #[test]
 fn openssl_signing_as_the_issuer_is_accepted() {
     let kit = Kit::new();
@@ -508,7 +502,7 @@ fn openssl_signing_as_the_issuer_is_accepted() {
         false,
         "sha256",
     );
-    let now = wall_clock();
+    let now = portcullis_base::clock::now();
     let staple = verify(&response, &kit.leaf.der, &kit.ca.der, now).unwrap();
     // OpenSSL reads the clock for each of them.
     assert_eq!((staple.next_update - staple.this_update) / 60, 5);
@@ -520,9 +514,22 @@ fn openssl_signing_as_a_delegate_is_accepted_and_revocation_detected() {
     let delegate = kit.ca.delegate("responder").issue();
     let key = delegate.key.serialize_pem();
     let response = openssl_answer(&kit, &delegate.der, &key, false, "sha256");
-    assert!(verify(&response, &kit.leaf.der, &kit.ca.der, wall_clock()).is_ok());
+    assert!(
+        verify(
+            &response,
+            &kit.leaf.der,
+            &kit.ca.der,
+            portcullis_base::clock::now()
+        )
+        .is_ok()
+    );
     let response = openssl_answer(&kit, &delegate.der, &key, true, "sha256");
-    let result = verify(&response, &kit.leaf.der, &kit.ca.der, wall_clock());
+    let result = verify(
+        &response,
+        &kit.leaf.der,
+        &kit.ca.der,
+        portcullis_base::clock::now(),
+    );
     assert!(
         matches!(result, Err(ResponseError::Revoked { .. })),
         "{result:?}"
@@ -539,7 +546,13 @@ fn openssl_signing_with_the_leaf_is_rejected() {
         false,
         "sha256",
     );
-    let refusal = verify(&response, &kit.leaf.der, &kit.ca.der, wall_clock()).unwrap_err();
+    let refusal = verify(
+        &response,
+        &kit.leaf.der,
+        &kit.ca.der,
+        portcullis_base::clock::now(),
+    )
+    .unwrap_err();
     assert_eq!(refusal, ResponseError::DelegateWithoutUsage);
 }
 
@@ -558,7 +571,12 @@ fn openssl_signing_with_rsa_is_accepted_unless_the_digest_is_sha1() {
             false,
             digest,
         );
-        let verified = verify(&response, &kit.leaf.der, &kit.ca.der, wall_clock());
+        let verified = verify(
+            &response,
+            &kit.leaf.der,
+            &kit.ca.der,
+            portcullis_base::clock::now(),
+        );
         assert_eq!(
             verified.map(|staple| (staple.next_update - staple.this_update) / 60),
             result,

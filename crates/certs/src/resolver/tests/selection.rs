@@ -73,11 +73,7 @@ fn expect_in_days(resolver: &Resolver, days: i64, name: &str, pair: &KeyPair) {
         resolver.table.load(),
         ClientKeys::NONE.with(Algorithm::EcdsaP256),
     );
-    let served = table.resolve(
-        Some(name),
-        client,
-        (clock::now() + days * DAY).unsigned_abs(),
-    );
+    let served = table.resolve(Some(name), client, clock::now() + days * DAY);
     assert!(served.unwrap().cert == pair.chain());
 }
 

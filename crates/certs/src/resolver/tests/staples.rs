@@ -88,12 +88,12 @@ impl Responder {
     fn good(&self, site: &Site) -> Vec<u8> {
         self.answer(
             site,
-            UnsignedResponse::good(&site.leaf.der, &self.ca.der, clock::seconds() - 60),
+            UnsignedResponse::good(&site.leaf.der, &self.ca.der, clock::now() - 60),
         )
     }
 
-    fn good_for(&self, site: &Site, seconds: u64) -> Vec<u8> {
-        let now = clock::seconds();
+    fn good_for(&self, site: &Site, seconds: i64) -> Vec<u8> {
+        let now = clock::now();
         let response = UnsignedResponse::good(&site.leaf.der, &self.ca.der, now);
         self.answer(site, response.window(now - 60, Some(now + seconds)))
     }
@@ -176,7 +176,7 @@ async fn a_staple_is_renewed() {
         !staple(&resolver, &site).is_empty()
     })
     .await;
-    let now = clock::seconds();
+    let now = clock::now();
     let renewed = responder.answer(
         &site,
         UnsignedResponse::good(&site.leaf.der, &responder.ca.der, now),
@@ -211,7 +211,7 @@ async fn a_revocation_ends_stapling_also_for_later_tasks() {
     // A new task requests a response at once.
     responder.answer(
         &site,
-        UnsignedResponse::revoked(&site.leaf.der, &responder.ca.der, clock::seconds()),
+        UnsignedResponse::revoked(&site.leaf.der, &responder.ca.der, clock::now()),
     );
     tokio::spawn(resolver.staple(loopback()));
     reported(&resolver, &site, "revoked").await;
@@ -293,7 +293,7 @@ async fn the_status_says_why_there_is_no_staple() {
     let [failing, unknown, lone] = ["a.test", "b.test", "c.test"].map(|name| responder.site(name));
     responder.answer(
         &unknown,
-        UnsignedResponse::unknown(&unknown.leaf.der, &responder.ca.der, clock::seconds()),
+        UnsignedResponse::unknown(&unknown.leaf.der, &responder.ca.der, clock::now()),
     );
     let (plain, without_issuer) = (
         pair_of(&responder.ca.leaf().issue(), None),

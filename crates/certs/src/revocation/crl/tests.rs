@@ -7,10 +7,10 @@ use crate::testing::certificates::Authority;
 
 const URL: &str = "http://crl.example/7.crl";
 const ALIAS: &str = "ldap://ca";
-const NOW: i64 = 1_800_000_000;
+const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 
 /// The reasons for the serial numbers 1 and 128.
-fn reasons(issuer: &Authority, body: &[u8], now: i64) -> Result<[Option<u8>; 2], CrlError> {
+fn reasons(issuer: &Authority, body: &[u8], now: Timestamp) -> Result<[Option<u8>; 2], CrlError> {
     let scope = Scope {
         url: URL.into(),
         issuer: issuer.der(),

@@ -4,7 +4,7 @@ use super::*;
 use crate::ocsp::certificate::fingerprint;
 use crate::ocsp::testing::{Ca, Issued, UnsignedResponse};
 
-const NOW: u64 = 1_800_000_000;
+const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 
 struct Fixture {
     dir: tempfile::TempDir,
@@ -34,7 +34,7 @@ impl Fixture {
         }
     }
 
-    fn load(&self, now: u64) -> Option<Staple> {
+    fn load(&self, now: Timestamp) -> Option<Staple> {
         self.cache.load(&self.id, &self.leaf.der, &self.ca.der, now)
     }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::http_exchange::ExchangeError;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ use crate::ocsp::status::{OcspState, OcspStatus};
 use crate::ocsp::testing::{Ca, Issued, UnsignedResponse};
 
 /// Wall-clock time at the start of a test.
-pub const NOW: u64 = 1_800_000_000;
+pub const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 
 pub type ResponseFn =
     Box<dyn Fn(Order) -> BoxFuture<'static, Result<Bytes, FetchError>> + Send + Sync>;
@@ -165,7 +166,7 @@ impl Harness {
 }
 
 pub fn wall(started_at: Instant, offset: &AtomicI64) -> Duration {
-    let now = Duration::from_secs(NOW) + started_at.elapsed();
+    let now = NOW.since_epoch() + started_at.elapsed();
     match offset.load(Ordering::SeqCst) {
         ahead @ 0.. => now + Duration::from_secs(ahead.unsigned_abs()),
         behind => now - Duration::from_secs(behind.unsigned_abs()),
@@ -203,7 +204,7 @@ impl Pki {
     }
 
     /// A `good` response to `order`, valid for an hour from `now`.
-    pub fn good(&self, order: &Order, now: u64) -> Bytes {
+    pub fn good(&self, order: &Order, now: Timestamp) -> Bytes {
         let leaf = self.leaves.lock().unwrap()[order.request.der()].clone();
         UnsignedResponse::good(&leaf, &self.ca.der, now)
             .sign(&self.ca.signer())
@@ -214,7 +215,7 @@ impl Pki {
     pub fn responder(self: &Arc<Self>) -> ResponseFn {
         let (pki, started_at) = (self.clone(), Instant::now());
         Box::new(move |order| {
-            let body = pki.good(&order, NOW + started_at.elapsed().as_secs());
+            let body = pki.good(&order, NOW + started_at.elapsed());
             Box::pin(async move { Ok(body) })
         })
     }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason};
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -29,8 +30,7 @@ pub(super) struct Certificates {
     pub resolved: ConditionResult,
     /// Problems that are not part of a condition.
     pub diagnostics: Vec<Diagnostic>,
-    /// In Unix seconds.
-    pub recheck_at: Option<i64>,
+    pub recheck_at: Option<Timestamp>,
 }
 
 impl PartialEq for Certificates {

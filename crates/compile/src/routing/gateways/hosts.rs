@@ -6,6 +6,7 @@ mod paths;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::crash_marks::{Blame, mark};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::names::HostPattern;
@@ -139,12 +140,12 @@ struct HostBuilder<'a, 'b> {
     snapshot: &'a Snapshot,
     routes: &'b mut RouteBuilder<'a>,
     unattached: &'b Unattached,
-    now: i64,
+    now: Timestamp,
     previous_stats: HashMap<MatchKey, Arc<RouteStats>>,
     stats: HashMap<MatchKey, Arc<RouteStats>>,
     guarded: Vec<GuardedHost>,
     found: Vec<Diagnostic>,
-    recheck_at: Option<i64>,
+    recheck_at: Option<Timestamp>,
 }
 
 impl<'a, 'b> HostBuilder<'a, 'b> {

@@ -6,6 +6,7 @@ use std::iter::once;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::names::kind::Kind;
 use portcullis_base::names::object::ObjectName;
@@ -71,7 +72,7 @@ impl Parent {
     }
 
     /// The time from which its listeners can have been served.
-    pub fn since(&self) -> i64 {
+    pub fn since(&self) -> Timestamp {
         self.object
             .age_order()
             .0

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Diagnostic;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -63,7 +64,7 @@ pub(super) struct Attachment {
 
 impl Attachment {
     /// The time from which the route can have served the host on a listener of `parent`.
-    pub fn since(&self, parent: &Parent) -> i64 {
+    pub fn since(&self, parent: &Parent) -> Timestamp {
         self.route.owner.age_order().0.max(parent.since())
     }
 }

@@ -7,6 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
@@ -146,7 +147,7 @@ pub(super) struct ClaimResolver<'a> {
     /// New certificates that are not served yet, but whose status or issuer must be fetched.
     awaited: Vec<Awaited>,
     pub diagnostics: Vec<Diagnostic>,
-    pub recheck_at: Option<i64>,
+    pub recheck_at: Option<Timestamp>,
 }
 
 impl<'a> ClaimResolver<'a> {
@@ -296,7 +297,7 @@ impl<'a> ClaimResolver<'a> {
         secret: &ObjectName,
         candidate: &Binding,
         flaw: Flaw,
-        until: i64,
+        until: Timestamp,
     ) {
         // Unless it is awaited, its revocation would be forgotten, or its issuer not downloaded.
         if matches!(
@@ -305,7 +306,7 @@ impl<'a> ClaimResolver<'a> {
         ) {
             self.add_awaited(candidate);
         }
-        self.recheck(until.saturating_add(1));
+        self.recheck(until + 1);
 
         let what = describe(flaw, claim, &candidate.certificate.pair);
         let advice = self.gate.advice(secret);
@@ -317,13 +318,13 @@ impl<'a> ClaimResolver<'a> {
     }
 
     /// The time until which `candidate` waits for its first checks, or `None` if it can be served.
-    fn end_of_wait(&self, candidate: &Binding) -> Option<i64> {
+    fn end_of_wait(&self, candidate: &Binding) -> Option<Timestamp> {
         let delay = self.gate.rotation_delay(&candidate.certificate.pair)?;
-        let until = self.waiting_since(candidate).saturating_add(delay);
+        let until = self.waiting_since(candidate) + delay;
         (self.gate.now < until).then_some(until)
     }
 
-    fn record_wait(&mut self, claim: &Claim<'_>, candidate: &Binding, until: i64) {
+    fn record_wait(&mut self, claim: &Claim<'_>, candidate: &Binding, until: Timestamp) {
         self.recheck(until);
         self.add_awaited(candidate);
 
@@ -346,7 +347,7 @@ impl<'a> ClaimResolver<'a> {
     }
 
     /// The start of the wait. It belongs to the Secret, so a further renewal does not restart it.
-    fn waiting_since(&self, candidate: &Binding) -> i64 {
+    fn waiting_since(&self, candidate: &Binding) -> Timestamp {
         for Awaited { certificate, since } in self.awaited_before() {
             if certificate.secret != candidate.certificate.secret {
                 continue;
@@ -497,7 +498,7 @@ impl<'a> ClaimResolver<'a> {
             && let Some(grace) = self.grace
         {
             // An unreadable file is in no index, so there is no event when it is deleted.
-            self.recheck(self.gate.now.saturating_add(grace));
+            self.recheck(self.gate.now + grace);
         }
 
         self.report_fallback(claim, error, &kept);
@@ -531,7 +532,7 @@ impl<'a> ClaimResolver<'a> {
     fn report_fallback(&mut self, claim: &Claim<'_>, error: &LookupError, kept: &[Binding]) {
         let until = kept
             .iter()
-            .find_map(|binding| Some(binding.missing_since?.saturating_add(self.grace?)));
+            .find_map(|binding| Some(binding.missing_since? + self.grace?));
         let consequence = match (kept.is_empty(), until) {
             (true, _) => "it is not used".to_owned(),
             (false, None) => "the previous certificate stays in use".to_owned(),
@@ -566,7 +567,7 @@ impl<'a> ClaimResolver<'a> {
     fn apply_grace_period(&mut self, claim: &Claim<'_>, binding: &mut Binding) -> bool {
         if binding.hold == Some(Hold::Unreadable) {
             // The deletion of such a file is no event.
-            self.recheck(self.gate.now.saturating_add(RECHECK));
+            self.recheck(self.gate.now + RECHECK);
             return true;
         }
 
@@ -593,7 +594,7 @@ impl<'a> ClaimResolver<'a> {
             .unwrap_or(self.gate.now);
         binding.missing_since = Some(since);
 
-        let end = since.saturating_add(grace);
+        let end = since + grace;
         if self.gate.now >= end {
             return false;
         }
@@ -705,7 +706,7 @@ impl<'a> ClaimResolver<'a> {
             .push(Diagnostic::new(severity, object, field, reason, message));
     }
 
-    pub fn recheck(&mut self, at: i64) {
+    pub fn recheck(&mut self, at: Timestamp) {
         self.recheck_at = earliest(self.recheck_at, Some(at));
     }
 }

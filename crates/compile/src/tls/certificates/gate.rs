@@ -4,6 +4,7 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostPattern;
 use portcullis_base::names::object::ObjectName;
 use portcullis_certs::gate::{self, Candidate, Choice, Flaw, Strictness};
@@ -28,8 +29,7 @@ pub(crate) const RECHECK: i64 = 60;
 pub struct RenewalGate<'a> {
     pub store: &'a Store,
     pub settings: &'a Settings,
-    /// In Unix seconds.
-    pub now: i64,
+    pub now: Timestamp,
     pub(super) previous: Option<&'a Snapshot>,
     /// The warnings of earlier compiles.
     renewal_warnings: RenewalWarnings,
@@ -45,7 +45,7 @@ impl<'a> RenewalGate<'a> {
         store: &'a Store,
         settings: &'a Settings,
         renewal_warnings: RenewalWarnings,
-        now: i64,
+        now: Timestamp,
     ) -> Self {
         Self {
             store,

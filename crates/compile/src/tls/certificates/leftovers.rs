@@ -91,7 +91,7 @@ fn keep_for_lost_name(
     resolver
         .diagnostics
         .push(Finding::error(Reason::HostMismatch, message).at(object, ""));
-    resolver.recheck(gate.now.saturating_add(RECHECK));
+    resolver.recheck(gate.now + RECHECK);
     Some(binding.clone().held(Hold::NameLost))
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_certs::gate::Flaw;
 use portcullis_settings::Settings;
@@ -26,7 +27,7 @@ pub fn preview(
     changes: &Changes,
     settings: &Arc<Settings>,
     previous: &Compiled,
-    now: i64,
+    now: Timestamp,
 ) -> Vec<Diagnostic> {
     let mut next = compile(store, changes, settings, previous, now);
     if next.recheck_at().is_some_and(|at| at <= now + FIRST_ANSWER) {

@@ -4,6 +4,7 @@
 //! ends by itself.
 
 use imbl::OrdMap;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::{ChainDigest, Fingerprint};
 use portcullis_certs::gate::Flaw;
 use portcullis_certs::keys::{KeyPair, Lineage};
@@ -26,14 +27,14 @@ pub struct RenewalWarning {
     pub(super) flaw: Flaw,
     /// The lineage of the certificate that was replaced.
     pub(super) before: Lineage,
-    /// The end of the warning, in Unix seconds.
-    pub(crate) until: i64,
+    /// The end of the warning.
+    pub(crate) until: Timestamp,
 }
 
 impl RenewalWarning {
-    pub(super) fn new(flaw: Flaw, before: &KeyPair, pair: &KeyPair, now: i64) -> Self {
+    pub(super) fn new(flaw: Flaw, before: &KeyPair, pair: &KeyPair, now: Timestamp) -> Self {
         let before = before.lineage.clone();
-        let until = now.saturating_add(DURATION);
+        let until = now + DURATION;
         Self {
             leaf: pair.fingerprint,
             chain: pair.digest,

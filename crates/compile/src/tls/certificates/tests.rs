@@ -14,7 +14,7 @@ use portcullis_store::{Event, Store};
 use super::*;
 
 const DAY: i64 = 24 * 3600;
-const NOW: i64 = 1_800_000_000;
+const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 const GRACE: i64 = 60;
 
 type ParsedPair = Option<Result<Arc<KeyPair>, KeyPairError>>;
@@ -26,7 +26,7 @@ fn pair(serial: u64, names: &[&str]) -> Arc<KeyPair> {
     dated(serial, names, NOW - DAY, NOW + 60 * DAY)
 }
 
-fn dated(serial: u64, names: &[&str], from: i64, to: i64) -> Arc<KeyPair> {
+fn dated(serial: u64, names: &[&str], from: Timestamp, to: Timestamp) -> Arc<KeyPair> {
     Arc::new(
         AUTHORITY
             .leaf(names)
@@ -69,7 +69,7 @@ fn ingress(name: &str, created: i64, rules: &[&str], tls: &[(&[&str], &str)]) ->
     };
     Ingress {
         metadata: Metadata {
-            created: Some(created),
+            created: Some(Timestamp::from_unix(created)),
             ..metadata(name)
         },
         class: None,
@@ -128,7 +128,7 @@ struct World {
     store: Store,
     host: HostPattern,
     served: Option<Arc<HostCertificates>>,
-    now: i64,
+    now: Timestamp,
 }
 
 impl World {

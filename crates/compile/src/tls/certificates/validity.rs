@@ -1,23 +1,22 @@
 //! Diagnostics about the validity period of certificates.
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::lifetime::warning_time;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::report::Finding;
 
 /// What to report about the validity period of a chain at one time.
 pub(crate) struct Validity {
     pub finding: Option<Finding>,
-    /// When the diagnostic changes, in seconds since the Unix epoch.
-    pub next_change: Option<i64>,
+    /// When the diagnostic changes.
+    pub next_change: Option<Timestamp>,
 }
 
 /// Judges a chain at the time `now`. Any of its certificates can limit the period, not just the
 /// leaf.
-pub(crate) fn validity_at(pair: &KeyPair, now: i64) -> Validity {
+pub(crate) fn validity_at(pair: &KeyPair, now: Timestamp) -> Validity {
     let from = pair.accepted_from;
     let to = pair.accepted_until;
     let soon = warning_time(pair);
@@ -40,7 +39,7 @@ pub(crate) fn validity_at(pair: &KeyPair, now: i64) -> Validity {
         let message = format!("{ends} expires on {}", date(to));
         Validity {
             finding: Some(Finding::warning(Reason::CertificateExpiring, message)),
-            next_change: Some(to.saturating_add(1)),
+            next_change: Some(to + 1),
         }
     } else {
         Validity {
@@ -59,9 +58,7 @@ pub(super) fn limiting_certificate(is_intermediate: bool) -> &'static str {
     }
 }
 
-pub(crate) fn date(seconds: i64) -> String {
-    let date = OffsetDateTime::from_unix_timestamp(seconds)
-        .ok()
-        .and_then(|date| date.format(&Rfc3339).ok());
-    date.unwrap_or_else(|| format!("second {seconds} of the Unix epoch"))
+pub(crate) fn date(time: Timestamp) -> String {
+    time.to_rfc3339()
+        .unwrap_or_else(|| format!("second {time} of the Unix epoch"))
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Severity};
 use portcullis_compile::Compiled;
 use portcullis_compile::tls::certificates::preview;
@@ -33,7 +34,7 @@ pub(super) fn review(
     store: &mut Store,
     compiled: &Compiled,
     settings: &Arc<Settings>,
-    now: i64,
+    now: Timestamp,
 ) -> Vec<String> {
     let name = secret.metadata.name.clone();
     if !is_watched(store, settings, &name.namespace) {

@@ -1,3 +1,4 @@
+use portcullis_base::clock::Timestamp;
 use portcullis_certs::testing::certificates::{Authority, PemPair};
 use portcullis_settings::choices::Source;
 use portcullis_store::Event;
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-const NOW: i64 = 1_900_000_000;
+const NOW: Timestamp = Timestamp::from_unix(1_900_000_000);
 
 /// A cluster with a Service and an Ingress for `a.example.com/old`.
 struct World {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::Reason;
 use portcullis_base::digests::ChainDigest;
 use portcullis_base::names::HostPattern;
@@ -45,7 +46,7 @@ pub(crate) struct SavedBinding {
     pub host: String,
     pub secret: (String, String),
     pub ingress: Option<(String, String)>,
-    pub missing_since: Option<i64>,
+    pub missing_since: Option<Timestamp>,
     /// Certificate chain and private key. In the file, it is empty if the previous entry has the same.
     pub pem: SecretText,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use portcullis_base::causes::with_causes;
-use portcullis_base::clock::now;
+use portcullis_base::clock::{Timestamp, now};
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_base::digests::Fingerprint;
 use portcullis_base::fair_queue::one_pass;
@@ -384,7 +384,7 @@ impl Issuers {
     }
 
     /// Returns whether certificates must be issued, or the problem of the CA changed.
-    pub fn renew_local(&mut self, now: i64) -> bool {
+    pub fn renew_local(&mut self, now: Timestamp) -> bool {
         let Some(ca) = &mut self.local_ca else {
             return false;
         };

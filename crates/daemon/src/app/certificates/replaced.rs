@@ -15,8 +15,6 @@ use portcullis_snapshot::routing::gateways::{Listener, SiteKey};
 use portcullis_store::Changes;
 use portcullis_store::objects::ObjectName;
 use portcullis_telemetry::logging::{IN_BULK, MAX_IN_BULK};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 /// The certificates that a compile has put into service, by their Secret and digest.
 #[derive(Default)]
@@ -184,10 +182,7 @@ fn bindings_of_listener(listener: &Listener) -> Vec<&Binding> {
 }
 
 fn not_after(certificate: &ServedCertificate) -> Option<String> {
-    OffsetDateTime::from_unix_timestamp(certificate.pair.not_after)
-        .ok()?
-        .format(&Rfc3339)
-        .ok()
+    certificate.pair.not_after.to_rfc3339()
 }
 
 fn listener<'a>(snapshot: &'a Snapshot, site: SiteKey, host: &HostPattern) -> Option<&'a Listener> {

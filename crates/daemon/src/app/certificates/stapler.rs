@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use portcullis_base::clock;
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_base::digests::Fingerprint;
 use portcullis_certs::map::ServedCertificate;
 use portcullis_certs::ocsp::status::{OcspState, OcspStatus, Withdrawal};
@@ -124,7 +124,7 @@ impl Stapler {
             return Vec::new();
         }
 
-        let now = clock::seconds();
+        let now = clock::now();
         certificates
             .filter_map(|certificate| self.known_status(certificate, now))
             .map(|status| Event::Staple(Arc::new(status)))
@@ -132,7 +132,7 @@ impl Stapler {
     }
 
     /// Combines what the cache on disk and the previous generation know about a certificate.
-    fn known_status(&self, certificate: &ServedCertificate, now: u64) -> Option<OcspStatus> {
+    fn known_status(&self, certificate: &ServedCertificate, now: Timestamp) -> Option<OcspStatus> {
         let request = staple_request(certificate)?;
         let fingerprint = request.fingerprint;
         let issuer = request.issuer?;

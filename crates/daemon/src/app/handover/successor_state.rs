@@ -321,6 +321,7 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
+    use portcullis_base::clock::Timestamp;
     use portcullis_certs::testing::certificates::Authority;
     use serde_json::json;
 
@@ -355,7 +356,7 @@ mod tests {
     fn revocations_are_passed_on_until_the_certificate_is_good() {
         let withdrawal = Withdrawal {
             revoked: true,
-            this_update: 7,
+            this_update: Timestamp::from_unix(7),
         };
         let (state, of_leaf) = (
             OcspState::Revoked,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use portcullis_admin::Time;
 use portcullis_admin::view::SettingsStatus;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_proxy::exchange::headers::forwarded::is_private;
 use portcullis_settings::field::display;
@@ -20,8 +21,8 @@ use tokio::sync::watch;
 /// Where the settings come from, and what went wrong when they were last read.
 pub(crate) struct Edits {
     pub file: Option<Arc<PathBuf>>,
-    /// Time of the last successful reload, in seconds since the Unix epoch.
-    loaded: i64,
+    /// Time of the last successful reload.
+    loaded: Timestamp,
     /// Error of the last rejected reload.
     pub rejected: Option<String>,
     /// Warnings about single settings.
@@ -29,7 +30,7 @@ pub(crate) struct Edits {
 }
 
 impl Edits {
-    pub fn new(now: i64) -> Self {
+    pub fn new(now: Timestamp) -> Self {
         Self {
             file: None,
             loaded: now,
@@ -39,7 +40,7 @@ impl Edits {
     }
 
     /// Records a successful reload.
-    pub fn applied(&mut self, notices: Vec<Notice>, now: i64) {
+    pub fn applied(&mut self, notices: Vec<Notice>, now: Timestamp) {
         self.loaded = now;
         self.notices = notices;
         self.rejected = None;
@@ -203,7 +204,7 @@ mod tests {
         let edits = Edits {
             file: Some(Arc::new(PathBuf::from("settings.yaml"))),
             rejected: Some("hsts: \"maybe\" is not true or false".to_owned()),
-            ..Edits::new(0)
+            ..Edits::new(Timestamp::EPOCH)
         };
         assert_eq!(
             diagnostics(&edits, Some(&name)),
@@ -223,6 +224,10 @@ mod tests {
             about_the_file[1].starts_with("settings.yaml: the new settings are rejected"),
             "{about_the_file:?}"
         );
-        assert!(Edits::new(0).diagnostics(Some(&name), &[]).is_empty());
+        assert!(
+            Edits::new(Timestamp::EPOCH)
+                .diagnostics(Some(&name), &[])
+                .is_empty()
+        );
     }
 }

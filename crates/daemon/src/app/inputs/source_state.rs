@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use portcullis_admin::Time;
 use portcullis_admin::view::SourceStatus;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity};
 use portcullis_sources::{Batch, Health, WatchState};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 pub(crate) struct SourceState {
     /// Watches by name.
@@ -17,13 +16,12 @@ pub(crate) struct SourceState {
     pub synced: bool,
     /// Health of a source without watches.
     health: Health,
-    /// Last change of `synced` or `health`, in seconds since the Unix epoch.
-    since: i64,
+    /// Last change of `synced` or `health`.
+    since: Timestamp,
 }
 
 impl SourceState {
-    /// `now` is in seconds since the Unix epoch, as in the other functions.
-    pub fn new(now: i64) -> Self {
+    pub fn new(now: Timestamp) -> Self {
         Self {
             watches: BTreeMap::new(),
             synced: false,
@@ -33,7 +31,7 @@ impl SourceState {
     }
 
     /// Moves the state out of `batch`.
-    pub fn update_from(&mut self, batch: &mut Batch, now: i64) {
+    pub fn update_from(&mut self, batch: &mut Batch, now: Timestamp) {
         for name in &batch.ended {
             self.watches.remove(name);
         }
@@ -89,13 +87,10 @@ pub(crate) const REASONS_OF_WATCHES: [Reason; 2] = [Reason::StaleObjects, Reason
 /// Returns a diagnostic if the objects of a watch may be outdated.
 fn not_watched(watch: &WatchState) -> Option<Diagnostic> {
     let name = &watch.name;
-    let stale = watch
-        .stale_since
-        .and_then(|since| OffsetDateTime::from_unix_timestamp(since).ok());
+    let stale = watch.stale_since.and_then(Timestamp::to_rfc3339);
 
     let (severity, reason, message) = match (&watch.last_error, stale) {
         (Some(error), Some(since)) => {
-            let since = since.format(&Rfc3339).unwrap_or_default();
             let message = format!("{name} come from the on-disk cache of {since}: {error}.");
             (Severity::Warning, Reason::StaleObjects, message)
         }

@@ -10,7 +10,7 @@ use portcullis_admin::monitor::changes::Change;
 use portcullis_admin::monitor::configuration::Configuration;
 use portcullis_admin::monitor::inventory::Inventory;
 use portcullis_admin::view::View;
-use portcullis_base::clock::now;
+use portcullis_base::clock::{Timestamp, now};
 use portcullis_telemetry::histogram::{APPLY_BOUNDS, Histogram};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
@@ -25,8 +25,8 @@ pub(crate) struct AdminPort {
     pub view: watch::Sender<Arc<View>>,
     /// Time from a change to its snapshot, in microseconds.
     pub applied: Arc<Histogram>,
-    /// Start of the process, in seconds since the Unix epoch.
-    pub started: i64,
+    /// Start of the process.
+    pub started: Timestamp,
     pub monitor: Arc<Monitor>,
     pub inventory: Inventory,
     /// Hosts affected by changes that the monitor does not know yet.
@@ -34,7 +34,11 @@ pub(crate) struct AdminPort {
 }
 
 impl AdminPort {
-    pub fn new(listeners: Vec<TcpListener>, workers: &Workers, now: i64) -> std::io::Result<Self> {
+    pub fn new(
+        listeners: Vec<TcpListener>,
+        workers: &Workers,
+        now: Timestamp,
+    ) -> std::io::Result<Self> {
         let monitor = Monitor::new(
             Configuration::at_startup(workers.shared.load()),
             workers.stats.clone(),

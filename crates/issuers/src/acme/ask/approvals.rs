@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::HostName;
 
 use crate::acme::record::{HOUR, Record};
@@ -19,20 +20,20 @@ pub struct Approvals {
     /// The marked records of all replicas.
     stored: BTreeMap<HostName, Marked>,
     /// The names that this process has admitted, with the time of the answer.
-    recent: BTreeMap<HostName, i64>,
+    recent: BTreeMap<HostName, Timestamp>,
     /// The names that it has not admitted, with the time of the answer.
-    refused: BTreeMap<HostName, i64>,
+    refused: BTreeMap<HostName, Timestamp>,
     /// The last error or exceeded limit, and its time.
-    problem: Option<(String, i64)>,
+    problem: Option<(String, Timestamp)>,
     is_changed: bool,
 }
 
 /// The approval in a stored record.
 #[derive(Clone, Copy, PartialEq)]
 struct Marked {
-    approved: i64,
+    approved: Timestamp,
     /// `None` without a certificate, and after it has expired.
-    not_after: Option<i64>,
+    not_after: Option<Timestamp>,
 }
 
 impl Approvals {
@@ -72,7 +73,7 @@ impl Approvals {
             .filter(|name| !self.stored.contains_key(*name))
     }
 
-    pub fn observe(&mut self, name: &HostName, record: Option<&Record>, now: i64) {
+    pub fn observe(&mut self, name: &HostName, record: Option<&Record>, now: Timestamp) {
         let marked = record.and_then(|record| {
             let not_after = record
                 .certificates()
@@ -97,7 +98,7 @@ impl Approvals {
     }
 
     /// `answer` is whether the service approves the name.
-    pub fn decide(&mut self, name: HostName, answer: Result<bool, String>, now: i64) {
+    pub fn decide(&mut self, name: HostName, answer: Result<bool, String>, now: Timestamp) {
         let admission = match answer {
             Ok(true) => self.check_room(&name, now),
             Ok(false) => {
@@ -126,14 +127,13 @@ impl Approvals {
     }
 
     /// Checks the limits on the number of customer domains and on new ones per hour.
-    fn check_room(&self, name: &HostName, now: i64) -> Result<(), String> {
+    fn check_room(&self, name: &HostName, now: Timestamp) -> Result<(), String> {
         let Self {
             limit, per_hour, ..
         } = *self;
         // A name without a certificate counts while another replica may still be ordering it.
-        let counts = |marked: &Marked| {
-            marked.not_after.is_some() || now.saturating_sub(marked.approved) < APPROVAL_TERM
-        };
+        let counts =
+            |marked: &Marked| marked.not_after.is_some() || now - marked.approved < APPROVAL_TERM;
         let is_counted = |name: &HostName| self.stored.get(name).is_some_and(counts);
         let all = self.stored.values().filter(|marked| counts(marked)).count()
             + self.recent.keys().filter(|name| !is_counted(name)).count();
@@ -156,8 +156,8 @@ impl Approvals {
     }
 
     /// Returns whether the domains or the problem may have changed since the last call.
-    pub fn advance(&mut self, now: i64) -> bool {
-        let lasts = |since: i64, seconds: i64| now.abs_diff(since) < seconds.unsigned_abs();
+    pub fn advance(&mut self, now: Timestamp) -> bool {
+        let lasts = |since: Timestamp, seconds: i64| now.abs_diff(since) < seconds.unsigned_abs();
         self.refused.retain(|_, since| lasts(*since, REFUSAL_TERM));
 
         let admitted = self.recent.len();
@@ -191,16 +191,23 @@ mod tests {
         HostName::new(&format!("{number}.example")).unwrap()
     }
 
-    fn certified(now: i64) -> Record {
+    fn certified(second: i64) -> Record {
+        let now = Timestamp::from_unix(second);
         let mut record = Record {
             approved: Some(now),
             ..Record::default()
         };
-        record.succeed("a", CA, certificate(now, 90 * DAY), now);
+        record.succeed(
+            "a",
+            CA,
+            certificate(now, Timestamp::from_unix(90 * DAY)),
+            now,
+        );
         record
     }
 
-    fn admits(approvals: &mut Approvals, number: i64, now: i64) -> bool {
+    fn admits(approvals: &mut Approvals, number: i64, second: i64) -> bool {
+        let now = Timestamp::from_unix(second);
         approvals.advance(now);
         approvals.decide(name(number), Ok(true), now);
         approvals.recent.contains_key(&name(number))
@@ -210,25 +217,30 @@ mod tests {
     fn a_domain_lasts_as_long_as_its_certificate() {
         let mut approvals = Approvals::new(10, 10);
         assert!(admits(&mut approvals, 1, 0) && admits(&mut approvals, 2, 0));
-        approvals.observe(&name(1), Some(&certified(0)), 0);
+        approvals.observe(&name(1), Some(&certified(0)), Timestamp::EPOCH);
         approvals.observe(
             &name(3),
             Some(&Record {
                 approved: None,
                 ..certified(0)
             }),
-            0,
+            Timestamp::EPOCH,
         );
         assert_eq!(approvals.domains(), [name(1), name(2)].into());
-        assert!(approvals.advance(APPROVAL_TERM) && !approvals.advance(APPROVAL_TERM));
+        assert!(
+            approvals.advance(Timestamp::from_unix(APPROVAL_TERM))
+                && !approvals.advance(Timestamp::from_unix(APPROVAL_TERM))
+        );
         assert_eq!(approvals.domains(), [name(1)].into());
-        assert!(approvals.advance(90 * DAY) && approvals.domains().is_empty());
+        assert!(
+            approvals.advance(Timestamp::from_unix(90 * DAY)) && approvals.domains().is_empty()
+        );
     }
 
     #[test]
     fn the_limits_count_the_domains_of_all_replicas() {
         let mut approvals = Approvals::new(3, 2);
-        approvals.observe(&name(1), Some(&certified(0)), 0);
+        approvals.observe(&name(1), Some(&certified(0)), Timestamp::EPOCH);
         assert!(admits(&mut approvals, 2, 0) && !admits(&mut approvals, 3, 0));
         assert!(
             approvals
@@ -236,7 +248,7 @@ mod tests {
                 .unwrap()
                 .contains("acme-ask-rate (2 in an hour)")
         );
-        approvals.observe(&name(2), Some(&certified(0)), 0);
+        approvals.observe(&name(2), Some(&certified(0)), Timestamp::EPOCH);
         assert!(admits(&mut approvals, 3, HOUR + 1) && approvals.problem().is_none());
         assert!(!admits(&mut approvals, 4, HOUR + 1));
         assert!(approvals.problem().unwrap().contains("acme-ask-limit (3)"));
@@ -248,10 +260,10 @@ mod tests {
         approvals.observe(
             &name(1),
             Some(&Record {
-                approved: Some(0),
+                approved: Some(Timestamp::EPOCH),
                 ..Record::default()
             }),
-            0,
+            Timestamp::EPOCH,
         );
         assert!(!admits(&mut approvals, 2, 1) && admits(&mut approvals, 2, APPROVAL_TERM));
     }
@@ -262,22 +274,29 @@ mod tests {
         let mut approvals = Approvals::new(settings.acme_ask_limit, settings.acme_ask_rate);
         for now in (0..DAY).step_by(120) {
             assert!(admits(&mut approvals, now, now));
-            approvals.observe(&name(now), Some(&certified(now)), now);
+            approvals.observe(&name(now), Some(&certified(now)), Timestamp::from_unix(now));
         }
     }
 
     #[test]
     fn refusals_and_errors_are_forgotten() {
         let mut approvals = Approvals::new(1, 1);
-        approvals.decide(name(1), Ok(false), 0);
-        assert!(!approvals.advance(REFUSAL_TERM - 1) && approvals.is_decided(&name(1)));
-        approvals.decide(name(2), Err("HTTP status 503".into()), REFUSAL_TERM);
+        approvals.decide(name(1), Ok(false), Timestamp::EPOCH);
         assert!(
-            approvals.advance(REFUSAL_TERM)
+            !approvals.advance(Timestamp::from_unix(REFUSAL_TERM - 1))
+                && approvals.is_decided(&name(1))
+        );
+        approvals.decide(
+            name(2),
+            Err("HTTP status 503".into()),
+            Timestamp::from_unix(REFUSAL_TERM),
+        );
+        assert!(
+            approvals.advance(Timestamp::from_unix(REFUSAL_TERM))
                 && approvals.problem().is_some()
                 && !approvals.is_decided(&name(1))
         );
-        approvals.advance(REFUSAL_TERM + APPROVAL_TERM);
+        approvals.advance(Timestamp::from_unix(REFUSAL_TERM + APPROVAL_TERM));
         assert!(
             approvals.problem().is_none()
                 && approvals.refused.is_empty()

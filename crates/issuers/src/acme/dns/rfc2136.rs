@@ -43,7 +43,7 @@ impl Rfc2136 {
         let key = self.key()?;
         let server = &self.server;
         let mut request = update(zone, change, name, value)?;
-        request.finalize(&key, clock::seconds())?;
+        request.finalize(&key, clock::since_epoch().as_secs())?;
         let mac = request
             .signature
             .as_ref()

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use portcullis_base::clock::Timestamp;
+
 use super::{Claim, Document, Place};
 use crate::acme::certificate::StoredCertificate;
 use crate::acme::failure::shorten;
@@ -127,7 +129,7 @@ fn record_size(place: Place, subject: &Subject, record: &Record) -> usize {
     // The main document also has each record in the form of earlier releases. Records that only
     // such a release has written take no more room than they did.
     let mirror = head + mirrored_certificate_size(record);
-    if record.written == 0 && is_only_mirrored {
+    if record.written == Timestamp::EPOCH && is_only_mirrored {
         mirror
     } else {
         mirror + content
@@ -208,7 +210,7 @@ impl Document {
     }
 
     /// Whether running orders may need the room that is left.
-    pub(super) fn is_crowded(&self, subject: &Subject, now: i64) -> bool {
+    pub(super) fn is_crowded(&self, subject: &Subject, now: Timestamp) -> bool {
         let others = self
             .records
             .iter()
@@ -241,7 +243,7 @@ impl Document {
     }
 
     /// Removes the least useful data until the order of `claim` fits. Returns whether it does.
-    pub(super) fn make_room(&mut self, claim: &Claim<'_>, now: i64) -> bool {
+    pub(super) fn make_room(&mut self, claim: &Claim<'_>, now: Timestamp) -> bool {
         while !self.has_room(claim.subject) {
             let idle = self
                 .records

@@ -3,7 +3,7 @@ use crate::acme::format::encode;
 use crate::acme::record::DAY;
 use crate::acme::testing::{CA, OTHER_CA, certificate, order, subject, wanted};
 
-const NOW: i64 = 1_800_000_000;
+const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 const MAX_SECRET: usize = 1024 * 1024;
 
 fn claim(stored: &mut Stored, subject: &Subject, wanted: &Wanted) -> ClaimOutcome {

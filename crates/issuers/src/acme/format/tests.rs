@@ -10,7 +10,7 @@ use crate::acme::record::DAY;
 use crate::acme::subject::Request;
 use crate::acme::testing::{CA, OTHER_CA, certificate, order, subject, wanted};
 
-const NOW: i64 = 1_800_000_000;
+const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 
 /// The types with which earlier releases read and write the state.
 mod earlier {
@@ -160,7 +160,7 @@ fn an_earlier_release_finds_certificates_and_challenges_and_keeps_the_rest() {
         );
         assert_eq!(
             (lease.until, lease.key_authorization.as_deref()),
-            (NOW + 300, Some("token.key"))
+            (NOW.unix() + 300, Some("token.key"))
         );
     });
     assert!(after.is_sharded && after.records() == document.records());
@@ -220,7 +220,7 @@ proptest! {
 
     #[test]
     fn no_numbers_in_a_document_cause_a_panic(
-        numbers in prop::array::uniform10(prop::sample::select(vec![i64::MIN, -1, 0, NOW, i64::MAX])),
+        numbers in prop::array::uniform10(prop::sample::select(vec![i64::MIN, -1, 0, NOW.unix(), i64::MAX])),
         chain in 0..2,
     ) {
         let [a, b, c, d, e, f, g, h, i, j] = numbers;

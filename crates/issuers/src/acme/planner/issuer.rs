@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::fair_queue::FairQueue;
 use portcullis_base::names::domains::is_within;
 
@@ -55,13 +56,13 @@ pub struct Issuer {
     outage: Option<Outage>,
     pauses: Vec<Pause>,
     /// A CA whose renewal information is unavailable may still issue.
-    checks_from: i64,
+    checks_from: Timestamp,
 }
 
 /// A CA that serves no name. Only this process knows of it: the cause may be its own network.
 struct Outage {
     count: usize,
-    until: i64,
+    until: Timestamp,
     message: String,
 }
 
@@ -130,7 +131,7 @@ impl Issuer {
             dependents,
             outage: None,
             pauses: Vec::new(),
-            checks_from: i64::MIN,
+            checks_from: Timestamp::MIN,
         }
     }
 
@@ -145,7 +146,7 @@ impl Issuer {
     }
 
     /// The name whose turn it is, if a job may start.
-    pub fn next(&mut self, work: Work, now: i64) -> Option<Subject> {
+    pub fn next(&mut self, work: Work, now: Timestamp) -> Option<Subject> {
         match work {
             Work::Order if !self.orders.waiting.is_empty() && self.orders_from() <= now => {
                 if self.outage.is_some() {
@@ -163,7 +164,7 @@ impl Issuer {
     }
 
     /// When a queue that waits for the CA continues.
-    pub fn wake_at(&self, now: i64) -> Option<i64> {
+    pub fn wake_at(&self, now: Timestamp) -> Option<Timestamp> {
         let orders = (!self.orders.waiting.is_empty()).then(|| self.orders_from());
         let checks = (!self.checks.waiting.is_empty()).then(|| self.checks_from());
         [orders, checks]
@@ -174,7 +175,7 @@ impl Issuer {
     }
 
     /// The earliest time at which another order can be expected to start.
-    pub fn available_at(&self, now: i64) -> i64 {
+    pub fn available_at(&self, now: Timestamp) -> Timestamp {
         let is_probing = self.outages() > 1 && self.orders.running > 0;
         let earliest = if is_probing {
             now + OUTAGE_DELAYS[1]
@@ -185,14 +186,14 @@ impl Issuer {
     }
 
     /// The time before which no order starts, because of a pause or an outage.
-    pub fn orders_from(&self) -> i64 {
+    pub fn orders_from(&self) -> Timestamp {
         let pause = self.pause_of_account().map(|pause| pause.delay.end());
         pause
             .max(self.outage.as_ref().map(|outage| outage.until))
-            .unwrap_or(i64::MIN)
+            .unwrap_or(Timestamp::MIN)
     }
 
-    pub fn checks_from(&self) -> i64 {
+    pub fn checks_from(&self) -> Timestamp {
         self.checks_from.max(self.orders_from())
     }
 
@@ -200,7 +201,7 @@ impl Issuer {
         self.outage.as_ref().map_or(0, |outage| outage.count)
     }
 
-    pub fn is_paused(&self, now: i64) -> bool {
+    pub fn is_paused(&self, now: Timestamp) -> bool {
         self.pause_of_account()
             .is_some_and(|pause| pause.is_outage && pause.delay.end() > now)
     }
@@ -209,7 +210,7 @@ impl Issuer {
         self.pauses.iter().find(|pause| pause.domain.is_none())
     }
 
-    pub fn pause_of_domain(&self, subject: &Subject, now: i64) -> Option<&Pause> {
+    pub fn pause_of_domain(&self, subject: &Subject, now: Timestamp) -> Option<&Pause> {
         let name = subject.domain()?.as_str();
         let covers = |pause: &&Pause| {
             pause
@@ -224,7 +225,7 @@ impl Issuer {
     }
 
     /// Why no order succeeds, in the words of the CA.
-    pub fn problem(&self, now: i64) -> Option<&str> {
+    pub fn problem(&self, now: Timestamp) -> Option<&str> {
         match self.pause_of_account() {
             Some(pause) if pause.delay.end() > now => Some(&pause.message),
             _ => self.outage.as_ref().map(|outage| &*outage.message),
@@ -232,7 +233,7 @@ impl Issuer {
     }
 
     /// `from` is the start of the pause on this clock.
-    pub fn pause(&mut self, pause: &Pause, from: i64, now: i64) {
+    pub fn pause(&mut self, pause: &Pause, from: Timestamp, now: Timestamp) {
         let mut pause = pause.clone();
         pause.delay.from = from;
 
@@ -259,7 +260,7 @@ impl Issuer {
         failure: &OrderFailure,
         outages: usize,
         longest_delay: i64,
-        now: i64,
+        now: Timestamp,
     ) {
         if let Some(pause) = Pause::of(self.account.id(), failure, now) {
             self.pause(&pause, now, now);
@@ -281,7 +282,7 @@ impl Issuer {
         }
     }
 
-    pub fn check_failed(&mut self, failure: &OrderFailure, now: i64) {
+    pub fn check_failed(&mut self, failure: &OrderFailure, now: Timestamp) {
         if failure.concerns_all_names() {
             let delay = failure
                 .retry_after
@@ -293,11 +294,11 @@ impl Issuer {
 
     pub fn shift_clock(&mut self, seconds: i64) {
         if let Some(outage) = &mut self.outage {
-            outage.until = outage.until.saturating_add(seconds);
+            outage.until += seconds;
         }
         for pause in &mut self.pauses {
-            pause.delay.from = pause.delay.from.saturating_add(seconds);
+            pause.delay.from += seconds;
         }
-        self.checks_from = self.checks_from.saturating_add(seconds);
+        self.checks_from += seconds;
     }
 }

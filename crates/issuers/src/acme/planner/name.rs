@@ -2,8 +2,7 @@
 
 use std::rc::Rc;
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use portcullis_base::clock::Timestamp;
 
 use super::Arrival;
 use super::issuer::{Issuer, Lane, Ticket, Work};
@@ -18,7 +17,7 @@ const RETRY_AFTER_RESTART: i64 = 60;
 /// Seconds that an urgent order waits for its first CA before it goes to the fallback.
 const FALLBACK_AFTER: i64 = 10;
 /// A time that has always passed.
-const AT_ONCE: i64 = i64::MIN;
+const AT_ONCE: Timestamp = Timestamp::MIN;
 
 /// The planner's state of one name that is wanted or stored.
 #[derive(Default)]
@@ -43,18 +42,18 @@ pub struct Name {
     /// A job for the name is running.
     pub is_busy: bool,
     pub ticket: Option<Ticket>,
-    pub wake_at: Option<i64>,
+    pub wake_at: Option<Timestamp>,
 }
 
 /// A time before which no job starts, because the storage did not accept the last one.
 pub struct Deferral {
-    pub until: i64,
+    pub until: Timestamp,
     /// The reason, if the user must know it.
     pub storage_error: Option<String>,
 }
 
 impl Deferral {
-    pub fn until(until: i64) -> Self {
+    pub fn until(until: Timestamp) -> Self {
         Self {
             until,
             storage_error: None,
@@ -66,7 +65,7 @@ impl Deferral {
 #[derive(Default)]
 pub struct Decision {
     pub step: Option<Step>,
-    pub wake_at: Option<i64>,
+    pub wake_at: Option<Timestamp>,
     /// The issuer whose outage would change the decision.
     pub depends_on: Option<usize>,
     pub is_due: bool,
@@ -81,14 +80,14 @@ pub enum Step {
 }
 
 impl Decision {
-    fn wait(until: i64) -> Self {
+    fn wait(until: Timestamp) -> Self {
         Self {
             wake_at: Some(until),
             ..Self::default()
         }
     }
 
-    fn wake_by(&mut self, at: i64, now: i64) {
+    fn wake_by(&mut self, at: Timestamp, now: Timestamp) {
         if at > now && self.wake_at.is_none_or(|planned| at < planned) {
             self.wake_at = Some(at);
         }
@@ -117,12 +116,12 @@ impl Name {
         record: Option<Rc<Record>>,
         arrival: Arrival,
         issuers: &[Issuer],
-        now: i64,
+        now: Timestamp,
     ) {
         let before = std::mem::replace(&mut self.record, record);
         let written = self.record.as_ref().map(|record| record.written);
         if written != before.as_ref().map(|record| record.written) {
-            let age = now.saturating_sub(written.unwrap_or(now));
+            let age = now - written.unwrap_or(now);
             self.skew = match arrival {
                 Arrival::Live => age,
                 // The record may be old, so only a time in the future shows that the clocks differ.
@@ -179,7 +178,7 @@ impl Name {
         &mut self,
         certificate: &StoredCertificate,
         outcome: Result<Suggestion, OrderFailure>,
-        now: i64,
+        now: Timestamp,
     ) {
         let Some(renewal) = self
             .renewal
@@ -196,17 +195,17 @@ impl Name {
 
     pub fn shift_clock(&mut self, seconds: i64) {
         if let Some(renewal) = &mut self.renewal {
-            renewal.check_at = renewal.check_at.saturating_add(seconds);
-            renewal.earliest = renewal.earliest.saturating_add(seconds);
+            renewal.check_at += seconds;
+            renewal.earliest += seconds;
         }
         if let Some(deferral) = &mut self.deferred {
-            deferral.until = deferral.until.saturating_add(seconds);
+            deferral.until += seconds;
         }
         self.skew = self.skew.saturating_add(seconds);
     }
 
     /// Decides between waiting, an eviction, a request for renewal information and an order.
-    pub fn decide(&self, subject: &Subject, issuers: &[Issuer], now: i64) -> Decision {
+    pub fn decide(&self, subject: &Subject, issuers: &[Issuer], now: Timestamp) -> Decision {
         if let Some(until) = self.blocked_until()
             && until > now
         {
@@ -257,7 +256,7 @@ impl Name {
     }
 
     /// The end of the lease or of the deferral, whichever is later.
-    fn blocked_until(&self) -> Option<i64> {
+    fn blocked_until(&self) -> Option<Timestamp> {
         let lease = self
             .record
             .as_ref()
@@ -267,7 +266,7 @@ impl Name {
     }
 
     /// Decides for a name that is not wanted, or that no account covers.
-    fn decide_eviction(&self, now: i64) -> Decision {
+    fn decide_eviction(&self, now: Timestamp) -> Decision {
         let Some(record) = &self.record else {
             return Decision::default();
         };
@@ -287,9 +286,9 @@ impl Name {
         &self,
         decision: &mut Decision,
         subject: &Subject,
-        urgent_at: i64,
+        urgent_at: Timestamp,
         issuers: &[Issuer],
-        now: i64,
+        now: Timestamp,
     ) {
         let has_order = |issuer: usize| {
             self.entry(&issuers[issuer])
@@ -337,7 +336,7 @@ impl Name {
 
     /// When the next certificate is due: [`AT_ONCE`] if the reason is not the age of the current
     /// one.
-    fn due_at(&self, current: Option<&Current<'_>>, now: i64) -> i64 {
+    fn due_at(&self, current: Option<&Current<'_>>, now: Timestamp) -> Timestamp {
         let is_requested = self
             .record
             .as_ref()
@@ -362,12 +361,12 @@ impl Name {
     }
 
     /// When an order may go to the fallback CA: in the last sixth of the lifetime.
-    fn urgent_at(&self, current: Option<&Current<'_>>) -> i64 {
+    fn urgent_at(&self, current: Option<&Current<'_>>) -> Timestamp {
         let usable = current.filter(|current| !self.is_rejected(current.certificate));
         usable.map_or(AT_ONCE, |current| current.certificate.start_of_last(6))
     }
 
-    fn ready_at(&self, subject: &Subject, issuer: &Issuer, now: i64) -> i64 {
+    fn ready_at(&self, subject: &Subject, issuer: &Issuer, now: Timestamp) -> Timestamp {
         self.obstacle(subject, issuer, now)
             .map_or(now, |(until, _)| until)
             .max(issuer.available_at(now))
@@ -378,8 +377,8 @@ impl Name {
         &'a self,
         subject: &Subject,
         issuer: &'a Issuer,
-        now: i64,
-    ) -> Option<(i64, Obstacle<'a>)> {
+        now: Timestamp,
+    ) -> Option<(Timestamp, Obstacle<'a>)> {
         let entry = self.entry(issuer);
         let has_order = entry.is_some_and(|entry| entry.order.is_some());
         let is_renewal = self
@@ -411,7 +410,7 @@ impl Name {
             .max_by_key(|(until, _)| *until)
     }
 
-    fn retry_at(&self, failure: &Failure) -> i64 {
+    fn retry_at(&self, failure: &Failure) -> Timestamp {
         let mut retry = failure.retry;
         if self.is_restored && !failure.is_retry_after {
             retry.seconds = retry.seconds.min(RETRY_AFTER_RESTART);
@@ -420,8 +419,8 @@ impl Name {
     }
 
     /// Certificates of deleted names stay until they expire, because CAs limit repeated orders.
-    fn useful_until(&self, record: &Record) -> i64 {
-        let after = |seconds| self.local(record.written.saturating_add(seconds));
+    fn useful_until(&self, record: &Record) -> Timestamp {
+        let after = |seconds: i64| self.local(record.written + seconds);
         let of_entry = |entry: &Entry| {
             let failure = entry
                 .failure
@@ -441,11 +440,11 @@ impl Name {
             .iter()
             .filter_map(of_entry)
             .max()
-            .unwrap_or(i64::MIN)
+            .unwrap_or(Timestamp::MIN)
     }
 
     /// A certificate of a CA that is no longer configured is served until it is replaced.
-    pub fn served(&self, issuers: &[Issuer], now: i64) -> Option<&StoredCertificate> {
+    pub fn served(&self, issuers: &[Issuer], now: Timestamp) -> Option<&StoredCertificate> {
         let stored = self.record.iter().flat_map(|record| record.certificates());
         let stored = stored
             .map(|(entry, certificate)| (self.issuer_of(entry, issuers).is_some(), certificate));
@@ -467,7 +466,7 @@ impl Name {
     }
 
     /// Explains why a wanted name lacks the certificate that is due.
-    pub fn problem(&self, subject: &Subject, issuers: &[Issuer], now: i64) -> Option<String> {
+    pub fn problem(&self, subject: &Subject, issuers: &[Issuer], now: Timestamp) -> Option<String> {
         self.request.as_ref()?;
         if self.issuers.is_empty() {
             return Some(
@@ -505,7 +504,7 @@ impl Name {
     }
 
     /// Explains why `issuer` has not issued the certificate, and when it is tried again.
-    fn problem_at(&self, subject: &Subject, issuer: &Issuer, now: i64) -> Option<String> {
+    fn problem_at(&self, subject: &Subject, issuer: &Issuer, now: Timestamp) -> Option<String> {
         let (held_until, obstacle) = self.obstacle(subject, issuer, now).unzip();
         let failure = self.failure(issuer);
         let last_error = failure.map(|failure| &*failure.message);
@@ -526,13 +525,13 @@ impl Name {
             .max(retry_at)
             .unwrap_or(AT_ONCE)
             .max(issuer.orders_from());
-        match format_time(next_attempt) {
+        match next_attempt.to_rfc3339() {
             Some(at) => Some(format!("{reason}; next attempt at {at}")),
             None => Some(reason.to_owned()),
         }
     }
 
-    pub fn valid_certificate(&self, directory: &str, now: i64) -> Option<&StoredCertificate> {
+    pub fn valid_certificate(&self, directory: &str, now: Timestamp) -> Option<&StoredCertificate> {
         self.record
             .as_ref()?
             .entry(directory)?
@@ -582,16 +581,9 @@ impl Name {
     }
 
     /// Converts a time of the record to this clock.
-    fn local(&self, time: i64) -> i64 {
-        time.saturating_add(self.skew)
+    fn local(&self, time: Timestamp) -> Timestamp {
+        time + self.skew
     }
-}
-
-fn format_time(unix_seconds: i64) -> Option<String> {
-    OffsetDateTime::from_unix_timestamp(unix_seconds)
-        .ok()?
-        .format(&Rfc3339)
-        .ok()
 }
 
 /// Why a name has to wait for its order.

@@ -4,7 +4,7 @@ use crate::acme::failure::{Cause, Scope};
 use crate::acme::record::{DAY, HOUR, LEASE};
 use crate::acme::testing::{CA, OTHER_CA, certificate, order, subject, wanted};
 
-const NOW: i64 = 1_800_000_000;
+const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
 const SHOP: &str = "shop-0.shops.example";
 
 /// `CA` is the first for all names except those of `corp`. `OTHER_CA` is the fallback of `backed`.
@@ -24,7 +24,7 @@ fn planner(namespaces: &[(&str, usize)]) -> Planner {
 }
 
 /// Answers requests for renewal information as a CA without ARI does.
-fn orders(planner: &mut Planner, now: i64) -> Vec<Order> {
+fn orders(planner: &mut Planner, now: Timestamp) -> Vec<Order> {
     let (mut orders, mut is_done) = (Vec::new(), false);
     while !std::mem::replace(&mut is_done, true) {
         for job in planner.plan(now).jobs {
@@ -47,7 +47,12 @@ fn sole(orders: Vec<Order>) -> Order {
     orders.into_iter().next().unwrap()
 }
 
-fn store(planner: &mut Planner, subject: &Subject, now: i64, change: impl FnOnce(&mut Record)) {
+fn store(
+    planner: &mut Planner,
+    subject: &Subject,
+    now: Timestamp,
+    change: impl FnOnce(&mut Record),
+) {
     let stored = planner
         .names
         .get(subject)
@@ -62,7 +67,7 @@ fn store(planner: &mut Planner, subject: &Subject, now: i64, change: impl FnOnce
     );
 }
 
-fn succeed(planner: &mut Planner, order: Order, now: i64) -> StoredCertificate {
+fn succeed(planner: &mut Planner, order: Order, now: Timestamp) -> StoredCertificate {
     let issued = certificate(now, now + 90 * DAY);
     store(planner, &order.subject, now, |it| {
         it.succeed("a", &order.account.directory, issued.clone(), now)
@@ -71,7 +76,13 @@ fn succeed(planner: &mut Planner, order: Order, now: i64) -> StoredCertificate {
     issued
 }
 
-fn fail(planner: &mut Planner, order: Order, cause: Cause, retry_after: Option<i64>, now: i64) {
+fn fail(
+    planner: &mut Planner,
+    order: Order,
+    cause: Cause,
+    retry_after: Option<i64>,
+    now: Timestamp,
+) {
     let failure = OrderFailure {
         retry_after,
         ..OrderFailure::new(cause, "the words of the CA")

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use fastrand::Rng;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::names::parent_of;
 
 use super::{END, START};
@@ -30,16 +31,16 @@ pub struct Ca {
     has_ari: bool,
     rng: Rng,
     /// With the `Retry-After` of their responses.
-    outages: Vec<(Range<i64>, Option<i64>)>,
+    outages: Vec<(Range<Timestamp>, Option<i64>)>,
     orders: Vec<Order>,
     /// The order of each certificate.
     certificates: BTreeMap<StoredFingerprint, usize>,
     replaced: BTreeSet<StoredFingerprint>,
     revoked: BTreeSet<StoredFingerprint>,
     /// When the bucket of each limit is full again.
-    buckets: BTreeMap<String, i64>,
+    buckets: BTreeMap<String, Timestamp>,
     /// Times of the certificates that are not ARI renewals.
-    issued: BTreeMap<Subject, Vec<i64>>,
+    issued: BTreeMap<Subject, Vec<Timestamp>>,
     promises: BTreeMap<String, Promise>,
 }
 
@@ -59,15 +60,15 @@ pub enum Status {
 
 /// A `Retry-After`.
 struct Promise {
-    during: Range<i64>,
+    during: Range<Timestamp>,
     to_wrong_clock: bool,
 }
 
 #[derive(Clone, Copy)]
 pub struct Caller<'a> {
     pub name: &'a Subject,
-    pub now: i64,
-    pub started: i64,
+    pub now: Timestamp,
+    pub started: Timestamp,
     pub has_wrong_clock: bool,
 }
 
@@ -88,7 +89,7 @@ impl Ca {
             (lifetime / 4).min(3 * DAY) + DAY / 2,
         ];
         let outages = longest.map(|longest| {
-            let from = rng.i64(START + DAY..END - 14 * DAY);
+            let from = Timestamp::from_unix(rng.i64((START + DAY).unix()..(END - 14 * DAY).unix()));
             (
                 from..from + rng.i64(longest / 2..longest),
                 rng.bool().then(|| rng.i64(1..=900)),
@@ -110,7 +111,7 @@ impl Ca {
         }
     }
 
-    pub fn was_down(&self, during: Range<i64>) -> bool {
+    pub fn was_down(&self, during: Range<Timestamp>) -> bool {
         self.outages
             .iter()
             .any(|(outage, _)| outage.start < during.end && during.start < outage.end)
@@ -200,7 +201,7 @@ impl Ca {
         let wait = self
             .buckets
             .get(scope)
-            .map_or(0, |full_at| full_at + period / count - period - caller.now);
+            .map_or(0, |&full_at| full_at + period / count - period - caller.now);
         if wait <= 0 {
             return Ok(());
         }
@@ -212,7 +213,7 @@ impl Ca {
         })
     }
 
-    fn spend(&mut self, scope: String, (count, period): Limit, now: i64) {
+    fn spend(&mut self, scope: String, (count, period): Limit, now: Timestamp) {
         let full_at = self.buckets.entry(scope).or_default();
         *full_at = now.max(*full_at) + period / count;
     }

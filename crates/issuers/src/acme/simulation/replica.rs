@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use portcullis_base::clock::Timestamp;
+
 use super::ca::{Caller, Status};
 use super::{DAY, END, Event, REPLICAS, World, accounts};
 use crate::acme::certificate::{StoredCertificate, StoredFingerprint};
@@ -16,15 +18,15 @@ use crate::acme::testing;
 pub struct Process {
     pub planner: Planner,
     holder: String,
-    started: i64,
+    started: Timestamp,
     /// The lead of its clock.
     offset: i64,
     /// Changed records that it has not read.
     unread: Vec<Subject>,
     /// The key of its next [`Event::Wake`].
-    wake: Option<(i64, u64)>,
+    wake: Option<(Timestamp, u64)>,
     /// The `Retry-After` of renewal information.
-    next_checks: BTreeMap<StoredFingerprint, i64>,
+    next_checks: BTreeMap<StoredFingerprint, Timestamp>,
 }
 
 /// The next request of an order.
@@ -37,7 +39,7 @@ pub struct Step {
 }
 
 impl Process {
-    fn caller<'a>(&self, name: &'a Subject, now: i64) -> Caller<'a> {
+    fn caller<'a>(&self, name: &'a Subject, now: Timestamp) -> Caller<'a> {
         Caller {
             name,
             now,
@@ -110,7 +112,7 @@ impl World {
         (0..REPLICAS).for_each(|replica| self.wake_by(replica, self.now));
     }
 
-    fn wake_by(&mut self, replica: usize, time: i64) {
+    fn wake_by(&mut self, replica: usize, time: Timestamp) {
         let Some(process) = &mut self.processes[replica] else {
             return;
         };
@@ -145,7 +147,7 @@ impl World {
     }
 
     /// Returns the process, and the time on its clock.
-    fn read(&mut self, replica: usize) -> Option<(&mut Process, i64)> {
+    fn read(&mut self, replica: usize) -> Option<(&mut Process, Timestamp)> {
         let process = self.processes[replica].as_mut()?;
         let now = self.now + process.offset;
         process.unread.dedup();
@@ -184,7 +186,7 @@ impl World {
         }
         if let Some(at) = plan.wake_at {
             assert!(at > now, "a busy loop");
-            self.wake_by(replica, at.saturating_sub(offset));
+            self.wake_by(replica, at - offset);
         }
     }
 

@@ -1,8 +1,6 @@
 use portcullis_base::names::http_url::HttpUrl;
 use portcullis_base::outgoing::ConnectError;
 use serde_json::json;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use super::super::ari::REQUESTS;
 use super::*;
@@ -39,12 +37,7 @@ fn serve(bench: &Bench, answer: impl Fn(&Get) -> Option<Outcome> + 'static) {
 
 /// In seconds since the start.
 fn window(start: i64, end: i64, retry_after: &str) -> Option<Outcome> {
-    let time = |at| {
-        OffsetDateTime::from_unix_timestamp(START + at)
-            .unwrap()
-            .format(&Rfc3339)
-            .unwrap()
-    };
+    let time = |at: i64| (START + at).to_rfc3339().unwrap();
     let body = json!({ "suggestedWindow": { "start": time(start), "end": time(end) } });
     respond(200, &[("retry-after", retry_after)], body.to_string())
 }

@@ -13,7 +13,7 @@ use super::*;
 
 const NAMESPACE: &str = "app";
 /// The time only matters for client certificates.
-const NOW: u64 = 0;
+const NOW: Timestamp = Timestamp::EPOCH;
 
 /// Returns a snapshot with two workloads: 10.0.0.1, which can be `strict`, and 10.0.0.2.
 fn snapshot(change_count: u64, strict: bool) -> Snapshot {
@@ -264,8 +264,8 @@ fn a_missing_strict_policy_denies_plaintext() {
     assert!(authorize(&known, &dangling, "10.0.0.1:80").is_ok());
 }
 
-/// Returns a client whose certificate expires at `end`, in Unix seconds.
-fn client(end: i64) -> Peer {
+/// Returns a client whose certificate expires at `end`.
+fn client(end: Timestamp) -> Peer {
     let authority = Authority::new("mesh");
     let pem = authority
         .leaf(&["web.test"])
@@ -285,12 +285,12 @@ async fn only_new_exchanges_need_a_valid_certificate() {
     let (registry, open, present) = (
         ExchangeRegistry::default(),
         snapshot(1, false),
-        clock::seconds(),
+        clock::now(),
     );
-    let lasting = registry.register(client(i64::try_from(present).unwrap() + 3600));
+    let lasting = registry.register(client(present + 3600));
     registry.reauthorize(&open, present + 3601);
     assert!(!is_denied(&lasting).await && registry.time_to_next_expiry(present + 3601).is_none());
-    let late = registry.register(client(i64::try_from(present).unwrap() - 1));
+    let late = registry.register(client(present - 1));
     assert_eq!(
         authorize(&late, &open, "10.0.0.1:80").unwrap_err().reason,
         Reason::Untrusted
@@ -301,11 +301,10 @@ async fn only_new_exchanges_need_a_valid_certificate() {
 async fn a_setting_closes_connections_when_the_client_certificate_expires() {
     let (registry, mut open) = (ExchangeRegistry::default(), snapshot(1, false));
     Arc::make_mut(&mut open.settings).mesh_close_at_expiry = true;
-    let present = clock::seconds();
+    let present = clock::now();
     assert_eq!(registry.time_to_next_expiry(present), None);
     let end = present + 3600;
-    let [first, later] =
-        [end, end + 60].map(|end| registry.register(client(end.try_into().unwrap())));
+    let [first, later] = [end, end + 60].map(|end| registry.register(client(end)));
     assert!(authorize(&first, &open, "10.0.0.1:80").is_ok());
     registry.reauthorize(&open, present);
     assert_eq!(
@@ -321,7 +320,7 @@ async fn a_setting_closes_connections_when_the_client_certificate_expires() {
         Some(Duration::from_secs(60))
     );
 
-    let ended = registry.register(client(i64::try_from(present).unwrap() - 1));
+    let ended = registry.register(client(present - 1));
     assert_eq!(ended.check(&open).unwrap_err().reason, Reason::Untrusted);
     assert_eq!(
         authorize(&ended, &open, "10.0.0.1:80").unwrap_err().reason,

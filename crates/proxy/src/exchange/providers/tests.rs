@@ -1,9 +1,14 @@
+use portcullis_base::clock::Timestamp;
 use portcullis_snapshot::access::providers::KeySource;
 use portcullis_tokens::testing::Signer;
 
 use super::*;
 
-const START: u64 = 1_800_000_000;
+const START: Timestamp = Timestamp::from_unix(1_800_000_000);
+
+fn after(seconds: u64) -> Timestamp {
+    START + seconds.cast_signed()
+}
 
 fn provider(namespace: &str, id: impl ToString) -> Provider {
     let (namespace, id) = (namespace.into(), id.to_string().into());
@@ -37,7 +42,7 @@ fn failed() -> Fetched {
     }
 }
 
-fn fill(providers: &Providers, provider: &Provider, documents: Documents, now: u64) {
+fn fill(providers: &Providers, provider: &Provider, documents: Documents, now: Timestamp) {
     let fetch = providers.look_up(provider, None, now).1.expect("a fetch");
     providers.finish(provider, fetch, fetched(documents), now);
 }
@@ -54,7 +59,7 @@ fn describe((lookup, fetch): &(Lookup, Option<Fetch>)) -> (&'static str, bool) {
 #[test]
 fn requests_share_a_fetch_and_pause_after_a_failure() {
     let (providers, provider) = (Providers::default(), provider("a", 1));
-    let at = |seconds| providers.look_up(&provider, None, START + seconds);
+    let at = |seconds| providers.look_up(&provider, None, after(seconds));
     let first = at(0);
     assert_eq!(
         (describe(&first), describe(&at(0))),
@@ -73,23 +78,23 @@ fn requests_share_a_fetch_and_pause_after_a_failure() {
 #[test]
 fn keys_are_refreshed_in_the_background_and_outlast_an_outage() {
     let (providers, provider, signer) = (Providers::default(), provider("a", 1), Signer::new("k"));
-    let at = |seconds| providers.look_up(&provider, None, START + seconds);
+    let at = |seconds| providers.look_up(&provider, None, after(seconds));
     fill(&providers, &provider, documents(&signer), START);
     let first = Arc::downgrade(&providers.current(&provider).unwrap());
     assert_eq!(describe(&at(REFRESH - 1)), ("keys", false));
     assert_eq!(describe(&at(REFRESH)), ("keys", true));
     assert_eq!(describe(&at(OUTDATED)), ("waits", true));
     let year = 365 * 86_400;
-    providers.finish(&provider, at(year).1.unwrap(), failed(), START + year);
+    providers.finish(&provider, at(year).1.unwrap(), failed(), after(year));
     assert_eq!(describe(&at(year + RETRY)), ("keys", true));
 
-    fill(&providers, &provider, documents(&signer), START + 2 * year);
+    fill(&providers, &provider, documents(&signer), after(2 * year));
     assert_eq!(first.strong_count(), 1, "the same keys keep the caches");
     fill(
         &providers,
         &provider,
         documents(&Signer::new("k")),
-        START + 3 * year,
+        after(3 * year),
     );
     assert_eq!(first.strong_count(), 0);
 }
@@ -99,7 +104,7 @@ fn unknown_keys_cause_one_fetch_in_an_interval() {
     let (providers, provider, signer) = (Providers::default(), provider("a", 1), Signer::new("k"));
     fill(&providers, &provider, documents(&signer), START);
     let old = Arc::downgrade(&providers.current(&provider).unwrap());
-    let at = |seconds| providers.look_up(&provider, Some(&old), START + seconds);
+    let at = |seconds| providers.look_up(&provider, Some(&old), after(seconds));
     let first = at(0);
     assert_eq!(
         (describe(&first), describe(&at(0))),
@@ -121,7 +126,7 @@ fn unknown_keys_cause_one_fetch_in_an_interval() {
         &provider,
         fetch,
         fetched(documents(&Signer::new("new"))),
-        START + UNKNOWN_KEY_INTERVAL,
+        after(UNKNOWN_KEY_INTERVAL),
     );
     assert_eq!(
         describe(&at(3 * UNKNOWN_KEY_INTERVAL)),
@@ -149,7 +154,7 @@ fn a_namespace_with_too_many_documents_displaces_only_its_own() {
             &providers,
             &provider("greedy", number),
             sized(256 << 10),
-            START + number,
+            after(number),
         )
     });
     assert!(providers.lock().bytes <= MAX_BYTES);

@@ -11,7 +11,7 @@ use http::HeaderValue;
 use http::header::AUTHORIZATION;
 use md5::{Digest, Md5};
 use percent_encoding::percent_decode_str;
-use portcullis_base::clock;
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_base::fields::Fields;
 use portcullis_snapshot::access::passwords::{PasswordAuth, Users};
 use portcullis_snapshot::routing::paths::canonical_path;
@@ -39,7 +39,7 @@ pub fn check(
         credentials.is_correct(&auth.users, realm, request.method().as_str())
             && is_same_target(credentials.get("uri"), request)
     });
-    let now = clock::seconds();
+    let now = clock::now();
     if let Some(credentials) = &credentials
         && nonces.is_valid(credentials.get("nonce"), now)
     {
@@ -79,15 +79,16 @@ struct Nonces<'a> {
 }
 
 impl Nonces<'_> {
-    fn issue(&self, now: u64) -> Option<String> {
+    fn issue(&self, now: Timestamp) -> Option<String> {
         let signature = self.key.sign_nonce(&format!("{now} {}", self.client))?;
         Some(format!("{now}.{}", HEXLOWER.encode(&signature)))
     }
 
-    fn is_valid(&self, nonce: &str, now: u64) -> bool {
+    fn is_valid(&self, nonce: &str, now: Timestamp) -> bool {
         let issued = nonce
             .split_once('.')
-            .and_then(|(time, _)| time.parse().ok());
+            .and_then(|(time, _)| time.parse().ok())
+            .map(Timestamp::from_unix);
         let expected = issued
             .filter(|issued| now.abs_diff(*issued) <= NONCE_LIFETIME)
             .and_then(|at| self.issue(at));
@@ -186,23 +187,29 @@ mod tests {
     fn nonces_are_bound_to_time_client_and_key() {
         let (key, client) = (&PasswordCache::default(), IpAddr::from([192, 0, 2, 1]));
         let nonces = Nonces { key, client };
-        let nonce = nonces.issue(1000).unwrap();
-        assert!(nonces.is_valid(&nonce, 1000 + NONCE_LIFETIME));
-        assert!(!nonces.is_valid(&nonce, 1001 + NONCE_LIFETIME));
-        assert!(!nonces.is_valid(&nonce.replace("1000.", "2000."), 2000));
+        let nonce = nonces.issue(Timestamp::from_unix(1000)).unwrap();
+        assert!(nonces.is_valid(
+            &nonce,
+            Timestamp::from_unix(1000) + NONCE_LIFETIME.cast_signed()
+        ));
+        assert!(!nonces.is_valid(
+            &nonce,
+            Timestamp::from_unix(1001) + NONCE_LIFETIME.cast_signed()
+        ));
+        assert!(!nonces.is_valid(&nonce.replace("1000.", "2000."), Timestamp::from_unix(2000)));
         assert!(
             !Nonces {
                 key,
                 client: [192, 0, 2, 2].into()
             }
-            .is_valid(&nonce, 1000)
+            .is_valid(&nonce, Timestamp::from_unix(1000))
         );
         assert!(
             !Nonces {
                 key: &PasswordCache::default(),
                 client
             }
-            .is_valid(&nonce, 1000)
+            .is_valid(&nonce, Timestamp::from_unix(1000))
         );
     }
 

@@ -81,7 +81,7 @@ async fn with_provider(
 
     if let Ok(open) = &found
         && let Some(tokens) = &open.session.tokens
-        && renewal::is_due(tokens, tokens.validity(client), replica, clock::seconds())
+        && renewal::is_due(tokens, tokens.validity(client), replica, clock::now())
     {
         let host = request.host().unwrap_or_default();
         let renewed = match renewal::renew(pipeline, login, host, open.clone()).await {
@@ -149,7 +149,7 @@ fn authorize(
     session: Option<Rc<OpenSession>>,
 ) -> Result<Rc<OpenSession>, NoSession> {
     let verdict = match &session {
-        Some(open) => open.session.verdict(login, clock::seconds()),
+        Some(open) => open.session.verdict(login, clock::now()),
         None => Verdict::Expired,
     };
     let can_log_in = || request.sender().has_chosen_url() && is_navigation(request);
@@ -210,7 +210,7 @@ async fn start(
     let metadata =
         providers::metadata(&request.visitor().connection.pipeline, &client.provider).await;
     let page = metadata.and_then(|metadata| {
-        let flow = Flow::start(request.uri(), cookies, &mut new_cookies, clock::seconds())?;
+        let flow = Flow::start(request.uri(), cookies, &mut new_cookies, clock::now())?;
         authorization::page(request, client, &metadata, &flow)
     });
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use ahash::RandomState;
 use http::{HeaderName, HeaderValue};
+use portcullis_base::clock::Timestamp;
 use portcullis_snapshot::access::tokens::{MeshTokens, TokenAuth};
 use portcullis_tokens::claims::Claims;
 
@@ -55,8 +56,8 @@ struct Entry<R, T> {
     token: Box<[u8]>,
     /// The keys that verified the token. The entry is invalid once they are replaced.
     documents: Option<Weak<Documents>>,
-    /// When the result may be used, in Unix seconds.
-    valid: std::ops::Range<i64>,
+    /// When the result may be used.
+    valid: std::ops::Range<Timestamp>,
     result: T,
 }
 
@@ -71,7 +72,7 @@ impl<R, T> Default for TokenCache<R, T> {
 
 impl<R, T: Clone> TokenCache<R, T> {
     #[inline]
-    pub fn get(&self, rules: &Arc<R>, token: &[u8], now: i64) -> Option<T> {
+    pub fn get(&self, rules: &Arc<R>, token: &[u8], now: Timestamp) -> Option<T> {
         let entries = self.entries.borrow();
         let entry = entries.get(&self.key(rules, token))?;
         let holds = entry.rules.as_ptr() == Arc::as_ptr(rules)
@@ -91,9 +92,9 @@ impl<R, T: Clone> TokenCache<R, T> {
         token: &[u8],
         verified: &Verified,
         (result, size): (T, usize),
-        now: i64,
+        now: Timestamp,
     ) {
-        let expires = verified.claims.expires().unwrap_or(i64::MAX);
+        let expires = verified.claims.expires().unwrap_or(Timestamp::MAX);
         let entry = Entry {
             rules: Arc::downgrade(rules),
             token: token.into(),
@@ -122,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    fn until(expires: i64) -> Verified {
+    fn until(expires: Timestamp) -> Verified {
         Verified {
             claims: Claims::from_json(format!("{{\"exp\": {expires}}}").as_bytes()).unwrap(),
             documents: None,
@@ -132,13 +133,28 @@ mod tests {
     #[test]
     fn a_result_ends_with_its_token_its_rules_or_its_keys() {
         let (cache, rules) = (TokenCache::default(), Arc::new(1));
-        let holds = |token: &[u8], now| cache.get(&rules, token, now).is_some();
-        cache.put(&rules, b"short", &until(110), ((), 0), 100);
+        let holds = |token: &[u8], now| {
+            cache
+                .get(&rules, token, Timestamp::from_unix(now))
+                .is_some()
+        };
+        cache.put(
+            &rules,
+            b"short",
+            &until(Timestamp::from_unix(110)),
+            ((), 0),
+            Timestamp::from_unix(100),
+        );
         assert_eq!(
             [99, 100, 109, 110].map(|now| holds(b"short", now)),
             [false, true, true, false]
         );
-        assert!(!holds(b"other", 100) && cache.get(&Arc::new(1), b"short", 100).is_none());
+        assert!(
+            !holds(b"other", 100)
+                && cache
+                    .get(&Arc::new(1), b"short", Timestamp::from_unix(100))
+                    .is_none()
+        );
 
         let keys = Arc::new(Documents::new(
             KeySet::from_json(Signer::new("k").key_set().as_bytes()).unwrap(),
@@ -149,10 +165,10 @@ mod tests {
             b"long",
             &Verified {
                 documents: Some(Arc::downgrade(&keys)),
-                ..until(9999)
+                ..until(Timestamp::from_unix(9999))
             },
             ((), 0),
-            100,
+            Timestamp::from_unix(100),
         );
         assert!(holds(b"long", 99 + LIFETIME) && !holds(b"long", 100 + LIFETIME));
         drop(keys);
@@ -161,12 +177,28 @@ mod tests {
 
     #[test]
     fn holds_thousands_of_tokens_but_not_all() {
-        let (cache, rules, verified) = (TokenCache::default(), Arc::new(1), until(110));
+        let (cache, rules, verified) = (
+            TokenCache::default(),
+            Arc::new(1),
+            until(Timestamp::from_unix(110)),
+        );
         let token = |number: usize| format!("{number:01200}").into_bytes();
-        let put = |number| cache.put(&rules, &token(number), &verified, ((), 100), 100);
+        let put = |number| {
+            cache.put(
+                &rules,
+                &token(number),
+                &verified,
+                ((), 100),
+                Timestamp::from_unix(100),
+            )
+        };
         let held = || {
             (0..8000)
-                .filter(|number| cache.get(&rules, &token(*number), 100).is_some())
+                .filter(|number| {
+                    cache
+                        .get(&rules, &token(*number), Timestamp::from_unix(100))
+                        .is_some()
+                })
                 .count()
         };
         (0..5000).chain(0..5000).for_each(put);

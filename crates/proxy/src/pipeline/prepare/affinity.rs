@@ -160,7 +160,7 @@ impl Session {
             return None;
         }
 
-        let value = affinity.write(token, clock::seconds());
+        let value = affinity.write(token, clock::now());
         match affinity.header {
             Some(_) => HeaderValue::try_from(value).ok(),
             None => self.write(value, &affinity.cookie, path, SystemTime::now()),

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use http::HeaderValue;
 use http::header::COOKIE;
+use portcullis_base::clock::Timestamp;
 use portcullis_base::fields::Fields;
 use portcullis_settings::choices::LoadBalance;
 use portcullis_snapshot::backends::affinity::Affinity;
@@ -428,7 +429,11 @@ fn at_most_half_of_the_endpoints_are_ejected() {
     );
 
     let mut simulation = Simulation::new(4, ejecting(), Mode::RoundRobin, 0);
-    simulation.cluster.health(3).unwrap().check_failed(0);
+    simulation
+        .cluster
+        .health(3)
+        .unwrap()
+        .check_failed(Timestamp::EPOCH);
     simulation.run(60, first(2, FAILS));
     assert_eq!(simulation.ejected().len(), 1, "unhealthy endpoints count");
 }
@@ -564,12 +569,11 @@ fn a_retry_is_not_spent_on_another_unreachable_endpoint() {
     for balancing in [ejecting(), in_zone(&[0, 1, 2])] {
         let cluster = Simulation::new(6, balancing, Mode::RoundRobin, 0).cluster;
         (0..3).for_each(|at| {
-            assert!(
-                cluster
-                    .health(at)
-                    .unwrap()
-                    .connect_failed(Trial::HEALTHY, Moment(0), 0)
-            )
+            assert!(cluster.health(at).unwrap().connect_failed(
+                Trial::HEALTHY,
+                Moment(0),
+                Timestamp::EPOCH
+            ))
         });
         let mut tried = Attempts {
             last: Some(0),
@@ -588,8 +592,10 @@ fn a_recovered_endpoint_starts_slowly() {
     };
     let cluster = Simulation::new(3, balancing, Mode::RoundRobin, 0).cluster;
     let [checked, reached] = [0, 1].map(|at| cluster.health(at).unwrap());
-    assert!(checked.check_failed(0) && checked.check_passed());
-    assert!(reached.connect_failed(Trial::HEALTHY, Moment(0), 0) && reached.connected());
+    assert!(checked.check_failed(Timestamp::EPOCH) && checked.check_passed());
+    assert!(
+        reached.connect_failed(Trial::HEALTHY, Moment(0), Timestamp::EPOCH) && reached.connected()
+    );
     assert_eq!(cluster.starting().collect::<Vec<_>>(), [0, 1]);
 }
 

@@ -1,5 +1,6 @@
 use std::cell::Cell;
 
+use portcullis_base::clock::Timestamp;
 use tokio::time::{Instant, sleep};
 
 use super::*;
@@ -151,7 +152,7 @@ async fn unreachable_addresses_expire_early_and_keep_their_health() {
     for at in 0..2 {
         sleep(2 * SECOND).await;
         assert_eq!(request(&resolver, &cluster).await.0, "192.0.2.1 192.0.2.2");
-        first.health(at).unwrap().check_failed(0);
+        first.health(at).unwrap().check_failed(Timestamp::EPOCH);
     }
     let second = resolver.resolve(&cluster).await.unwrap();
     assert_eq!(

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::fs;
 use std::mem::take;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ahash::{AHashMap, AHashSet};
 use portcullis_base::clock;
@@ -167,7 +167,7 @@ impl Tree {
         }
 
         if let Some(at) = refusals.iter().filter_map(|refusal| refusal.retry_at).min() {
-            let delay = Duration::from_secs(u64::try_from(at - clock::now()).unwrap_or(0));
+            let delay = at.duration_since(clock::now());
             self.schedule.retry_at_last(place, now + delay);
         }
         if !refusals.is_empty() {

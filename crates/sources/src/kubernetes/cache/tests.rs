@@ -38,12 +38,14 @@ fn stored_objects_are_loaded_until_they_are_removed() {
     partition.put(&name("", "class"), b"2").unwrap();
     partition.put(&long, b"3").unwrap();
     assert!(cache.load(&partition).is_none(), "it was never complete");
-    cache.confirm(&partition, "17", 1_800_000_000).unwrap();
+    cache
+        .confirm(&partition, "17", Timestamp::from_unix(1_800_000_000))
+        .unwrap();
     assert_eq!(texts(&cache, &partition), ["1", "2", "3"]);
     let label = cache.load(&partition).unwrap().label;
     assert_eq!(
         (label.version.as_str(), label.confirmed),
-        ("17", 1_800_000_000)
+        ("17", Timestamp::from_unix(1_800_000_000))
     );
 
     partition.put(&name("shop", "tls"), b"4").unwrap();
@@ -80,7 +82,7 @@ fn only_the_owner_can_read_the_cache() {
     let partition = cache.partition("secrets");
     cache.prepare(&partition).unwrap();
     partition.put(&name("shop", "tls"), b"key").unwrap();
-    cache.confirm(&partition, "1", 0).unwrap();
+    cache.confirm(&partition, "1", Timestamp::EPOCH).unwrap();
     for path in [&cache.root, &partition.path, &partition.path.join("shop")] {
         assert_eq!(mode(path), 0o700, "{}", path.display());
     }
@@ -99,10 +101,10 @@ fn objects_of_another_server_are_ignored_and_deleted() {
     let partition = one.partition("secrets");
     one.prepare(&partition).unwrap();
     partition.put(&name("shop", "tls"), b"key").unwrap();
-    one.confirm(&partition, "1", 0).unwrap();
+    one.confirm(&partition, "1", Timestamp::EPOCH).unwrap();
     assert!(other.load(&partition).is_none());
     other.prepare(&partition).unwrap();
-    other.confirm(&partition, "1", 0).unwrap();
+    other.confirm(&partition, "1", Timestamp::EPOCH).unwrap();
     assert_eq!(texts(&other, &partition), [""; 0]);
 }
 
@@ -114,7 +116,7 @@ fn a_damaged_file_does_not_affect_others() {
     cache.prepare(&partition).unwrap();
     partition.put(&name("shop", "good"), b"1").unwrap();
     partition.put(&name("shop", "huge"), b"1").unwrap();
-    cache.confirm(&partition, "1", 0).unwrap();
+    cache.confirm(&partition, "1", Timestamp::EPOCH).unwrap();
     // A temporary file from a crash, and a foreign file.
     fs::write(partition.path.join(".4711"), "half").unwrap();
     File::options()

@@ -1,7 +1,7 @@
 //! Use of the on-disk cache by a watch. If the API server is unavailable at the start, cached objects are served
 //! until the first list succeeds.
 
-use portcullis_base::clock::now;
+use portcullis_base::clock::{Timestamp, now};
 
 use super::{ApiObject, Delta, Feed, ObjectName, Requirement};
 use crate::kubernetes::cache::{Loaded, ObjectJson};
@@ -124,7 +124,7 @@ impl Feed {
         delta
     }
 
-    async fn forward(&mut self, delta: Delta, confirmed: Option<i64>) {
+    async fn forward(&mut self, delta: Delta, confirmed: Option<Timestamp>) {
         self.state.stale_since = confirmed.or(Some(now()));
         self.publish_namespaces();
         match self.target.object {

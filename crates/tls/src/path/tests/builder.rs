@@ -6,7 +6,6 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
 use portcullis_base::clock;
 use portcullis_certs::der::{BIT_STRING, BOOLEAN, INTEGER, OCTET_STRING, OID, SEQUENCE, SET};
-use time::OffsetDateTime;
 
 pub use portcullis_certs::der::encode;
 
@@ -64,7 +63,7 @@ pub fn name(tag: u8, organization: &str, common: Option<&str>) -> Der {
 }
 
 fn day(from_now: i64) -> Der {
-    let at = OffsetDateTime::from_unix_timestamp(clock::now() + from_now * 86_400).unwrap();
+    let at = (clock::now() + from_now * 86_400).to_date_time().unwrap();
     let (year, month, day) = (at.year() % 100, u8::from(at.month()), at.day());
     encode(
         0x17,

@@ -405,8 +405,8 @@ fn chains_are_judged_as_by_openssl() {
         {
             let trust = Trust::new(Profile::Edge, &ders(bundle), &case.lists).ok();
             let chain = ders(&case.chain);
-            let ours = trust
-                .map(|trust| trust.validate(&chain[0], &chain[1..], purpose, clock::seconds()));
+            let ours =
+                trust.map(|trust| trust.validate(&chain[0], &chain[1..], purpose, clock::now()));
             if matches!(ours, Some(Ok(_))) != theirs.is_ok() {
                 differences.push(format!(
                     "seed {seed}, {} in ca.crt: {ours:?}, but {theirs:?}",

@@ -8,6 +8,7 @@ use aws_lc_rs::rsa;
 use aws_lc_rs::signature::{self as aws, EcdsaKeyPair, Ed25519KeyPair, KeyPair};
 use jsonwebtoken::Algorithm::*;
 use jsonwebtoken::{Algorithm as Named, DecodingKey, EncodingKey, Header, Validation};
+use portcullis_base::clock::Timestamp;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use serde_json::json;
@@ -76,7 +77,7 @@ fn ed25519_pair() -> Pair {
 
 /// The other crate reads the clock itself, so times are far from now. Most values are valid, so that a token has few
 /// faults.
-fn claims(now: i64) -> impl Strategy<Value = Value> {
+fn claims(now: Timestamp) -> impl Strategy<Value = Value> {
     let claim = |valid: Vec<Option<Value>>, invalid: Vec<Option<Value>>| prop_oneof![6 => select(valid), 1 => select(invalid)];
     let all = |values: Value| {
         values
@@ -93,7 +94,7 @@ fn claims(now: i64) -> impl Strategy<Value = Value> {
             all(json!(["-", "x", "a b", [], ["x"], ["a", 1], 1, null])),
         ),
         claim(
-            all(json!([now + HOUR, (now + HOUR) as f64 + 0.25])),
+            all(json!([now + HOUR, (now + HOUR).unix() as f64 + 0.25])),
             all(json!([
                 "-",
                 now - HOUR,
@@ -138,7 +139,7 @@ fn theirs(token: &str, trusted: &Pair) -> Option<Value> {
         .map(|data| data.claims)
 }
 
-fn ours(token: &str, trusted: &Pair, now: i64) -> Option<Value> {
+fn ours(token: &str, trusted: &Pair, now: Timestamp) -> Option<Value> {
     let keys = KeySet::from_json(json!({"keys": [trusted.public]}).to_string().as_bytes()).unwrap();
     let keys = KeySet::from_json(keys.to_json().as_bytes()).unwrap();
     let audiences = Audiences::OneOf(["a".into(), "b".into()].into());
@@ -153,8 +154,8 @@ fn ours(token: &str, trusted: &Pair, now: i64) -> Option<Value> {
     )
 }
 
-fn now() -> i64 {
-    jsonwebtoken::get_current_timestamp().try_into().unwrap()
+fn now() -> Timestamp {
+    Timestamp::from_unix(jsonwebtoken::get_current_timestamp().try_into().unwrap())
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! PeerAuthentication against the documented semantics, exhaustively for one and two ports.
 
 use MtlsMode::{Disable, Permissive, Strict, Unset};
+use portcullis_base::clock::Timestamp;
 use portcullis_snapshot::mesh::policies::{CONVERTED_PREFIX, Reason, STATIC_STRICT};
 use portcullis_store::objects::{Metadata, MtlsMode};
 
@@ -465,7 +466,7 @@ fn the_oldest_object_on_a_level_wins_and_the_others_are_reported() {
     for namespace in ["istio-system", "foo"] {
         let at = |name: &str, created: Option<i64>, mode: MtlsMode| {
             let mut pa = peer_authentication(namespace, name, mode, BTreeMap::new(), &[]);
-            pa.metadata.created = created;
+            pa.metadata.created = created.map(Timestamp::from_unix);
             pa
         };
         let objects = [

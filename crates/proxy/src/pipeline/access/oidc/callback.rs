@@ -93,7 +93,7 @@ impl Callback {
         };
         context.record.route = Some(route.clone());
 
-        if flow.has_expired(clock::seconds()) {
+        if flow.has_expired(clock::now()) {
             // The user has left the provider's page open. The next flow is a fresh one, so this happens only once.
             return Err(back_to_page(&flow, &origin, Reason::SignIn));
         }
@@ -163,7 +163,7 @@ impl Callback {
 
         // Only the first of several callbacks with the same code gets a sender, and redeems it.
         let redemptions = &pipeline.providers.redemptions;
-        let (mut pending, sender) = redemptions.join(self.key(), USUAL_SESSION, clock::seconds());
+        let (mut pending, sender) = redemptions.join(self.key(), USUAL_SESSION, clock::now());
         if sender.is_none()
             && let Ok(Some(Renewal::Granted(sealed))) =
                 pending.wait_for(Option::is_some).await.as_deref()
@@ -190,7 +190,7 @@ impl Callback {
             .claims(&response, Some(&flow.nonce()), logins)
             .await?;
 
-        let session = user::session(&claims, client, logins, clock::seconds());
+        let session = user::session(&claims, client, logins, clock::now());
         Refusal::check_work()?;
         let session =
             session.ok_or_else(|| exchange.failed("the ID token has no usable subject"))?;

@@ -152,7 +152,7 @@ impl Exchange<'_> {
         }
 
         let mut tokens = Tokens {
-            issued: clock::seconds(),
+            issued: clock::now(),
             owner: self.pipeline.providers.renewals.replica,
             code: before.code,
             needs_user_info: before.needs_user_info,

@@ -8,6 +8,7 @@ use aws_lc_rs::digest::{Digest, SHA256, digest};
 use aws_lc_rs::rand;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use http::{HeaderValue, Uri};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::fields::AsValue;
 use portcullis_snapshot::access::oidc::OidcClient;
 
@@ -22,7 +23,7 @@ const COOKIE: &str = "flow-";
 
 /// The state of one login attempt, which only the gateway can read.
 pub struct Flow {
-    pub started: u64,
+    pub started: Timestamp,
     /// The random part of PKCE and `nonce`.
     secret: [u8; 32],
     /// The hash of the cookie. Another namespace on the host can open its own flows, and must not learn the value.
@@ -40,7 +41,7 @@ impl Flow {
         page: &Uri,
         cookies: Option<&HeaderValue>,
         new_cookies: &mut SetCookies,
-        now: u64,
+        now: Timestamp,
     ) -> Option<Self> {
         // The flows of a browser share a cookie that it already has, whose lifetime starts again.
         let (name, value) = match browser_cookies(cookies).next() {
@@ -71,7 +72,7 @@ impl Flow {
     /// The ID of the client, a dot, and the sealed flow.
     pub fn state(&self, client: &OidcClient, host: &str) -> Option<String> {
         let content = [
-            &self.started.to_be_bytes()[..],
+            &self.started.unix().to_be_bytes()[..],
             &self.secret,
             &self.browser,
             self.target.as_bytes(),
@@ -92,15 +93,15 @@ impl Flow {
         let (browser, target) = rest.split_first_chunk()?;
         let target = str::from_utf8(target).ok()?.into();
         Some(Self {
-            started: u64::from_be_bytes(*started),
+            started: Timestamp::from_unix(i64::from_be_bytes(*started)),
             secret: *secret,
             browser: *browser,
             target,
         })
     }
 
-    pub fn has_expired(&self, now: u64) -> bool {
-        now.saturating_sub(self.started) >= LIFETIME
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        now.duration_since(self.started).as_secs() >= LIFETIME
     }
 
     pub fn is_of_browser(&self, cookies: Option<&HeaderValue>) -> bool {
@@ -159,7 +160,13 @@ mod tests {
     fn start(target: &str) -> (Flow, HeaderValue) {
         let mut cookies = SetCookies::default();
         (
-            Flow::start(&target.parse().unwrap(), None, &mut cookies, 1000).unwrap(),
+            Flow::start(
+                &target.parse().unwrap(),
+                None,
+                &mut cookies,
+                Timestamp::from_unix(1000),
+            )
+            .unwrap(),
             returned(&cookies),
         )
     }
@@ -181,7 +188,8 @@ mod tests {
             [true, false, false]
         );
         assert_eq!(
-            [0, 999 + LIFETIME, 1000 + LIFETIME].map(|now| opened.has_expired(now)),
+            [0, 999 + LIFETIME, 1000 + LIFETIME]
+                .map(|now| opened.has_expired(Timestamp::from_unix(now.cast_signed()))),
             [false, false, true]
         );
     }

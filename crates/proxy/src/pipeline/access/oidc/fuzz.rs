@@ -1,6 +1,7 @@
 //! The fuzz target for what a browser sends to a login (feature `testing`).
 
 use http::{HeaderValue, Uri};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::fields::AsValue;
 
 use super::cache::SessionCache;
@@ -36,6 +37,12 @@ pub fn login_request(bytes: &[u8]) {
     );
     session::deletion(Some(&cookies));
     let mut new_cookies = SetCookies::default();
-    let flow = Flow::start(&Uri::default(), Some(&cookies), &mut new_cookies, 0).expect("a flow");
+    let flow = Flow::start(
+        &Uri::default(),
+        Some(&cookies),
+        &mut new_cookies,
+        Timestamp::EPOCH,
+    )
+    .expect("a flow");
     assert!(flow.is_of_browser(Some(&returned(&new_cookies))));
 }

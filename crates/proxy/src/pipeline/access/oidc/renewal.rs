@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use http::{HeaderValue, StatusCode};
-use portcullis_base::clock;
+use portcullis_base::clock::{self, Timestamp};
 use portcullis_base::digests::Sha256;
 use portcullis_snapshot::access::oidc::OidcLogin;
 use portcullis_telemetry::reasons::Reason;
@@ -66,14 +66,14 @@ impl Renewed {
 }
 
 /// Whether it is the turn of `replica` to renew tokens that are valid for `validity` seconds.
-pub fn is_due(tokens: &Tokens, validity: u64, replica: u32, now: u64) -> bool {
+pub fn is_due(tokens: &Tokens, validity: u64, replica: u32, now: Timestamp) -> bool {
     let start = match u64::from(tokens.owner ^ replica) {
         // This replica got the tokens.
         0 => validity.div_ceil(2),
         // The others spread over the last quarter, in another order for each token.
-        other => validity - other.wrapping_add(tokens.issued) % (validity / 4 + 1),
+        other => validity - other.wrapping_add_signed(tokens.issued.unix()) % (validity / 4 + 1),
     };
-    tokens.refresh.is_some() && now.saturating_sub(tokens.issued) >= start
+    tokens.refresh.is_some() && now.duration_since(tokens.issued).as_secs() >= start
 }
 
 /// Renews `open`, or joins the renewal that another request has started.
@@ -97,7 +97,7 @@ pub async fn renew(
     Refusal::check_work()?;
 
     for _ in 0..MAX_STEPS {
-        let now = clock::seconds();
+        let now = clock::now();
         let Some(tokens) = &open.session.tokens else {
             break;
         };
@@ -109,7 +109,7 @@ pub async fn renew(
             break;
         }
 
-        let is_overdue = now.saturating_sub(tokens.issued) >= validity;
+        let is_overdue = now.duration_since(tokens.issued).as_secs() >= validity;
         // Only the first request for these tokens gets a sender, and asks the provider.
         let size = sealed_size(&open.session);
         let (mut pending, sender) = renewals.join(key(login, host, tokens), size, now);
@@ -131,7 +131,7 @@ pub async fn renew(
             spawn_local(async move {
                 let outcome = attempt
                     .await
-                    .unwrap_or_else(|| Renewal::Unreachable(clock::seconds()));
+                    .unwrap_or_else(|| Renewal::Unreachable(clock::now()));
                 sender.send_replace(Some(outcome));
                 drop(slot);
             });
@@ -167,9 +167,9 @@ pub async fn renew(
 }
 
 /// The time from which `session` can be renewed: halfway through the validity of its tokens.
-fn earliest_renewal(session: &Session, login: &OidcLogin) -> u64 {
-    session.tokens.as_ref().map_or(0, |tokens| {
-        tokens.issued + tokens.validity(&login.client).div_ceil(2)
+fn earliest_renewal(session: &Session, login: &OidcLogin) -> Timestamp {
+    session.tokens.as_ref().map_or(Timestamp::EPOCH, |tokens| {
+        tokens.issued + Duration::from_secs(tokens.validity(&login.client).div_ceil(2))
     })
 }
 
@@ -203,7 +203,7 @@ pub fn end(pipeline: &Pipeline, login: &OidcLogin, host: &str, session: &Session
         && tokens.refresh.is_some()
     {
         let renewals = &pipeline.providers.renewals;
-        renewals.end(lineage(login, host, session), clock::seconds());
+        renewals.end(lineage(login, host, session), clock::now());
     }
 }
 
@@ -266,7 +266,7 @@ async fn refresh_session(
     // Only a new ID token extends the lifetime of the session. UserInfo just updates its claims.
     let stated = match response.id_token {
         Some(_) => match exchange.claims(&response, None, &logins).await {
-            Ok(user) => Some((user.claims, clock::seconds())),
+            Ok(user) => Some((user.claims, clock::now())),
             Err(refusal) if refusal.reason == Reason::ProviderUnavailable => None,
             Err(_) => return Some(Renewal::Refused),
         },
@@ -312,8 +312,8 @@ mod tests {
         #[test]
         fn the_owner_is_first_and_every_replica_is_in_time(owner: u32, other: u32, validity in 2..100_000u64) {
             prop_assume!(owner != other);
-            let tokens = Tokens { issued: 1000, owner, refresh: Some("r".into()), ..Tokens::default() };
-            let is_due = |replica, age| is_due(&tokens, validity, replica, 1000 + age);
+            let tokens = Tokens { issued: Timestamp::from_unix(1000), owner, refresh: Some("r".into()), ..Tokens::default() };
+            let is_due = |replica, age| is_due(&tokens, validity, replica, tokens.issued + Duration::from_secs(age));
             let half = validity.div_ceil(2);
             prop_assert!(!is_due(owner, half - 1) && is_due(owner, half));
             prop_assert!(!is_due(other, half) && is_due(other, validity));

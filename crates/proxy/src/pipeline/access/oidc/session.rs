@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
+use portcullis_base::clock::Timestamp;
 use portcullis_base::fields::AsValue;
 use portcullis_snapshot::access::oidc::{
     Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin, USER_FIELDS,
@@ -28,9 +29,9 @@ const MAX_COOKIES: usize = 180;
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Session {
-    /// When the provider stated the claims, in seconds since the Unix epoch.
+    /// When the provider stated the claims.
     #[serde(rename = "t")]
-    pub started: u64,
+    pub started: Timestamp,
     /// The values for [`USER_FIELDS`]: subject, e-mail address, name and groups. Empty if unknown.
     #[serde(rename = "u")]
     pub user: [String; 4],
@@ -50,7 +51,7 @@ pub struct Session {
 pub struct Tokens {
     /// When the provider issued them.
     #[serde(rename = "t")]
-    pub issued: u64,
+    pub issued: Timestamp,
     /// The replica that got them.
     #[serde(rename = "o")]
     pub owner: u32,
@@ -102,8 +103,8 @@ impl Session {
     }
 
     /// Checks the age of the session, and then its claims against the conditions of `login`.
-    pub fn verdict(&self, login: &OidcLogin, now: u64) -> Verdict {
-        let age = now.saturating_sub(self.started);
+    pub fn verdict(&self, login: &OidcLogin, now: Timestamp) -> Verdict {
+        let age = now.duration_since(self.started).as_secs();
         if age >= login.lifetime.as_secs() {
             return Verdict::Expired;
         }
@@ -111,7 +112,7 @@ impl Session {
         // Tokens that cannot be renewed end the session with them.
         if let Some(tokens) = &self.tokens
             && tokens.refresh.is_none()
-            && now.saturating_sub(tokens.issued) >= tokens.validity(&login.client)
+            && now.duration_since(tokens.issued).as_secs() >= tokens.validity(&login.client)
         {
             return Verdict::Expired;
         }
@@ -263,7 +264,7 @@ mod tests {
     fn a_session_ends_and_a_denial_becomes_outdated() {
         let claims = [("groups".into(), ["staff".into()].into())].into();
         let session = Session {
-            started: 1000,
+            started: Timestamp::from_unix(1000),
             claims,
             ..Session::default()
         };
@@ -276,14 +277,14 @@ mod tests {
             ("groups = admins", 60, Verdict::Outdated),
         ] {
             assert_eq!(
-                session.verdict(&login("shop", rules), 1000 + age),
+                session.verdict(&login("shop", rules), Timestamp::from_unix(1000 + age)),
                 verdict,
                 "{rules} {age}"
             );
         }
         // The clock of another replica can be ahead.
         assert_eq!(
-            session.verdict(&login("shop", "groups"), 990),
+            session.verdict(&login("shop", "groups"), Timestamp::from_unix(990)),
             Verdict::Allowed
         );
     }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use portcullis_base::clock::Timestamp;
 use portcullis_base::work;
 use portcullis_snapshot::access::oidc::{Condition, EMAIL, EMAIL_DOMAIN, OidcClient, OidcLogin};
 use portcullis_tokens::claims::{Claims, escape_list_item};
@@ -65,7 +66,7 @@ pub fn session(
     claims: &Claims,
     client: &OidcClient,
     logins: &[Arc<OidcLogin>],
-    now: u64,
+    now: Timestamp,
 ) -> Option<Session> {
     let address = verified_address(claims);
     let mut session = Session {
@@ -189,8 +190,14 @@ mod tests {
 
     fn is_allowed(rules: &str, claims: &Claims) -> bool {
         let login = Arc::new(login("shop", rules));
-        let session = session(claims, &login.client, std::slice::from_ref(&login), 0).unwrap();
-        session.verdict(&login, 0) == Verdict::Allowed
+        let session = session(
+            claims,
+            &login.client,
+            std::slice::from_ref(&login),
+            Timestamp::EPOCH,
+        )
+        .unwrap();
+        session.verdict(&login, Timestamp::EPOCH) == Verdict::Allowed
     }
 
     #[test]
@@ -229,7 +236,13 @@ mod tests {
             "age, team",
         ];
         let logins = rules.map(|rules| Arc::new(login("shop", rules)));
-        let session = session(&claims(&user), &logins[0].client, &logins, 5).unwrap();
+        let session = session(
+            &claims(&user),
+            &logins[0].client,
+            &logins,
+            Timestamp::from_unix(5),
+        )
+        .unwrap();
         let kept = json!({"age": [], "groups": ["g42", "g7", "x,admins"], "org.plan": ["gold"]});
         assert_eq!(
             json!(session),
@@ -242,7 +255,13 @@ mod tests {
         let client = login("shop", "sub").client;
         for subject in [json!(null), json!(""), json!(" ann"), json!("ann\r\nx: y")] {
             assert!(
-                session(&claims(&json!({"sub": subject})), &client, &[], 0).is_none(),
+                session(
+                    &claims(&json!({"sub": subject})),
+                    &client,
+                    &[],
+                    Timestamp::EPOCH
+                )
+                .is_none(),
                 "{subject}"
             );
         }
@@ -285,10 +304,10 @@ mod tests {
                 &claims(&json!({"sub": "1", "paid": paid})),
                 &logins[0].client,
                 &logins,
-                0,
+                Timestamp::EPOCH,
             );
             assert_eq!(
-                session.unwrap().verdict(&logins[0], 0) == Verdict::Allowed,
+                session.unwrap().verdict(&logins[0], Timestamp::EPOCH) == Verdict::Allowed,
                 passes,
                 "{paid}"
             );
