@@ -1,7 +1,8 @@
-//! The crates of Portcullis, a TLS ingress gateway, under one name. `docs/architecture.md` describes them.
+//! The crates of Portcullis, a TLS ingress gateway, under one name. `docs/architecture.md`
+//! describes them.
 //!
-//! This library only serves the program, its tests and its benchmarks. For dynamic certificates in another program, use
-//! `portcullis-certs`.
+//! This library only serves the program, its tests and its benchmarks. For dynamic certificates in
+//! another program, use `portcullis-certs`.
 
 #![doc(hidden)]
 

@@ -1,5 +1,5 @@
-//! Support for the tests of the program (feature `testing`): certificates, backends that record requests, and clients
-//! that send arbitrary bytes. Functions block, and panic on errors.
+//! Support for the tests of the program (feature `testing`): certificates, backends that record
+//! requests, and clients that send arbitrary bytes. Functions block, and panic on errors.
 
 pub mod backend;
 pub mod client;

@@ -63,8 +63,8 @@ impl Backend {
         )
     }
 
-    /// Returns the SNI and the cipher suite of the connection. With `clients`, requires a client certificate issued
-    /// by it.
+    /// Returns the SNI and the cipher suite of the connection. With `clients`, requires a client
+    /// certificate issued by it.
     pub fn describing_tls(pair: &PemPair, clients: Option<&Authority>) -> Self {
         let config = match clients {
             None => server_config(pair, &["http/1.1"]),
@@ -178,7 +178,8 @@ impl Drop for Backend {
     }
 }
 
-/// Returns an address that refuses connections. The kernel could give a released ephemeral port to another test.
+/// Returns an address that refuses connections. The kernel could give a released ephemeral port to
+/// another test.
 pub fn refusing_address() -> SocketAddr {
     let [address] = ports::free_addresses();
     address

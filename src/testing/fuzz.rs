@@ -1,5 +1,5 @@
-//! Fuzz targets for parsers of untrusted input. They must return for any bytes, and valid results must have the
-//! properties that the gateway relies on. Called by the targets under `fuzz/`.
+//! Fuzz targets for parsers of untrusted input. They must return for any bytes, and valid results
+//! must have the properties that the gateway relies on. Called by the targets under `fuzz/`.
 
 pub use portcullis_admin::fuzz::admin_query;
 pub use portcullis_base::fuzz::{host, proxy_variables};

@@ -1,4 +1,5 @@
-//! Two workloads that keep calling each other with mutual TLS. They verify with webpki, not with the gateway's verifier.
+//! Two workloads that keep calling each other with mutual TLS. They verify with webpki, not with
+//! the gateway's verifier.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,5 @@
-//! Clients and OCSP responders of OpenSSL. `openssl s_client` stores its session in a file, to resume it elsewhere.
+//! Clients and OCSP responders of OpenSSL. `openssl s_client` stores its session in a file, to
+//! resume it elsewhere.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -16,8 +17,8 @@ pub enum Handshake {
     Resumed,
 }
 
-/// Sends one request to `host` at `address` with `version` (`tls1_2` or `tls1_3`). Resumes the session in `from` and
-/// stores the new one in `to`.
+/// Sends one request to `host` at `address` with `version` (`tls1_2` or `tls1_3`). Resumes the
+/// session in `from` and stores the new one in `to`.
 ///
 /// # Errors
 /// The output of openssl, if the handshake failed or there is no response.
@@ -70,7 +71,8 @@ pub fn connect(
     }
 }
 
-/// `openssl ocsp`, which returns "good" for the serial number [`Responder::SERIAL`]. Killed on drop.
+/// `openssl ocsp`, which returns "good" for the serial number [`Responder::SERIAL`]. Killed on
+/// drop.
 pub struct Responder {
     child: Child,
     url: String,
@@ -80,7 +82,8 @@ pub struct Responder {
 impl Responder {
     pub const SERIAL: [u8; 3] = [0x11, 0x22, 0x33];
 
-    /// Responds for certificates issued by `ca`. Responses are signed by `signer`, whose key is in PEM.
+    /// Responds for certificates issued by `ca`. Responses are signed by `signer`, whose key is in
+    /// PEM.
     ///
     /// # Panics
     /// OpenSSL cannot be started.

@@ -1,4 +1,5 @@
-//! The ACME test server Pebble on loopback, with a DNS server that resolves every name to 127.0.0.1.
+//! The ACME test server Pebble on loopback, with a DNS server that resolves every name to
+//! 127.0.0.1.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
@@ -64,7 +65,8 @@ impl Pebble {
         )
     }
 
-    /// Validates challenges at the ports of `http` and `https`. `config` is added to the configuration of Pebble.
+    /// Validates challenges at the ports of `http` and `https`. `config` is added to the
+    /// configuration of Pebble.
     pub fn start(&mut self, http: SocketAddr, https: SocketAddr, config: Value) {
         let [dns, control] = ports::free_addresses();
         let disabled = "-http01= -https01= -doh= -tlsalpn01= -defaultIPv6=";

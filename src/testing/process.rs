@@ -1,4 +1,5 @@
-//! Child processes and their states. A signal takes effect in one thread after the other, later than `kill` returns.
+//! Child processes and their states. A signal takes effect in one thread after the other, later
+//! than `kill` returns.
 
 use std::fs;
 use std::process::{Child, Command, ExitStatus};
@@ -79,7 +80,8 @@ pub fn freeze(process: Pid) {
     });
 }
 
-/// Whether all threads have exited. Sockets and locks stay open while only the first thread is a zombie.
+/// Whether all threads have exited. Sockets and locks stay open while only the first thread is a
+/// zombie.
 pub fn has_exited(process: Pid) -> bool {
     let Ok(status) = fs::read_to_string(format!("/proc/{}/status", process.as_raw_nonzero()))
     else {

@@ -1,4 +1,5 @@
-//! Replays the HTTP/2 connections of Istio's clients in `e2e/mesh`. The README there describes the format.
+//! Replays the HTTP/2 connections of Istio's clients in `e2e/mesh`. The README there describes the
+//! format.
 
 use std::collections::BTreeMap;
 use std::net::{TcpStream, ToSocketAddrs};

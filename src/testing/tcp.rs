@@ -13,8 +13,8 @@ pub struct TcpBackend {
     incoming: Arc<Incoming>,
 }
 
-/// The kernel completes connections before they are accepted here, so [`TcpBackend::accepted`] also counts those in
-/// the queue.
+/// The kernel completes connections before they are accepted here, so [`TcpBackend::accepted`] also
+/// counts those in the queue.
 struct Incoming {
     listener: TcpListener,
     accepted: Mutex<usize>,

@@ -1,4 +1,5 @@
-//! Vault on loopback, with ACME at the mount `pki` and the role `web`, which keeps the default key type.
+//! Vault on loopback, with ACME at the mount `pki` and the role `web`, which keeps the default key
+//! type.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
@@ -105,8 +106,8 @@ impl Vault {
             .text()
     }
 
-    /// Waits until a validation has failed once, and makes its next attempt the last one. Vault has no setting for
-    /// that, and would repeat it for 105 seconds.
+    /// Waits until a validation has failed once, and makes its next attempt the last one. Vault has
+    /// no setting for that, and would repeat it for 105 seconds.
     pub fn shorten_failing_validation(&self) {
         let data = |path: &str| {
             self.request("GET", path, "")

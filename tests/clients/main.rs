@@ -1,8 +1,9 @@
-//! Popular HTTP clients under load: downloads, uploads, streams, cancelled requests and pauses, during a certificate
-//! rotation and a restart. Content is verified, and no request may fail.
+//! Popular HTTP clients under load: downloads, uploads, streams, cancelled requests and pauses,
+//! during a certificate rotation and a restart. Content is verified, and no request may fail.
 //!
-//! Each test runs the gateway with the default limits for requests, the backend `go/backend` and a client program,
-//! which prints failed scenarios. `CLIENTS_DIRECT=1` tests the clients without the gateway.
+//! Each test runs the gateway with the default limits for requests, the backend `go/backend` and a
+//! client program, which prints failed scenarios. `CLIENTS_DIRECT=1` tests the clients without the
+//! gateway.
 
 #[allow(dead_code)]
 #[path = "../it/restart/gateway.rs"]

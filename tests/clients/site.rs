@@ -42,7 +42,8 @@ impl Site {
         Self::with(|plan| plan)
     }
 
-    /// Programs exit without closing their QUIC connections, for which the gateway would wait when it stops.
+    /// Programs exit without closing their QUIC connections, for which the gateway would wait when
+    /// it stops.
     pub fn with_http3() -> Self {
         Self::with(|plan| {
             plan.with("use-http3", "true")
@@ -70,7 +71,8 @@ impl Site {
         fs::write(folder.path().join("tls.crt"), pair.certificates_pem()).unwrap();
         fs::write(folder.path().join("tls.key"), &pair.key_pem).unwrap();
         let backend = Backend::start(folder.path());
-        // A client that starts all scenarios at once can take longer than the default to send its `Finished`.
+        // A client that starts all scenarios at once can take longer than the default to send its
+        // `Finished`.
         let plan = Plan::new(backend.http).with("tls-handshake-timeout", "60s");
         let plan = settings(plan.with("worker-shutdown-timeout", "60s"));
         write_secret(&plan.launcher.folder, &pair);
@@ -121,8 +123,8 @@ impl Site {
         BASE64_STANDARD.encode(digest(&SHA256, certificate.public_key().raw))
     }
 
-    /// Runs a client until it exits or, for a web page, reports to the backend. Panics on failures. Returns the
-    /// access log.
+    /// Runs a client until it exits or, for a web page, reports to the backend. Panics on failures.
+    /// Returns the access log.
     pub fn run(mut self, mut client: Command) -> String {
         let log = File::create(self.file("client.log")).unwrap();
         client

@@ -15,7 +15,8 @@ use super::gateway::Gateway;
 use super::rights::{RBAC, kubeconfig, rbac_in};
 use super::secrets::ingress;
 
-/// The provided configuration with another address and failure policy, because there is neither kube-proxy nor DNS.
+/// The provided configuration with another address and failure policy, because there is neither
+/// kube-proxy nor DNS.
 fn configuration(port: u16) -> String {
     let shipped = include_str!("../../config/kubernetes/admission.yaml");
     let (_, shipped) = shipped.split_once("---\n").unwrap();
@@ -107,7 +108,8 @@ fn rejects_conflicts_and_returns_warnings() {
     let secrets = plane.kubectl(&["-n", "portcullis", "get", "secrets", "-o", "name"]);
     assert_eq!(secrets.trim(), "secret/portcullis-admission");
 
-    // A replica with another root, as after a change of `election-id`, does not lock the others out.
+    // A replica with another root, as after a change of `election-id`, does not lock the others
+    // out.
     let flags = [
         &format!("--validating-webhook=127.0.0.1:{port}"),
         "--election-id=other",

@@ -1,7 +1,7 @@
 //! The workload CA in a cluster, with the permissions in `config/components/ca-rbac/rbac.yaml`.
 //!
-//! Each CA has its own control plane, because it writes to every namespace. The resync interval is an hour, so all
-//! changes in time come from watches.
+//! Each CA has its own control plane, because it writes to every namespace. The resync interval is
+//! an hour, so all changes in time come from watches.
 
 mod agents;
 mod citadel_state;
@@ -209,7 +209,8 @@ impl Cluster {
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn concurrent_starts_get_the_same_root() {
-    // In its own control plane, because its root would replace that of other tests in all namespaces.
+    // In its own control plane, because its root would replace that of other tests in all
+    // namespaces.
     let plane = ControlPlane::start_private();
     plane.namespace("race");
     let admin = plane.kubeconfig();

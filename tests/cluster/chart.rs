@@ -88,7 +88,8 @@ impl Objects {
         Self(serde_saphyr::from_multiple(manifests).unwrap())
     }
 
-    /// The value at `KIND/NAME/POINTER`, or null. `pod` and `container` stand for those of the gateway.
+    /// The value at `KIND/NAME/POINTER`, or null. `pod` and `container` stand for those of the
+    /// gateway.
     fn at(&self, path: &str) -> &Value {
         let workload = ["DaemonSet", "Deployment"].map(|kind| format!("{kind}/portcullis"));
         let of_workload = |pointer: String| {
@@ -364,7 +365,8 @@ fn the_notes_name_what_keeps_a_pod_certificate_from_the_gateway() {
     }
 }
 
-/// `helm upgrade --reuse-values` renders the templates without the defaults that were added since the installation.
+/// `helm upgrade --reuse-values` renders the templates without the defaults that were added since
+/// the installation.
 #[test]
 #[ignore = "requires Helm: cargo xtask test cluster"]
 fn renders_without_newer_defaults() {

@@ -1,4 +1,5 @@
-//! Tests that correspond to the end-to-end tests of ingress-nginx. Names start with the row in `e2e/COVERAGE.md`.
+//! Tests that correspond to the end-to-end tests of ingress-nginx. Names start with the row in
+//! `e2e/COVERAGE.md`.
 
 mod certificates;
 mod classes;

@@ -17,8 +17,8 @@ use tempfile::TempDir;
 
 use objects::Connection;
 
-/// Runs a program and prints its process ID. Kills it on a signal or when its input closes, at the latest when the
-/// test process exits. Then removes the folder.
+/// Runs a program and prints its process ID. Kills it on a signal or when its input closes, at the
+/// latest when the test process exits. Then removes the folder.
 const WATCHDOG: &str = r#"
     "$1" </dev/null >"$2" 2>&1 & echo $!
     read -r word
@@ -46,13 +46,15 @@ pub struct ControlPlane {
 
 impl ControlPlane {
     /// The control plane of most tests. Each creates its own namespace, confines its gateways to it
-    /// (`Gateway::start_in`), and gives its files and cluster-scoped objects names that no other test has.
+    /// (`Gateway::start_in`), and gives its files and cluster-scoped objects names that no other
+    /// test has.
     pub fn shared() -> &'static Self {
         static SHARED: OnceLock<ControlPlane> = OnceLock::new();
         SHARED.get_or_init(Self::start_private)
     }
 
-    /// Starts a control plane for the caller alone, which takes seconds of CPU time. Only for a test that
+    /// Starts a control plane for the caller alone, which takes seconds of CPU time. Only for a
+    /// test that
     ///
     /// - stops the API server or etcd,
     /// - installs the chart or the manifests under their own cluster-wide names,
@@ -109,7 +111,8 @@ impl ControlPlane {
         self.controllers = Some(Daemon::start(self.path(), "kube-controller-manager"));
     }
 
-    /// Repeats a request until it succeeds. Fails with the logs, immediately if a process has exited.
+    /// Repeats a request until it succeeds. Fails with the logs, immediately if a process has
+    /// exited.
     fn wait_for(&self, path: &str) {
         eventually(path, || {
             let has_exited = self

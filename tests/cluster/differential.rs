@@ -1,7 +1,8 @@
 //! A gateway that has followed many changes must equal a newly started one.
 //!
-//! Objects are randomly created, changed, deleted and re-created, while connections to the API server close or the
-//! gateway is stopped. At the end there are no invalid objects, because last good states would differ.
+//! Objects are randomly created, changed, deleted and re-created, while connections to the API
+//! server close or the gateway is stopped. At the end there are no invalid objects, because last
+//! good states would differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -132,7 +133,8 @@ spec:
         self.repair();
     }
 
-    /// Puts a certificate for all hosts into each Secret, and deletes Ingresses that refer to others.
+    /// Puts a certificate for all hosts into each Secret, and deletes Ingresses that refer to
+    /// others.
     fn repair(&mut self) {
         for namespace in NAMESPACES {
             let list = |kind: &str, of: &str| {

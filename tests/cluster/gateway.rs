@@ -92,7 +92,8 @@ impl Gateway {
         Self::launch("serve", kubeconfig, &ours(ports, arguments), ports, &[])
     }
 
-    /// Uses only these arguments and the kubeconfig. `ports` are those in the arguments: HTTP, HTTPS and admin.
+    /// Uses only these arguments and the kubeconfig. `ports` are those in the arguments: HTTP,
+    /// HTTPS and admin.
     pub fn start_with_exact_arguments(
         kubeconfig: &Path,
         arguments: &[&str],

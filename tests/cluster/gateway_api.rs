@@ -1,5 +1,5 @@
-//! The Gateway API with the CRDs of the standard channel and the permissions of the Helm chart. The conformance suite
-//! in `e2e/gatewayapi` covers routing and conditions.
+//! The Gateway API with the CRDs of the standard channel and the permissions of the Helm chart. The
+//! conformance suite in `e2e/gatewayapi` covers routing and conditions.
 
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
@@ -21,7 +21,8 @@ const PROGRAMMED: &str = "status/conditions/type=Programmed/reason";
 const ALL_KINDS: &[&str] = &[""];
 pub const HTTP_KINDS: &[&str] = &["gatewayclasses", "gateways", "httproutes"];
 
-/// Creates the CRDs whose names start with one of `kinds`. The API server takes seconds to compile the rules of all.
+/// Creates the CRDs whose names start with one of `kinds`. The API server takes seconds to compile
+/// the rules of all.
 pub fn apply_crds(plane: &ControlPlane, kinds: &[&str]) {
     static CRDS: LazyLock<String> = LazyLock::new(|| {
         let crds = Command::new(format!("{ROOT}/e2e/gatewayapi/crds.sh"))

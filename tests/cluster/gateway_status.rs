@@ -1,4 +1,5 @@
-//! The status within the limits of the CRDs and beside other controllers, with the permissions of the Helm chart.
+//! The status within the limits of the CRDs and beside other controllers, with the permissions of
+//! the Helm chart.
 
 use portcullis::testing::eventually;
 use serde_json::json;

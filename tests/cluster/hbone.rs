@@ -20,7 +20,8 @@ const HOST: &str = "mesh.example.com";
 /// Port of node proxies.
 const HBONE: u16 = 15008;
 
-/// A gateway and the pod `web-0`. The gateway watches one namespace, because the pods of all tests have one address.
+/// A gateway and the pod `web-0`. The gateway watches one namespace, because the pods of all tests
+/// have one address.
 struct Mesh {
     gateway: Gateway,
     plane: &'static ControlPlane,
@@ -199,8 +200,8 @@ fn connects_to_pods_through_their_node_proxy() {
     let (_connection, mut tunnel) = mesh.expect(&client, 200);
     mesh.echoes(&mut tunnel, "through both tunnels");
 
-    // The node proxy verifies the gateway, because the client has no identity. The open tunnel closes, and no new one
-    // is allowed.
+    // The node proxy verifies the gateway, because the client has no identity. The open tunnel
+    // closes, and no new one is allowed.
     let principal = "cluster.local/ns/ambient-ingress/sa/gateway";
     mesh.policy(
         "AuthorizationPolicy",

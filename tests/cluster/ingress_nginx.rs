@@ -1,4 +1,5 @@
-//! Migration from ingress-nginx: replacing the image in its Deployment, and `portcullis migrate --cluster`.
+//! Migration from ingress-nginx: replacing the image in its Deployment, and
+//! `portcullis migrate --cluster`.
 
 use std::fs;
 use std::process::Command;

@@ -1,5 +1,5 @@
-//! What the leader reports or records besides problems of objects: new certificates, a missing address, and the Helm
-//! release of a GatewayClass.
+//! What the leader reports or records besides problems of objects: new certificates, a missing
+//! address, and the Helm release of a GatewayClass.
 
 use portcullis::testing::eventually;
 

@@ -238,7 +238,8 @@ fn the_cache_can_be_disabled() {
     gateway.expect_https(&authority, "unkept.example.com", &pair.certificate);
 }
 
-/// With permissions for one namespace, IngressClasses are not readable. The policy kinds do not exist.
+/// With permissions for one namespace, IngressClasses are not readable. The policy kinds do not
+/// exist.
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn unreadable_kinds_do_not_block_a_start_from_the_cache() {

@@ -124,7 +124,8 @@ impl Mesh {
     }
 }
 
-/// AuthorizationPolicies in a namespace of the shared control plane, and a gateway that writes their status.
+/// AuthorizationPolicies in a namespace of the shared control plane, and a gateway that writes
+/// their status.
 struct Policies {
     plane: &'static ControlPlane,
     namespace: &'static str,

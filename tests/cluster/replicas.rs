@@ -250,8 +250,8 @@ fn replicas_serve_without_an_api_server() {
     serve();
 }
 
-/// Like a Deployment with `maxUnavailable: 0` and a `preStop` delay: the new pod is ready before the old one is
-/// removed from the load balancer and stopped.
+/// Like a Deployment with `maxUnavailable: 0` and a `preStop` delay: the new pod is ready before
+/// the old one is removed from the load balancer and stopped.
 #[test]
 #[ignore = "requires a control plane: cargo xtask test cluster"]
 fn a_rolling_replacement_of_all_replicas_fails_no_request() {

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 pub const RBAC: &str = include_str!("../../config/kubernetes/rbac.yaml");
 
-/// [`RBAC`] for the shared control plane: the ClusterRole and its binding have the name of `namespace`, which contains
-/// the other objects.
+/// [`RBAC`] for the shared control plane: the ClusterRole and its binding have the name of
+/// `namespace`, which contains the other objects.
 pub fn rbac_in(namespace: &str) -> String {
     RBAC.replace("namespace: portcullis", &format!("namespace: {namespace}"))
         .replace(

@@ -130,8 +130,8 @@ fn arguments(workload: &Value) -> Vec<&str> {
     arguments.collect()
 }
 
-/// Runs a gateway with the arguments and ServiceAccount of a workload, and checks that it becomes ready. `unwatched`
-/// are kinds without permission.
+/// Runs a gateway with the arguments and ServiceAccount of a workload, and checks that it becomes
+/// ready. `unwatched` are kinds without permission.
 fn run_as_shipped(
     plane: &ControlPlane,
     workload: &Value,
@@ -171,7 +171,8 @@ fn run_as_shipped(
     gateway
 }
 
-/// Waits until the gateway has loaded `count` session ticket keys, one after the other. Returns the keys.
+/// Waits until the gateway has loaded `count` session ticket keys, one after the other. Returns the
+/// keys.
 fn expect_ticket_keys(plane: &ControlPlane, gateway: &Gateway, count: usize) -> Value {
     eventually("the keys are not used", || {
         gateway

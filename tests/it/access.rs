@@ -1,5 +1,5 @@
-//! Access control by client address: `whitelist-source-range`, `denylist-source-range` and the settings with these
-//! names.
+//! Access control by client address: `whitelist-source-range`, `denylist-source-range` and the
+//! settings with these names.
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::certificates::Authority;

@@ -1,4 +1,5 @@
-//! Rules for imports between crates and modules. Each rule is also run with a change that breaks it.
+//! Rules for imports between crates and modules. Each rule is also run with a change that breaks
+//! it.
 
 mod imports;
 mod public_paths;
@@ -186,7 +187,8 @@ fn the_workload_ca_shares_only_objects_and_their_parsers_with_the_store() {
     );
 }
 
-/// `routes` translates all kinds of objects with routes, so that `compile` needs no code for each of them.
+/// `routes` translates all kinds of objects with routes, so that `compile` needs no code for each
+/// of them.
 #[test]
 fn compile_does_not_import_ingresses() {
     let imports_ingress = |code: &str| {

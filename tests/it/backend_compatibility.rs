@@ -1,4 +1,5 @@
-//! Annotations for backends that do not know their public URL, or that need a particular form of HTTP.
+//! Annotations for backends that do not know their public URL, or that need a particular form of
+//! HTTP.
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;

@@ -1,5 +1,5 @@
-//! Black-box tests of `portcullis ca`: commands on a state directory, and the CSR service with a generated Python
-//! client.
+//! Black-box tests of `portcullis ca`: commands on a state directory, and the CSR service with a
+//! generated Python client.
 
 mod citadel;
 mod folders;

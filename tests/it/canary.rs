@@ -39,7 +39,8 @@ fn canary(annotations: &[(&str, &str)]) -> Ingress {
         .fold(plain, |it, (name, value)| it.annotation(name, value))
 }
 
-/// Creates the Ingresses `main` in file 2 and `canary` in file 3. The endpoints of the canary are in file 5.
+/// Creates the Ingresses `main` in file 2 and `canary` in file 3. The endpoints of the canary are
+/// in file 5.
 fn start(main: &Ingress, canary: &Ingress) -> (Gateway, [Backend; 2]) {
     let backends = ["main", "new"].map(named);
     let pair = Authority::new("test").leaf(&["a.example"]).issue();

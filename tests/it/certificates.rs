@@ -616,7 +616,8 @@ fn an_invalid_update_keeps_the_last_good_certificate() {
     assert_eq!(site.served("a.test"), Some(0x41));
     site.until_served("a.test", 0x43);
 
-    // An Ingress that refers to a missing Secret keeps its certificate. An existing Secret is used immediately.
+    // An Ingress that refers to a missing Secret keeps its certificate. An existing Secret is used
+    // immediately.
     site.write_secret("other", &pair(0x44, &["a.test"]));
     site.write(
         "ingresses.yaml",

@@ -165,7 +165,8 @@ fn redirects_to_the_error_page_instead_of_400() {
     let bad = client(&Authority::new("other"), "web");
     assert_eq!(edge.show(A, &bad).get(A, "/").status, 302);
     assert_eq!(edge.show(A, &client(&root, "web")).get(A, "/").status, 200);
-    // An error page on the same host also requires a certificate, which would cause a redirect loop.
+    // An error page on the same host also requires a certificate, which would cause a redirect
+    // loop.
     edge.rewrite(A, &[("secret", "ca"), ("error-page", "/no-certificate")]);
     eventually("the other page", || {
         edge.gateway.tls_client(A).get(A, "/").field("location") == Some("/no-certificate")
@@ -536,7 +537,8 @@ async fn connections_are_not_reused_for_stricter_hosts() {
     }));
 }
 
-/// Sends a request with openssl and `pair`. Returns whether the session in `from` was resumed, and the status.
+/// Sends a request with openssl and `pair`. Returns whether the session in `from` was resumed, and
+/// the status.
 fn resume(
     address: SocketAddr,
     host: &str,
@@ -635,7 +637,8 @@ fn sessions_resume_only_for_the_same_host_and_ca() {
             "a session without a certificate, {version}"
         );
 
-        // Handshakes without a certificate get no session, because the client may have one next time.
+        // Handshakes without a certificate get no session, because the client may have one next
+        // time.
         let nothing = folder.path().join("nothing");
         assert_eq!(
             resume(edge.gateway.https, A, version, None, None, &nothing),

@@ -1,4 +1,5 @@
-//! Files that `config` needs in two places. They are generated copies, because Flux drops symbolic links.
+//! Files that `config` needs in two places. They are generated copies, because Flux drops symbolic
+//! links.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,8 @@ const COPIES: [(&str, &str); 6] = [
         "helm/portcullis/files/prometheus-rule.yaml",
     ),
     ("kubernetes/rbac.yaml", "helm/portcullis/files/rbac.yaml"),
-    // Helm hides `values.yaml` from templates, and the notes need the defaults to find unknown values.
+    // Helm hides `values.yaml` from templates, and the notes need the defaults to find unknown
+    // values.
     (
         "helm/portcullis/values.yaml",
         "helm/portcullis/files/values.yaml",

@@ -1,5 +1,5 @@
-//! Header fields from the configuration: who reads them, and what they cannot do. `tests/oracle` has the cases that
-//! nginx can judge.
+//! Header fields from the configuration: who reads them, and what they cannot do. `tests/oracle`
+//! has the cases that nginx can judge.
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::message::Response;

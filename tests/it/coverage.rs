@@ -1,4 +1,5 @@
-//! Checks that the tests in `e2e/COVERAGE.md` exist, and that it contains all tests named after its rows.
+//! Checks that the tests in `e2e/COVERAGE.md` exist, and that it contains all tests named after its
+//! rows.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -57,7 +57,8 @@ fn finishes_in_flight_requests() {
 #[test]
 fn a_restart_keeps_idle_connections_longer_than_a_shutdown() {
     let backend = Backend::echo();
-    // A shutdown keeps them for 2 s, a restart for 6 s. An attempt that oversleeps both is repeated.
+    // A shutdown keeps them for 2 s, a restart for 6 s. An attempt that oversleeps both is
+    // repeated.
     eventually("a response after 3 s", || {
         let gateway = Gateway::before(&backend);
         let (mut used, mut unused) = (gateway.client(), gateway.client());

@@ -1,4 +1,5 @@
-//! The gateway on a developer's machine: the start, redirects, HSTS and messages about common mistakes.
+//! The gateway on a developer's machine: the start, redirects, HSTS and messages about common
+//! mistakes.
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::client::Client;

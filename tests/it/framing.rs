@@ -1,5 +1,5 @@
-//! Request smuggling (RFC 9112, sections 6.3 and 11.2). The backend must receive exactly the requests that the gateway
-//! responded to. Its parser is as lenient as possible.
+//! Request smuggling (RFC 9112, sections 6.3 and 11.2). The backend must receive exactly the
+//! requests that the gateway responded to. Its parser is as lenient as possible.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -25,8 +25,8 @@ impl Target {
         }
     }
 
-    /// Sends `bytes` on a new connection and returns the status codes until it closes. Checks that the backend
-    /// received a complete request for each of its responses.
+    /// Sends `bytes` on a new connection and returns the status codes until it closes. Checks that
+    /// the backend received a complete request for each of its responses.
     fn attack(&self, bytes: impl AsRef<[u8]>) -> Vec<u16> {
         let before = self.backend.lines().len();
         let mut client = self.gateway.client();

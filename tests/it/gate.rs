@@ -1,5 +1,6 @@
-//! No renewal takes a site down: every source of certificates with every bad replacement, while the gateway runs, after a
-//! restart, after a crash, and after a stop and start. The judge is a client that verifies.
+//! No renewal takes a site down: every source of certificates with every bad replacement, while the
+//! gateway runs, after a restart, after a crash, and after a stop and start. The judge is a client
+//! that verifies.
 
 mod chains;
 mod issuers;

@@ -1,4 +1,5 @@
-//! The fixture of most tests: a gateway built from manifests and settings, its clients and its processes.
+//! The fixture of most tests: a gateway built from manifests and settings, its clients and its
+//! processes.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -18,7 +19,8 @@ pub use crate::launcher::Gateway;
 use crate::launcher::{Folder, Launcher, PROGRAM, portcullis};
 use crate::manifests::{Ingress, secret, service};
 
-/// The timeouts exceed the deadline of `eventually`, so that they close no connection that the gateway leaks.
+/// The timeouts exceed the deadline of `eventually`, so that they close no connection that the
+/// gateway leaks.
 const SETTINGS: &str = "\
 workers: 1
 log-level: debug
@@ -266,7 +268,8 @@ impl Gateway {
         own_memory(generation_of(&self.process.child))
     }
 
-    /// Sets the limit of file descriptors to the open ones. Returns `false` while a lower number is free.
+    /// Sets the limit of file descriptors to the open ones. Returns `false` while a lower number is
+    /// free.
     pub fn forbid_new_files(&self) -> bool {
         let [_, generation] = self.processes();
         let open = fs::read_dir(format!("/proc/{}/fd", generation.as_raw_nonzero())).unwrap();

@@ -51,7 +51,8 @@ fn route(name: &str, host: &str, created: &str, service: &str) -> String {
     )
 }
 
-/// An object of the Gateway API in namespace `default`. `metadata` starts with its name; both are flow mappings.
+/// An object of the Gateway API in namespace `default`. `metadata` starts with its name; both are
+/// flow mappings.
 fn object(kind: &str, metadata: &str, spec: &str) -> String {
     let spec = spec.replace('\n', " ");
     format!(

@@ -1,4 +1,5 @@
-//! The cause and host of failed TLS handshakes, and the problem that rejections after a rotation raise.
+//! The cause and host of failed TLS handshakes, and the problem that rejections after a rotation
+//! raise.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

@@ -329,7 +329,8 @@ fn handles_rejected_and_unsolicited_upgrades() {
     );
 }
 
-/// Waits until a transfer has started, and `sent` stays the same while the worker answers other requests.
+/// Waits until a transfer has started, and `sent` stays the same while the worker answers other
+/// requests.
 fn until_stalled(gateway: &Gateway, sent: &AtomicUsize) -> usize {
     eventually("the transfer stalls", || {
         let (before, mut other) = (sent.load(Ordering::Relaxed), gateway.client());

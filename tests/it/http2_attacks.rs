@@ -261,8 +261,8 @@ fn limits_hpack_expansion() {
     assert_eq!(backend.requests().len(), 1);
 }
 
-/// Floods of frames that require a response or have no content. The client reads all responses, so that only the
-/// limits of the gateway can stop it.
+/// Floods of frames that require a response or have no content. The client reads all responses, so
+/// that only the limits of the gateway can stop it.
 #[test]
 fn limits_floods_of_control_frames() {
     let backend = Backend::echo();
@@ -376,8 +376,8 @@ fn accepts_small_frames_after_the_response() {
     assert_eq!(client.outcome(3), StreamOutcome::Status(200));
 }
 
-/// An HTTP/2 backend that does not read beyond the stream window before `go`. Returns its address and the final length
-/// of the request body.
+/// An HTTP/2 backend that does not read beyond the stream window before `go`. Returns its address
+/// and the final length of the request body.
 fn slow_http2_backend(go: tokio::sync::oneshot::Receiver<()>) -> (SocketAddr, Receiver<usize>) {
     // For the limit of small frames in the h2 crate.
     const BUDGET: usize = 1 << 30;

@@ -1,4 +1,5 @@
-//! HTTP/2 backends that respond early, stop reading or read slowly. One request must not affect others.
+//! HTTP/2 backends that respond early, stop reading or read slowly. One request must not affect
+//! others.
 
 use std::future::poll_fn;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -21,8 +22,8 @@ use crate::manifests::Ingress;
 
 const GRPC: (&str, &str) = ("backend-protocol", "GRPC");
 
-/// Starts a backend with prior knowledge that handles each stream with `answer`. Also returns the number of
-/// connections.
+/// Starts a backend with prior knowledge that handles each stream with `answer`. Also returns the
+/// number of connections.
 pub fn backend<F: Future<Output = ()> + Send + 'static>(
     settings: &Builder,
     answer: impl Fn(Request<RecvStream>, SendResponse<Bytes>) -> F + Clone + Send + 'static,

@@ -1,5 +1,5 @@
-//! Checks of the container image that do not require building it (see `e2e/image/run.sh`): copied files, consistency
-//! with the manifests and the chart, and the capability for low ports.
+//! Checks of the container image that do not require building it (see `e2e/image/run.sh`): copied
+//! files, consistency with the manifests and the chart, and the capability for low ports.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! Settings of ingress-nginx: how many ConfigMaps work unedited, on the collection in `tests/ingress-nginx`, and what
-//! single keys do.
+//! Settings of ingress-nginx: how many ConfigMaps work unedited, on the collection in
+//! `tests/ingress-nginx`, and what single keys do.
 
 use std::fmt::Write;
 use std::fs;
@@ -15,8 +15,8 @@ use crate::manifests::Ingress;
 
 const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ingress-nginx");
 
-/// Returns the reason and the text of each problem that `portcullis check` reports, except unknown keys, which
-/// ingress-nginx ignores too.
+/// Returns the reason and the text of each problem that `portcullis check` reports, except unknown
+/// keys, which ingress-nginx ignores too.
 fn differences(config_map: &str) -> Vec<(String, String)> {
     let folder = tempfile::tempdir().unwrap();
     let settings = folder.path().join("settings.yaml");

@@ -67,7 +67,8 @@ fn setup(application: &Backend) -> Setup {
     Setup::new().service("web", &[application.address()])
 }
 
-/// Serves `a.example` with `/` and `/other`, and `b.example`. The options are annotations, or settings for all routes.
+/// Serves `a.example` with `/` and `/other`, and `b.example`. The options are annotations, or
+/// settings for all routes.
 fn with_login(application: &Backend, options: &[(&str, &str)], is_global: bool) -> Gateway {
     let (annotations, settings) = if is_global {
         (&[][..], options)

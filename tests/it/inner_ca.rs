@@ -1,4 +1,5 @@
-//! The workload CA in the gateway: host certificates, the gateway's client certificate, CSR service, metrics, rotation.
+//! The workload CA in the gateway: host certificates, the gateway's client certificate, CSR
+//! service, metrics, rotation.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -433,7 +434,8 @@ fn any_change_of_a_tls_secret_is_served() {
     }
 }
 
-/// The gateway's certificate, the trusted roots and the client certificate all come from the integrated CA.
+/// The gateway's certificate, the trusted roots and the client certificate all come from the
+/// integrated CA.
 #[tokio::test]
 async fn tunnels_require_certificates_of_the_integrated_ca() {
     let (state, backend) = (State::new(), TcpBackend::echo());

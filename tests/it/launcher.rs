@@ -1,4 +1,5 @@
-//! Runs the gateway in a child process, with free ports and a temporary folder. All fixtures start it through here.
+//! Runs the gateway in a child process, with free ports and a temporary folder. All fixtures start
+//! it through here.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
@@ -20,7 +21,8 @@ pub fn portcullis() -> Command {
     Command::new(PROGRAM)
 }
 
-/// Working directory of a gateway: `settings.yaml`, `manifests/` and `log`. Prints the log if the test fails.
+/// Working directory of a gateway: `settings.yaml`, `manifests/` and `log`. Prints the log if the
+/// test fails.
 pub struct Folder(TempDir);
 
 impl Folder {
@@ -50,7 +52,8 @@ impl Folder {
         self.edit_settings(&[], lines);
     }
 
-    /// Like [`Self::set`], and removes keys in the same write, so that the gateway cannot act on a part.
+    /// Like [`Self::set`], and removes keys in the same write, so that the gateway cannot act on a
+    /// part.
     pub fn edit_settings(&self, removed: &[&str], lines: &str) {
         fn key(line: &str) -> Option<&str> {
             line.split(':')
@@ -102,7 +105,8 @@ impl Launcher {
         }
     }
 
-    /// Adds `serve` and its options to `program`: [`portcullis()`], a copy of it, or a shell that executes it.
+    /// Adds `serve` and its options to `program`: [`portcullis()`], a copy of it, or a shell that
+    /// executes it.
     pub fn command(&self, mut program: Command) -> Command {
         let [http, https, admin] = self.ports.map(|address| address.port().to_string());
         let log = File::options()

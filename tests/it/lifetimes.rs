@@ -1,4 +1,5 @@
-//! Connections end after their number of requests or their time, and requests follow names and endpoints that move.
+//! Connections end after their number of requests or their time, and requests follow names and
+//! endpoints that move.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};

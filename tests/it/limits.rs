@@ -32,8 +32,8 @@ fn start(backend: &Backend, settings: &[&str], ingresses: &[Ingress]) -> Gateway
         .start()
 }
 
-/// Returns how many of `wanted` requests the backend responds to. The others must get `status`. Each uses a new
-/// connection, so that all workers are involved.
+/// Returns how many of `wanted` requests the backend responds to. The others must get `status`.
+/// Each uses a new connection, so that all workers are involved.
 fn served(gateway: &Gateway, host: &str, client: &str, wanted: usize, status: u16) -> usize {
     let request = format!("GET / HTTP/1.1\r\nHost: {host}\r\nX-Forwarded-For: {client}\r\n\r\n");
     let answers = (0..wanted).map(|_| gateway.client().ask(&request).status);

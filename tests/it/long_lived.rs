@@ -1,8 +1,9 @@
-//! A gateway that has followed many changes of its folder must equal a newly started one, in its admin port,
-//! handshakes and responses.
+//! A gateway that has followed many changes of its folder must equal a newly started one, in its
+//! admin port, handshakes and responses.
 //!
-//! Changes follow a fixed seed; try others with `LONG_LIVED_SEED=… cargo test --test it long_lived`. Last good states would
-//! differ, so invalid files are corrected before each comparison, and referenced Secrets are never deleted.
+//! Changes follow a fixed seed; try others with
+//! `LONG_LIVED_SEED=… cargo test --test it long_lived`. Last good states would differ, so invalid
+//! files are corrected before each comparison, and referenced Secrets are never deleted.
 
 use std::collections::BTreeMap;
 use std::fs;

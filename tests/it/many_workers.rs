@@ -1,4 +1,5 @@
-//! An idle gateway accepts the same with any number of workers, and all workers together keep to its limits.
+//! An idle gateway accepts the same with any number of workers, and all workers together keep to
+//! its limits.
 
 use portcullis::testing::backend::{After, Backend};
 use portcullis::testing::certificates::Authority;
@@ -122,7 +123,8 @@ fn assert_limits(workers: usize) {
     }
     assert_eq!(gateway.metric("portcullis_load_shed_total"), 0.0);
 
-    // One more can fit if its last part is large. The gateway can refuse a body before it has read all of it.
+    // One more can fit if its last part is large. The gateway can refuse a body before it has read
+    // all of it.
     for _ in 0..2 {
         let mut client = gateway.client();
         let _ = client.wire.send(upload("auth.example"));

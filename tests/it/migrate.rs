@@ -51,7 +51,8 @@ fn service_of(url: &str) -> Option<(String, String, u16)> {
     }
 }
 
-/// An Ingress in a namespace of its own, with the objects that it names. `known` are the Services of other Ingresses.
+/// An Ingress in a namespace of its own, with the objects that it names. `known` are the Services
+/// of other Ingresses.
 fn with_named_objects(
     mut ingress: Value,
     authority: &Authority,
@@ -157,7 +158,8 @@ fn with_named_objects(
     json!({"apiVersion": "v1", "kind": "List", "items": objects})
 }
 
-/// The differences from ingress-nginx that `portcullis check` reports, by Ingress. Both ignore unknown annotations.
+/// The differences from ingress-nginx that `portcullis check` reports, by Ingress. Both ignore
+/// unknown annotations.
 fn differences(ingresses: &[Value]) -> BTreeMap<String, Vec<String>> {
     let folder = tempfile::tempdir().unwrap();
     let authority = Authority::new("collection");

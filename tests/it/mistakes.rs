@@ -1,4 +1,5 @@
-//! Mistakes of newcomers in a folder of manifests. Each gets a message with the cause and the next step.
+//! Mistakes of newcomers in a folder of manifests. Each gets a message with the cause and the next
+//! step.
 
 use std::fs;
 

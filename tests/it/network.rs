@@ -12,7 +12,8 @@ use crate::required;
 
 static NETWORKS: AtomicUsize = AtomicUsize::new(0);
 
-/// Machine N, starting at 1, has the addresses 10.77.0.N and fd77::N. The first one is also the switch.
+/// Machine N, starting at 1, has the addresses 10.77.0.N and fd77::N. The first one is also the
+/// switch.
 pub struct Network {
     machines: Vec<(&'static str, String)>,
 }

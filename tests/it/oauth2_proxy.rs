@@ -1,4 +1,5 @@
-//! A login through oauth2-proxy, with the manifests of `docs/external-authentication.md`. curl is the browser.
+//! A login through oauth2-proxy, with the manifests of `docs/external-authentication.md`. curl is
+//! the browser.
 
 use std::net::TcpStream;
 use std::process::{Command, Stdio};

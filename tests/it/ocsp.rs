@@ -1,4 +1,5 @@
-//! OCSP stapling with OpenSSL and a misbehaving responder. Each staple is verified against its certificate.
+//! OCSP stapling with OpenSSL and a misbehaving responder. Each staple is verified against its
+//! certificate.
 
 mod openssl;
 mod responder;
@@ -37,8 +38,8 @@ fn must_staple(ca: &Ca, host: &str, responder: &Responder) -> Issued {
     leaf
 }
 
-/// Returns whether the handshake was stapled. A staple must match the certificate and be valid at `before`, the time
-/// before the handshake.
+/// Returns whether the handshake was stapled. A staple must match the certificate and be valid at
+/// `before`, the time before the handshake.
 fn is_stapled(seen: &Seen, ca: &Ca, before: Timestamp) -> bool {
     let Some(staple) = &seen.staple else {
         return false;

@@ -34,7 +34,8 @@ fn namespace(name: &str) -> Namespace {
     }
 }
 
-/// The namespace `shop` owns the host, and `blog` is younger. Both have the Service `web` and the Secret `login`.
+/// The namespace `shop` owns the host, and `blog` is younger. Both have the Service `web` and the
+/// Secret `login`.
 struct Site {
     provider: Provider,
     backend: Backend,

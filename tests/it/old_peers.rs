@@ -1,4 +1,5 @@
-//! Peers that need what rustls lacks: each failure has its cause, and `migrate` finds them in advance.
+//! Peers that need what rustls lacks: each failure has its cause, and `migrate` finds them in
+//! advance.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! Properties that hold for every combination of features, checked with seeded random manifests.
 //!
-//! Each round starts one gateway with many hosts. `PORTCULLIS_SEED` is the seed of the first round, and
-//! `PORTCULLIS_ROUNDS` the number of rounds.
+//! Each round starts one gateway with many hosts. `PORTCULLIS_SEED` is the seed of the first round,
+//! and `PORTCULLIS_ROUNDS` the number of rounds.
 
 mod access;
 pub mod client;

@@ -1,4 +1,5 @@
-//! Paths that a backend can read in several ways. `properties::paths` combines them with the other features.
+//! Paths that a backend can read in several ways. `properties::paths` combines them with the other
+//! features.
 
 use portcullis::testing::backend::{After, Backend};
 

@@ -1,4 +1,5 @@
-//! Request bodies that are read before a backend gets them, with a `Content-Length` (`proxy-request-buffering`).
+//! Request bodies that are read before a backend gets them, with a `Content-Length`
+//! (`proxy-request-buffering`).
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -110,7 +110,8 @@ fn an_incomplete_response_stays_incomplete() {
     });
 }
 
-/// A buffered response that is requested later and has been sent shows that the first one had its time.
+/// A buffered response that is requested later and has been sent shows that the first one had its
+/// time.
 #[test]
 fn the_backend_and_the_kind_of_response_decide_too() {
     let yes = "X-Accel-Buffering: yes";

@@ -1,5 +1,5 @@
-//! Responses of backends. Ambiguous ones result in 502, and their connection is not reused (response queue
-//! poisoning).
+//! Responses of backends. Ambiguous ones result in 502, and their connection is not reused
+//! (response queue poisoning).
 
 use portcullis::testing::backend::{After, Backend};
 

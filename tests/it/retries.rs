@@ -55,8 +55,8 @@ fn with_body(method: &str, path: &str, body: &str) -> String {
     )
 }
 
-/// Refuses the first request for each path after its body, or for `/stream` after its first data. Otherwise returns
-/// the body while it arrives, followed by the trailer `x-sum`.
+/// Refuses the first request for each path after its body, or for `/stream` after its first data.
+/// Otherwise returns the body while it arrives, followed by the trailer `x-sum`.
 fn refusing_once() -> SocketAddr {
     let seen = Arc::new(Mutex::new(HashSet::new()));
     let (address, _) = backend(&Builder::new(), move |request, mut respond| {
@@ -183,8 +183,8 @@ async fn a_100_continue_does_not_prevent_a_retry() {
     }
 }
 
-/// Answers the first request of each connection with a graceful GOAWAY, and with 200 if `accepted` is 1. Also
-/// returns the number of connections.
+/// Answers the first request of each connection with a graceful GOAWAY, and with 200 if `accepted`
+/// is 1. Also returns the number of connections.
 fn ending_after(accepted: u32, burst_sent: Arc<OnceLock<()>>) -> (SocketAddr, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, connections) = (

@@ -1,4 +1,5 @@
-//! Revocation of certificates in Secrets, as their CA publishes it in a CRL or announces it with ARI.
+//! Revocation of certificates in Secrets, as their CA publishes it in a CRL or announces it with
+//! ARI.
 
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};

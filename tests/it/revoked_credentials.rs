@@ -1,4 +1,5 @@
-//! Removing an API key or a password ends the WebSockets and streams that it has opened, and no others.
+//! Removing an API key or a password ends the WebSockets and streams that it has opened, and no
+//! others.
 
 use std::net::TcpStream;
 

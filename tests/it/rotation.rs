@@ -1,7 +1,7 @@
 //! Certificate rotations under load, which clients must not notice.
 //!
-//! `PORTCULLIS_ROTATIONS=1000` sets the number of rotations and Secrets. The default is lower, to finish within a
-//! minute.
+//! `PORTCULLIS_ROTATIONS=1000` sets the number of rotations and Secrets. The default is lower, to
+//! finish within a minute.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,4 +1,5 @@
-//! The admin port and the commands show all that is served: ports, listeners, weights, access rules and limits.
+//! The admin port and the commands show all that is served: ports, listeners, weights, access rules
+//! and limits.
 
 use std::io::Read;
 use std::net::{SocketAddr, TcpStream, UdpSocket};

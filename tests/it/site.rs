@@ -1,4 +1,5 @@
-//! A gateway with a folder of manifests, and clients that check certificates: openssl, and raw ClientHello messages.
+//! A gateway with a folder of manifests, and clients that check certificates: openssl, and raw
+//! ClientHello messages.
 
 use std::fs;
 use std::io::{Read, Write};

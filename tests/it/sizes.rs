@@ -125,7 +125,8 @@ fn migrate_does_not_repeat_long_annotations_for_too_many_paths() {
     assert!(String::from_utf8_lossy(&refused.stderr).contains("more than 16 MiB of annotations"));
 }
 
-/// The statuses of `/`, `/admin` and `/admin/public` beside an Ingress for `/admin` that `rules` continues.
+/// The statuses of `/`, `/admin` and `/admin/public` beside an Ingress for `/admin` that `rules`
+/// continues.
 fn statuses_beside(rules: &str) -> [u16; 3] {
     let backend = Backend::echo();
     let open = Ingress::new("open", "a.test")

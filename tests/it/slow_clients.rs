@@ -1,4 +1,5 @@
-//! Clients that read slowly, with the queues of the real kernel: they lose nothing, and the log has what they got.
+//! Clients that read slowly, with the queues of the real kernel: they lose nothing, and the log has
+//! what they got.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
@@ -146,7 +147,8 @@ fn ten_restarts_lose_no_byte_in_any_version() {
     );
 }
 
-/// The rest of the response is in the kernel of the client, which cannot send credit to a closed socket.
+/// The rest of the response is in the kernel of the client, which cannot send credit to a closed
+/// socket.
 #[test]
 fn a_draining_connection_waits_for_a_client_that_is_still_reading() {
     let backend = sized();
@@ -305,7 +307,8 @@ fn a_small_response_waits_for_at_most_256_kib_of_a_download() {
             .concat(),
             END_STREAM,
         );
-        // Nothing is read meanwhile, so that the result does not depend on the speed of the backend.
+        // Nothing is read meanwhile, so that the result does not depend on the speed of the
+        // backend.
         eventually("the small response", || {
             gateway.log().matches("/100 ").count() == stream as usize / 2
         });
@@ -340,7 +343,8 @@ fn logged(gateway: &Gateway, count: usize) -> Vec<(u64, String)> {
     lines()
 }
 
-/// Responses of this length fit into the queues of HTTP/1.1 and, in part, of HTTP/2, but not into the client's buffer.
+/// Responses of this length fit into the queues of HTTP/1.1 and, in part, of HTTP/2, but not into
+/// the client's buffer.
 const QUEUED: [usize; 2] = [1_000_000, 190_000];
 
 #[test]

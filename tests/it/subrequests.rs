@@ -32,7 +32,8 @@ pub fn login() -> Backend {
     })
 }
 
-/// `namespace` has the Services `web` and `login`. The objects of namespaces that sort later are older.
+/// `namespace` has the Services `web` and `login`. The objects of namespaces that sort later are
+/// older.
 struct Tenant {
     namespace: &'static str,
     web: Backend,

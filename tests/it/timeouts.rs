@@ -73,7 +73,8 @@ fn an_idle_worker_sleeps() {
         thread::sleep(Duration::from_secs(3));
         gateway.worker_sleeps() - before
     };
-    // The connection to the backend is closed after a while. A regular timer would wake the worker 30 times.
+    // The connection to the backend is closed after a while. A regular timer would wake the worker
+    // 30 times.
     eventually("an idle worker", || woken_within_three_seconds() < 5);
     // The stopped clock does not affect the timeout for headers.
     let mut silent = gateway.client();
@@ -279,7 +280,8 @@ fn slow_clients_do_not_affect_others() {
     drop(slow);
 }
 
-/// Advances the clock of the worker, which has a resolution of 0.1 s and stands still while the worker does not run.
+/// Advances the clock of the worker, which has a resolution of 0.1 s and stands still while the
+/// worker does not run.
 fn pass_ticks(client: &mut frames::Frames) {
     for _ in 0..5 {
         thread::sleep(Duration::from_millis(100));

@@ -1,4 +1,5 @@
-//! Routes that require a JSON Web Token. `properties::access` combines them with all other features.
+//! Routes that require a JSON Web Token. `properties::access` combines them with all other
+//! features.
 
 use std::sync::{Arc, Mutex};
 

@@ -68,7 +68,8 @@ fn client(port: &str) -> UdpSocket {
     socket
 }
 
-/// Repeats `text` until there is a response. Skips late responses to the repetitions of an earlier text.
+/// Repeats `text` until there is a response. Skips late responses to the repetitions of an earlier
+/// text.
 fn ask(client: &UdpSocket, text: &str) -> String {
     let mut buffer = [0; 2048];
     client

@@ -1,4 +1,5 @@
-//! The state of hosts and the list of changes, in the JSON API and on the command line. `tests/page` has the web page.
+//! The state of hosts and the list of changes, in the JSON API and on the command line.
+//! `tests/page` has the web page.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

@@ -29,7 +29,8 @@ pub struct Case {
     pub replies: BTreeMap<String, Vec<String>>,
     /// One in each line: `GET /path | Name: value | Name: value`.
     pub requests: String,
-    /// Requests, counted from 1, that only nginx forwards, each with its row in the list of differences.
+    /// Requests, counted from 1, that only nginx forwards, each with its row in the list of
+    /// differences.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub refused: BTreeMap<usize, String>,
     /// Part of the names of hosts and objects.

@@ -1,5 +1,6 @@
-//! Runs cases against a real nginx, configured as ingress-nginx would configure it, and against Portcullis. Compares
-//! the responses, and what the backend, the login service, the mirror and the error page service received.
+//! Runs cases against a real nginx, configured as ingress-nginx would configure it, and against
+//! Portcullis. Compares the responses, and what the backend, the login service, the mirror and the
+//! error page service received.
 //!
 //! `docs/testing.md` describes the cases and the environment variables.
 
@@ -132,7 +133,8 @@ fn run(
             .collect()
     };
     let (of_portcullis, of_nginx) = (send(portcullis), send(&nginx));
-    // A mirror can get its copy after the client got the response. nginx finishes all copies before it exits.
+    // A mirror can get its copy after the client got the response. nginx finishes all copies before
+    // it exits.
     nginx.stop(Signal::QUIT);
     let copies = |server: &Server| {
         server

@@ -18,7 +18,8 @@ const NOT_COMPARED: [&str; 5] = [
     "transfer-encoding",
 ];
 
-/// Values by receiver (`client` or a service) and part (`:status`, `:request`, `:framing`, `:body` or the name of a field).
+/// Values by receiver (`client` or a service) and part (`:status`, `:request`, `:framing`, `:body`
+/// or the name of a field).
 #[derive(Default)]
 pub struct Outcome(BTreeMap<(&'static str, String), Vec<String>>);
 

@@ -1,5 +1,5 @@
-//! The differences that are intended. Each names a row of `cli::migrate::differences`, and counts only where
-//! `portcullis migrate` reports that row for the case.
+//! The differences that are intended. Each names a row of `cli::migrate::differences`, and counts
+//! only where `portcullis migrate` reports that row for the case.
 
 mod annotations;
 
@@ -79,8 +79,8 @@ pub const TOLERATED: &[(&str, Covers)] = &[
     ("OtherTlsPolicy", annotations::other_tls_policy),
 ];
 
-/// Describes the differences that no row in `reported` covers, and adds the rows that cover one to `needed`.
-/// `refused` is the row because of which only nginx forwards the request.
+/// Describes the differences that no row in `reported` covers, and adds the rows that cover one to
+/// `needed`. `refused` is the row because of which only nginx forwards the request.
 pub fn faults(
     at: &Context<'_>,
     refused: Option<&String>,
@@ -181,7 +181,8 @@ fn is_about_client(field: &str) -> bool {
     starts.iter().any(|start| field.starts_with(start))
 }
 
-/// Covers only fields for which nginx has no value of its own, and only if Portcullis has none of the client.
+/// Covers only fields for which nginx has no value of its own, and only if Portcullis has none of
+/// the client.
 fn trusted_fields_in_subrequests(it: &Difference<'_>, at: &Context<'_>) -> bool {
     let sent = at.sent(it.part);
     let is_replaced = is_about_client(it.part)

@@ -1,5 +1,5 @@
-//! The nginx configuration that the behavior of ingress-nginx 1.15 amounts to, with its default settings except
-//! `ssl-redirect: "false"`. Snippets go in verbatim.
+//! The nginx configuration that the behavior of ingress-nginx 1.15 amounts to, with its default
+//! settings except `ssl-redirect: "false"`. Snippets go in verbatim.
 //!
 //! This file describes ingress-nginx. Never adapt it to what Portcullis does.
 
@@ -82,7 +82,8 @@ pub fn configuration(cases: &[Case], ports: Ports, services: &Services) -> Strin
         + &cases.iter().flat_map(both).collect::<String>()
 }
 
-/// Each scheme has its own servers, so that the redirect to HTTPS needs no `if`, which would displace those of snippets.
+/// Each scheme has its own servers, so that the redirect to HTTPS needs no `if`, which would
+/// displace those of snippets.
 fn servers(case: &Case, is_https: bool, ports: Ports, services: &Services) -> String {
     let listen = if is_https {
         format!("{} ssl", ports.https)
@@ -152,7 +153,8 @@ struct Route<'a> {
     id: String,
     ingress: &'a Ingress,
     path: &'a str,
-    /// `None` for the location `/` of a host without such a rule, which leads to the default backend.
+    /// `None` for the location `/` of a host without such a rule, which leads to the default
+    /// backend.
     service: Option<&'a str>,
     unread: Map,
     is_https: bool,
@@ -165,8 +167,8 @@ struct Route<'a> {
 }
 
 impl Route<'_> {
-    /// With `patterns`, all paths of the host are regular expressions. The order of the steps matters for the
-    /// directives of the rewrite module, and for those that set the same field.
+    /// With `patterns`, all paths of the host are regular expressions. The order of the steps
+    /// matters for the directives of the rewrite module, and for those that set the same field.
     fn translate(mut self, patterns: bool) -> String {
         let (namespace, service, path) = (
             &self.ingress.namespace,
@@ -240,7 +242,8 @@ impl Route<'_> {
         self.directives.push(directives.into());
     }
 
-    /// Does the work of DNS: returns the host of `url`, and `url` with the address of a Service or of nginx itself.
+    /// Does the work of DNS: returns the host of `url`, and `url` with the address of a Service or
+    /// of nginx itself.
     fn resolve(&self, url: &str) -> (String, String) {
         let (scheme, rest) = url.split_once("://").expect("a URL");
         let (host, path) =

@@ -1,5 +1,5 @@
-//! The admin page and the login in headless Chromium: runs `*.test.js` of this folder against the program. Screenshots
-//! go to `target/tmp/page`.
+//! The admin page and the login in headless Chromium: runs `*.test.js` of this folder against the
+//! program. Screenshots go to `target/tmp/page`.
 
 #[path = "../support/required.rs"]
 mod required;

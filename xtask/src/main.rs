@@ -1,5 +1,5 @@
-//! `cargo xtask`: the development tasks. A task turns its arguments into a [`plan::Plan`], which checks its
-//! requirements and then starts Cargo or scripts in the root of the repository.
+//! `cargo xtask`: the development tasks. A task turns its arguments into a [`plan::Plan`], which
+//! checks its requirements and then starts Cargo or scripts in the root of the repository.
 
 mod menu;
 mod plan;
@@ -53,8 +53,8 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Read at run time, because Cargo reuses the program for a clone that has moved or shares its target folder. Without
-/// Cargo, it is the clone in which the program was built.
+/// Read at run time, because Cargo reuses the program for a clone that has moved or shares its
+/// target folder. Without Cargo, it is the clone in which the program was built.
 fn root() -> PathBuf {
     let manifest =
         env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());

@@ -132,7 +132,8 @@ impl Plan {
     }
 }
 
-/// `builds` get the CPU time that downloads, waiting tests and long compilations of one crate leave idle.
+/// `builds` get the CPU time that downloads, waiting tests and long compilations of one crate leave
+/// idle.
 fn run_beside(steps: &[Step], builds: &[Step], timings: &Timings) -> Result<(), String> {
     let has_failed = AtomicBool::new(false);
     thread::scope(|scope| {

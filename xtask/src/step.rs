@@ -60,7 +60,8 @@ impl Step {
 fn command(words: &[String]) -> Command {
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]);
-    // `cargo run` set these for xtask. A build script that tracks one would run again after each plain `cargo`.
+    // `cargo run` set these for xtask. A build script that tracks one would run again after each
+    // plain `cargo`.
     for (name, _) in env::vars_os() {
         if name
             .to_str()

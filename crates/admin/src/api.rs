@@ -1,5 +1,5 @@
-//! JSON responses of the admin port. Scripts, `portcullis certs`, `portcullis status` and the status page read them:
-//! fields are added, but never renamed or removed.
+//! JSON responses of the admin port. Scripts, `portcullis certs`, `portcullis status` and the
+//! status page read them: fields are added, but never renamed or removed.
 
 mod access;
 pub mod certificates;

@@ -1,8 +1,8 @@
 //! Admin port: health checks, metrics, a JSON API and a status page, all read-only.
 //!
-//! The app runs [`serve`] on a thread of its own, so that it neither delays traffic nor waits for a compile. There is
-//! no authentication: the port listens on the loopback address by default, rejects unknown host names, and returns no
-//! private keys or Secret values.
+//! The app runs [`serve`] on a thread of its own, so that it neither delays traffic nor waits for a
+//! compile. There is no authentication: the port listens on the loopback address by default,
+//! rejects unknown host names, and returns no private keys or Secret values.
 //!
 //! Start reading at `server`, which maps each path to a function in `api` or [`metrics`]. Most of
 //! the API presents the results of the [`monitor`], which finds out which hosts fail, and why.

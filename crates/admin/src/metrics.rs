@@ -1,7 +1,8 @@
 //! `/metrics` in the Prometheus text format.
 //!
-//! A scrape reads the snapshot, whose routes contain their counters, and takes no lock that a worker uses. Label
-//! values come from the configuration, never from clients, so clients cannot add series.
+//! A scrape reads the snapshot, whose routes contain their counters, and takes no lock that a
+//! worker uses. Label values come from the configuration, never from clients, so clients cannot add
+//! series.
 
 mod certificates;
 mod endpoints;

@@ -1,12 +1,13 @@
-//! Failures with their start time and cause: the data of the admin page and of `portcullis hosts` and `problems`.
+//! Failures with their start time and cause: the data of the admin page and of `portcullis hosts`
+//! and `problems`.
 //!
 //! ```text
 //! control loop ──Configuration──► checks ──► Survey ──differences──► ChangeLog
 //! counters of workers ──► History ───┘
 //! ```
 //!
-//! One thread samples the counters and surveys the hosts every 15 s. After a change, it checks the affected hosts.
-//! Workers never wait for it. See ADR 34.
+//! One thread samples the counters and surveys the hosts every 15 s. After a change, it checks the
+//! affected hosts. Workers never wait for it. See ADR 34.
 
 pub mod affected;
 pub mod changes;
@@ -52,7 +53,8 @@ use self::rotations::Rotations;
 use self::series::STEP;
 use self::survey::{Onsets, Survey};
 
-/// After a survey, the thread rests this many times as long, so that constant changes cost 2 % of a core.
+/// After a survey, the thread rests this many times as long, so that constant changes cost 2 % of a
+/// core.
 const REST: u32 = 50;
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 
@@ -142,7 +144,8 @@ impl Monitor {
         lock(&self.input).configuration.clone()
     }
 
-    /// Blocks for a survey of all hosts, unless the last one is of this second and of the current configuration.
+    /// Blocks for a survey of all hosts, unless the last one is of this second and of the current
+    /// configuration.
     pub fn observe(&self, now: Timestamp) -> MutexGuard<'_, Observed> {
         self.survey(Affected::All, now)
     }
@@ -152,7 +155,8 @@ impl Monitor {
         let mut observed = lock(&self.observed);
         let Observed { survey, history } = &mut *observed;
 
-        // Another thread may have been faster with a later time, and an expired certificate must stay expired.
+        // Another thread may have been faster with a later time, and an expired certificate must
+        // stay expired.
         let now = if survey.at.abs_diff(now) < STEP.into() {
             now.max(survey.at)
         } else {

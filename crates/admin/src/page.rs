@@ -1,9 +1,10 @@
-//! The files of the web page. They load nothing from other origins, and insert all data as text: Trusted Types without
-//! a policy make the browser reject any attempt to parse a string as markup.
+//! The files of the web page. They load nothing from other origins, and insert all data as text:
+//! Trusted Types without a policy make the browser reject any attempt to parse a string as markup.
 
-pub const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; \
-    img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-    require-trusted-types-for 'script'; trusted-types 'none'";
+pub const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src \
+                          'self'; img-src data:; base-uri 'none'; form-action 'none'; \
+                          frame-ancestors 'none'; require-trusted-types-for 'script'; \
+                          trusted-types 'none'";
 
 pub const HTML: &str = include_str!("page/index.html");
 

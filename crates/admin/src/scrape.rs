@@ -22,7 +22,8 @@ pub fn whole(body: impl Into<Bytes>) -> Body {
         .boxed_unsync()
 }
 
-/// Holds `turn` only while it writes, so that a slow client delays no other. A text of one piece has a length.
+/// Holds `turn` only while it writes, so that a slow client delays no other. A text of one piece
+/// has a length.
 pub async fn scrape(state: Arc<AdminState>, turn: Arc<Mutex<()>>) -> io::Result<Body> {
     let (sender, mut pieces) = mpsc::channel(1);
     let mut held = Some(turn.clone().lock_owned().await);

@@ -35,8 +35,8 @@ const TIMEOUTS: Timeouts = Timeouts {
     lifetime: Some(Duration::from_secs(120)),
 };
 
-/// Fields that the gateway adds to requests. Other proxies, such as that of the API server, send `X-Forwarded-For` but
-/// not these.
+/// Fields that the gateway adds to requests. Other proxies, such as that of the API server, send
+/// `X-Forwarded-For` but not these.
 const OF_GATEWAY: [&str; 2] = ["x-forwarded-scheme", "x-scheme"];
 
 /// The paths that `admin-local-only` leaves open.
@@ -106,8 +106,8 @@ pub fn serve(
 
 struct Admin {
     state: Arc<AdminState>,
-    /// Only one response at a time reads the snapshot, so that the admin port takes at most one CPU core from the
-    /// workers.
+    /// Only one response at a time reads the snapshot, so that the admin port takes at most one CPU
+    /// core from the workers.
     turn: Arc<Mutex<()>>,
     rendering: Semaphore,
 }
@@ -238,7 +238,8 @@ fn refuse(request: &Request<Incoming>, peer: Peer, settings: &Settings) -> Optio
         return Some(text(StatusCode::MISDIRECTED_REQUEST, reason));
     }
 
-    // A route with the admin port as its backend must not publish it without the operator's consent.
+    // A route with the admin port as its backend must not publish it without the operator's
+    // consent.
     let is_proxied = peer.is_gateway || OF_GATEWAY.iter().any(|name| headers.contains_key(*name));
     if is_proxied && !is_published(headers, authority, names) {
         return Some(text(
@@ -261,7 +262,8 @@ fn refuse(request: &Request<Incoming>, peer: Peer, settings: &Settings) -> Optio
     None
 }
 
-/// kube-proxy drops the UDP flows of a pod that is not ready. A terminating pod leaves its Services regardless.
+/// kube-proxy drops the UDP flows of a pod that is not ready. A terminating pod leaves its Services
+/// regardless.
 fn drains_quic_in_a_pod(state: &AdminState) -> bool {
     let settings = &state.shared.load().settings;
     state.view().draining && settings.use_http3 && settings.source.capabilities().api_server
@@ -333,8 +335,8 @@ fn secure(headers: &mut HeaderMap) {
     }
 }
 
-/// Rejects unknown host names, to prevent DNS rebinding: a website whose DNS name is changed to this address could
-/// otherwise read the admin port. IP addresses and `localhost` are safe.
+/// Rejects unknown host names, to prevent DNS rebinding: a website whose DNS name is changed to
+/// this address could otherwise read the admin port. IP addresses and `localhost` are safe.
 fn check_host(
     version: Version,
     headers: &HeaderMap,
@@ -370,7 +372,8 @@ fn check_name(host: &str, names: &[String]) -> Result<(), String> {
         Ok(())
     } else {
         Err(format!(
-            "host name {host} is not allowed on the admin port: add it to admin-hosts, or use an IP address"
+            "host name {host} is not allowed on the admin port: add it to admin-hosts, or use an \
+             IP address"
         ))
     }
 }

@@ -1,7 +1,7 @@
 //! Control plane state for the admin port: readiness, sources, diagnostics and restarts.
 //!
-//! The app publishes a new [`View`] through a watch channel after each change. A view contains no secrets, because
-//! every client of the port can read it.
+//! The app publishes a new [`View`] through a watch channel after each change. A view contains no
+//! secrets, because every client of the port can read it.
 
 use std::sync::Arc;
 
@@ -89,7 +89,8 @@ pub struct SourceStatus {
     /// Time of the last state change.
     pub since: Time,
     pub last_error: Option<String>,
-    /// Set while its objects come from the cache in the state directory: when they were last up to date.
+    /// Set while its objects come from the cache in the state directory: when they were last up to
+    /// date.
     pub stale_since: Option<Time>,
 }
 

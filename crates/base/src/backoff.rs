@@ -22,7 +22,8 @@ impl Backoff {
     }
 }
 
-/// Between half and all of `delay`, so that replicas do not retry together. `chance` is a random number in `0.0..1.0`.
+/// Between half and all of `delay`, so that replicas do not retry together. `chance` is a random
+/// number in `0.0..1.0`.
 pub fn with_jitter(delay: Duration, chance: f64) -> Duration {
     delay.mul_f64(0.5 + chance.clamp(0.0, 1.0) / 2.0)
 }

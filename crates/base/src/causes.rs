@@ -2,8 +2,8 @@
 
 use anyhow::Error;
 
-/// Joins the error and its causes, outermost first. Leaves out a cause that the text before it already contains,
-/// because most errors of this project quote their cause.
+/// Joins the error and its causes, outermost first. Leaves out a cause that the text before it
+/// already contains, because most errors of this project quote their cause.
 pub fn with_causes(error: &Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {

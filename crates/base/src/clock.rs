@@ -12,7 +12,8 @@ use time::format_description::well_known::Rfc3339;
 /// A point in time, with the precision of certificates, OCSP responses and tokens: one second.
 ///
 /// It is serialized and printed as seconds since the Unix epoch. The distance between two of them
-/// is a signed number of seconds. All arithmetic saturates, because peers choose many of the values.
+/// is a signed number of seconds. All arithmetic saturates, because peers choose many of the
+/// values.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Timestamp(i64);

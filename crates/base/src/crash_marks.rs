@@ -1,8 +1,10 @@
-//! Marks the object that each thread is applying, in memory that outlives the process. If the process dies, the next
-//! one refuses that version of the object (`docs/adr/0048-objects-that-crash-a-generation.md`).
+//! Marks the object that each thread is applying, in memory that outlives the process. If the
+//! process dies, the next one refuses that version of the object
+//! (`docs/adr/0048-objects-that-crash-a-generation.md`).
 //!
-//! Sources call [`admit`] before they decode an object; later steps call [`mark`]. A mark costs a lookup and a few
-//! stores. Until [`install`] is called, as in commands, nothing is marked or refused.
+//! Sources call [`admit`] before they decode an object; later steps call [`mark`]. A mark costs a
+//! lookup and a few stores. Until [`install`] is called, as in commands, nothing is marked or
+//! refused.
 
 mod record;
 mod watch;
@@ -190,7 +192,8 @@ pub fn admit_text(content: Content) -> Result<Mark, RefusedVersion> {
     }
 }
 
-/// Marks an object that is about to be decoded, and records its version for [`mark`]. Its identity is kind and name.
+/// Marks an object that is about to be decoded, and records its version for [`mark`]. Its identity
+/// is kind and name.
 ///
 /// # Errors
 /// An earlier process died of it.

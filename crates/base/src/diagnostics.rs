@@ -1,5 +1,5 @@
-//! Diagnostics about objects, settings and files, for `check`, the admin API, metrics and Events. They never contain
-//! the value of a Secret.
+//! Diagnostics about objects, settings and files, for `check`, the admin API, metrics and Events.
+//! They never contain the value of a Secret.
 
 mod catalog;
 mod set;

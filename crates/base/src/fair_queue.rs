@@ -1,6 +1,7 @@
 //! A bounded queue in which keys, such as namespaces, take turns.
 //!
-//! The first item of a key waits for at most one item of each other key, however many those have queued.
+//! The first item of a key waits for at most one item of each other key, however many those have
+//! queued.
 
 mod slots;
 
@@ -38,7 +39,8 @@ impl<K: Clone + Eq + Hash, T> FairQueue<K, T> {
         self.len == 0
     }
 
-    /// Appends `item`. A full queue returns the newest item of the key that has the most, which may be `item`.
+    /// Appends `item`. A full queue returns the newest item of the key that has the most, which may
+    /// be `item`.
     pub fn push(&mut self, key: K, item: T) -> Option<T> {
         let mut displaced = None;
         if self.len >= self.capacity {
@@ -107,8 +109,8 @@ pub fn in_turns<K: Clone + Eq + Hash, T>(
     std::iter::from_fn(move || queue.pop().map(|(_, item)| item))
 }
 
-/// Like [`in_turns`], with at most `share` items of each key: the work of one pass of a loop that then looks for newer
-/// work. Also returns whether items were left out.
+/// Like [`in_turns`], with at most `share` items of each key: the work of one pass of a loop that
+/// then looks for newer work. Also returns whether items were left out.
 pub fn one_pass<K: Clone + Eq + Hash, T>(
     items: impl IntoIterator<Item = T>,
     share: usize,

@@ -1,5 +1,5 @@
-//! A boxed slice that keeps a single element inline. Most Ingresses have one host, one rule and one certificate, and
-//! then take one allocation.
+//! A boxed slice that keeps a single element inline. Most Ingresses have one host, one rule and one
+//! certificate, and then take one allocation.
 
 use std::ops::Deref;
 use std::{fmt, mem, slice};

@@ -1,5 +1,5 @@
-//! The header section of a message: one block of text, and a list of its lines in the order in which they arrived
-//! (`docs/adr/0064-a-flat-block-of-fields.md`).
+//! The header section of a message: one block of text, and a list of its lines in the order in
+//! which they arrived (`docs/adr/0064-a-flat-block-of-fields.md`).
 
 mod known;
 mod value;
@@ -38,7 +38,8 @@ struct Line {
     is_sensitive: bool,
 }
 
-/// Contains the hash of each name that was ever added, and some others. It answers most lookups of an absent field.
+/// Contains the hash of each name that was ever added, and some others. It answers most lookups of
+/// an absent field.
 #[derive(Clone, Copy, Default)]
 struct HashFilter([u64; 4]);
 
@@ -109,7 +110,8 @@ impl Fields {
         self.lines.is_empty()
     }
 
-    /// The most [work](crate::work) that a lookup takes, for callers whose number of lookups a tenant decides.
+    /// The most [work](crate::work) that a lookup takes, for callers whose number of lookups a
+    /// tenant decides.
     #[inline]
     pub fn lookup_cost(&self, name: &HeaderName) -> usize {
         let hash = hash(name);
@@ -378,7 +380,8 @@ impl Fields {
         (start as u32, self.text.len() as u32)
     }
 
-    /// Drops the text of removed lines, so that rules that replace a long value again and again take no more memory.
+    /// Drops the text of removed lines, so that rules that replace a long value again and again
+    /// take no more memory.
     #[cold]
     fn make_room(&mut self, more: usize) {
         let used: usize = self

@@ -1,5 +1,5 @@
-//! Why a TLS handshake with a client failed. The names are label values of a metric, and `docs/metrics.md` is generated
-//! from the table.
+//! Why a TLS handshake with a client failed. The names are label values of a metric, and
+//! `docs/metrics.md` is generated from the table.
 
 macro_rules! causes {
     ($($variant:ident: $name:literal, $description:literal;)+) => {
@@ -72,7 +72,8 @@ impl HandshakeCause {
         }
     }
 
-    /// Whether the client claims that the certificate of the gateway is at fault. Any client can send these alerts.
+    /// Whether the client claims that the certificate of the gateway is at fault. Any client can
+    /// send these alerts.
     pub fn is_certificate_alert(self) -> bool {
         matches!(
             self,

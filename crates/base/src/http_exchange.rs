@@ -1,8 +1,10 @@
-//! HTTP/1.1 client for a single request with a limited response, over a connection opened by the caller.
+//! HTTP/1.1 client for a single request with a limited response, over a connection opened by the
+//! caller.
 //!
-//! Used for OCSP responders, key sets of token issuers and health checks. The servers are untrusted: redirects,
-//! cookies and compression are not supported, and errors contain no text of the server. The caller sets the address
-//! and the timeout; dropping the future closes the connection.
+//! Used for OCSP responders, key sets of token issuers and health checks. The servers are
+//! untrusted: redirects, cookies and compression are not supported, and errors contain no text of
+//! the server. The caller sets the address and the timeout; dropping the future closes the
+//! connection.
 
 use std::future::ready;
 
@@ -31,7 +33,8 @@ pub enum ExchangeError {
     TooLarge(usize),
 }
 
-/// Sends `request` and returns the response body. The status must be 200, and the body at most `max_body` bytes.
+/// Sends `request` and returns the response body. The status must be 200, and the body at most
+/// `max_body` bytes.
 pub async fn exchange<S>(
     stream: S,
     request: Request<Full<Bytes>>,
@@ -43,7 +46,8 @@ where
     send_and_read(stream, request, |response| read_body(response, max_body)).await
 }
 
-/// Sends `request` and returns the response, whatever its status. The body must be at most `max_body` bytes.
+/// Sends `request` and returns the response, whatever its status. The body must be at most
+/// `max_body` bytes.
 pub async fn response<S>(
     stream: S,
     request: Request<Full<Bytes>>,

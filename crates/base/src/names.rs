@@ -1,7 +1,8 @@
-//! Host names in canonical form: lower-case ASCII without port and trailing dot; punycode is not decoded.
+//! Host names in canonical form: lower-case ASCII without port and trailing dot; punycode is not
+//! decoded.
 //!
-//! SNI, the Host header, routes and policies all use [`canonical_host`], so that all parts of the gateway agree on the
-//! host of a request.
+//! SNI, the Host header, routes and policies all use [`canonical_host`], so that all parts of the
+//! gateway agree on the host of a request.
 
 pub mod domains;
 pub mod http_url;
@@ -160,7 +161,8 @@ pub enum HostNameError {
     #[error("a label of the host name is empty or longer than 63 characters")]
     Label,
     #[error(
-        "the host name has an invalid character: only letters, digits, '-', '_' and '.' are allowed"
+        "the host name has an invalid character: only letters, digits, '-', '_' and '.' are \
+         allowed"
     )]
     Character,
     #[error("'*' is only allowed as the whole first label, as in *.example.com")]
@@ -169,8 +171,8 @@ pub enum HostNameError {
     Port,
 }
 
-/// Returns `input` without its port and one trailing dot, in lower case. An IPv6 literal keeps its brackets. Borrows
-/// if `input` is canonical already.
+/// Returns `input` without its port and one trailing dot, in lower case. An IPv6 literal keeps its
+/// brackets. Borrows if `input` is canonical already.
 pub fn canonical_host(input: &str) -> Result<Cow<'_, str>, HostNameError> {
     if input.starts_with('[') {
         return canonical_ipv6(input);

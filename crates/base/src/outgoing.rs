@@ -1,5 +1,6 @@
-//! Connections for the gateway's own requests: to CAs, OCSP responders, token issuers and collectors
-//! (`docs/adr/0055-outgoing-connections.md`). Connections to backends are in `portcullis_net::connect`.
+//! Connections for the gateway's own requests: to CAs, OCSP responders, token issuers and
+//! collectors (`docs/adr/0055-outgoing-connections.md`). Connections to backends are in
+//! `portcullis_net::connect`.
 //!
 //! The caller sets the timeout; dropping the future closes all sockets.
 
@@ -27,8 +28,8 @@ use proxy::Proxy;
 pub use proxy::ProxyError;
 use variables::Variables;
 
-/// Who wrote a URL, and thus where its connection may lead. A `proxy` replaces those of the environment. It resolves
-/// host names, so it must check their addresses itself.
+/// Who wrote a URL, and thus where its connection may lead. A `proxy` replaces those of the
+/// environment. It resolves host names, so it must check their addresses itself.
 #[derive(Clone, Copy, Debug)]
 pub enum Reach<'a> {
     /// The operator wrote the URL, so any address is allowed.
@@ -181,7 +182,8 @@ impl Connector {
         Ok(Connection::new(stream, url, None))
     }
 
-    /// The proxy resolves the name. Plain HTTP needs no tunnel, and many proxies allow none to port 80.
+    /// The proxy resolves the name. Plain HTTP needs no tunnel, and many proxies allow none to
+    /// port 80.
     async fn by_name(&self, proxy: &Proxy, url: &HttpUrl) -> Result<Connection, ConnectError> {
         let mut stream = self.open_proxy(proxy).await?;
         if url.https {
@@ -190,8 +192,9 @@ impl Connector {
         Ok(Connection::new(stream, url, (!url.https).then_some(proxy)))
     }
 
-    /// The proxy gets an address, because a second resolution could return one that was not checked. That takes a
-    /// tunnel also for plain HTTP: a proxy would replace `Host` by the address.
+    /// The proxy gets an address, because a second resolution could return one that was not
+    /// checked. That takes a tunnel also for plain HTTP: a proxy would replace `Host` by the
+    /// address.
     async fn by_checked_address(
         &self,
         proxy: &Proxy,

@@ -1,5 +1,5 @@
-//! PEM (RFC 7468): encoder for all modules, parser for the workload CA. `certs::keys` has a more lenient parser for
-//! certificates of hosts.
+//! PEM (RFC 7468): encoder for all modules, parser for the workload CA. `certs::keys` has a more
+//! lenient parser for certificates of hosts.
 //!
 //! Text between blocks is ignored. Errors contain no input, because it may be a private key.
 
@@ -32,8 +32,9 @@ pub fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemErro
     Ok(found)
 }
 
-/// The certificates or revocation lists of a file as people save it: one in DER, or several in PEM, also indented, in
-/// UTF-16, with byte order marks, or joined without a line break. Skipping such a block could drop a revocation.
+/// The certificates or revocation lists of a file as people save it: one in DER, or several in PEM,
+/// also indented, in UTF-16, with byte order marks, or joined without a line break. Skipping such a
+/// block could drop a revocation.
 pub fn parse_saved_file<T: PemObject + From<Vec<u8>>>(bytes: &[u8]) -> Result<Vec<T>, PemError> {
     let converted = crate::text::from_utf16(bytes);
     let text = String::from_utf8_lossy(converted.as_ref().map_or(bytes, |text| text));
@@ -93,7 +94,8 @@ pub fn encode(label: &str, der: &[u8]) -> String {
     text
 }
 
-/// For private keys, reserve [`encoded_length`] first: a reallocated string leaves copies of the key in freed memory.
+/// For private keys, reserve [`encoded_length`] first: a reallocated string leaves copies of the
+/// key in freed memory.
 pub fn append(text: &mut String, label: &str, der: &[u8]) {
     text.extend(["-----BEGIN ", label, "-----\n"]);
     // 48 bytes are a line of 64 characters.

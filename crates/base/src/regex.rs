@@ -1,7 +1,9 @@
-//! Regular expressions from untrusted objects, for untrusted input. Classes such as `\w` are ASCII only.
+//! Regular expressions from untrusted objects, for untrusted input. Classes such as `\w` are ASCII
+//! only.
 //!
-//! A new expression is only parsed, so that its [size](BoundedRegex::size) is known before the automaton is built.
-//! Searches are charged to the [`work`] allowance, and find nothing once that is exhausted.
+//! A new expression is only parsed, so that its [size](BoundedRegex::size) is known before the
+//! automaton is built. Searches are charged to the [`work`] allowance, and find nothing once that
+//! is exhausted.
 
 mod example;
 mod lazy_dfa;
@@ -29,7 +31,8 @@ use crate::work;
 /// `$1` to `$9`.
 pub const MAX_GROUPS: usize = 9;
 
-/// Work units after which a simulation is slower than the lazy DFA. Most searches in paths end before.
+/// Work units after which a simulation is slower than the lazy DFA. Most searches in paths end
+/// before.
 const SHORT_SEARCH: usize = 2_500;
 
 /// Work units to load a prefix that is not in the processor's cache.
@@ -195,7 +198,8 @@ impl BoundedRegex {
         &self.0.text
     }
 
-    /// Upper bound for the memory of the compiled expression, in bytes. The time to compile it is proportional.
+    /// Upper bound for the memory of the compiled expression, in bytes. The time to compile it is
+    /// proportional.
     pub fn size(&self) -> usize {
         self.0.size
     }
@@ -272,7 +276,8 @@ impl BoundedRegex {
         found.then_some(spans)
     }
 
-    /// The first match in `text`, then its groups up to the ninth. Groups that did not participate are empty.
+    /// The first match in `text`, then its groups up to the ninth. Groups that did not participate
+    /// are empty.
     pub fn groups(&self, text: &str) -> Option<Vec<String>> {
         if !self.is_match(text.as_bytes()) {
             return None;

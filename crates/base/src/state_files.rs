@@ -1,8 +1,8 @@
 //! Files that must survive a restart: their default folder, and atomic writes.
 //!
-//! A write has two steps, so that the caller can lock and compare in between. It stages the content in a temporary
-//! file, then renames that with `persist`, or with `persist_noclobber` to keep an existing file. A staged file that is
-//! dropped is deleted.
+//! A write has two steps, so that the caller can lock and compare in between. It stages the content
+//! in a temporary file, then renames that with `persist`, or with `persist_noclobber` to keep an
+//! existing file. A staged file that is dropped is deleted.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -44,7 +44,8 @@ pub fn stage(folder: &Path, content: &[u8]) -> io::Result<NamedTempFile> {
     stage_in(folder, ".tmp", content)
 }
 
-/// Writes and syncs a file that only the owner can read. Its name is `prefix` and random characters.
+/// Writes and syncs a file that only the owner can read. Its name is `prefix` and random
+/// characters.
 pub fn stage_in(folder: &Path, prefix: &str, content: &[u8]) -> io::Result<NamedTempFile> {
     let mut file = tempfile::Builder::new()
         .prefix(prefix)
@@ -54,8 +55,8 @@ pub fn stage_in(folder: &Path, prefix: &str, content: &[u8]) -> io::Result<Named
     Ok(file)
 }
 
-/// Writes and syncs a file at `path`, for callers that recognize the leftovers of a crash by name. Fails if `path`
-/// exists. The umask applies to `mode`.
+/// Writes and syncs a file at `path`, for callers that recognize the leftovers of a crash by name.
+/// Fails if `path` exists. The umask applies to `mode`.
 pub fn stage_at(path: &Path, mode: u32, content: &[u8]) -> io::Result<NamedTempFile> {
     let file = stage_unsynced_at(path, mode, content)?;
     file.as_file().sync_all()?;

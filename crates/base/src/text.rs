@@ -38,8 +38,8 @@ impl fmt::Debug for SecretText {
     }
 }
 
-/// Reads a file that a person may have saved: converts UTF-16, and removes a byte-order mark. Binary content, such as
-/// DER, stays as it is.
+/// Reads a file that a person may have saved: converts UTF-16, and removes a byte-order mark.
+/// Binary content, such as DER, stays as it is.
 pub fn read(file: &Path) -> io::Result<Vec<u8>> {
     fs::read(file).map(to_utf8)
 }
@@ -52,7 +52,8 @@ pub fn read_to_string(file: &Path) -> io::Result<String> {
 /// Returns the text without its byte-order mark.
 ///
 /// # Errors
-/// `InvalidData` if the bytes are neither UTF-8 nor UTF-16 with a mark. The error never quotes them.
+/// `InvalidData` if the bytes are neither UTF-8 nor UTF-16 with a mark. The error never quotes
+/// them.
 pub fn decode(bytes: Vec<u8>) -> io::Result<String> {
     let message = "expected text in UTF-8, or in UTF-16 with a byte-order mark";
     String::from_utf8(to_utf8(bytes))
@@ -69,8 +70,8 @@ fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
     mem::take(&mut bytes)
 }
 
-/// Converts UTF-16 with a byte-order mark, as written by PowerShell, to UTF-8. Returns `None` for any other input. The
-/// result may contain a private key, so it is overwritten on drop.
+/// Converts UTF-16 with a byte-order mark, as written by PowerShell, to UTF-8. Returns `None` for
+/// any other input. The result may contain a private key, so it is overwritten on drop.
 pub fn from_utf16(bytes: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let (to_unit, units): (fn([u8; 2]) -> u16, _) = match bytes {
         [0xff, 0xfe, units @ ..] => (u16::from_le_bytes, units),
@@ -88,14 +89,15 @@ pub fn from_utf16(bytes: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     Some(text)
 }
 
-/// Whether `char` can control a terminal, end a line or reorder text: C0, DEL, C1, the separators of lines and
-/// paragraphs, and the bidirectional controls.
+/// Whether `char` can control a terminal, end a line or reorder text: C0, DEL, C1, the separators
+/// of lines and paragraphs, and the bidirectional controls.
 pub fn is_unprintable(char: char) -> bool {
     char.is_control()
         || matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// One line for a terminal, with escapes such as `\n` and `\u{1b}`. Escaping it again changes nothing.
+/// One line for a terminal, with escapes such as `\n` and `\u{1b}`. Escaping it again changes
+/// nothing.
 pub fn printable(text: impl fmt::Display) -> String {
     escaped(&text.to_string(), |char| char.escape_default().collect())
 }
@@ -148,8 +150,8 @@ pub fn wrap_markdown(page: &str) -> String {
     wrapped
 }
 
-/// Splits `line` at spaces, except in its indentation, in code spans, and before words such as `-` or `16.` that
-/// would start a list at the beginning of a line.
+/// Splits `line` at spaces, except in its indentation, in code spans, and before words such as `-`
+/// or `16.` that would start a list at the beginning of a line.
 fn unbreakable_words(line: &str) -> Vec<&str> {
     let mut words = Vec::new();
     let mut start = 0;

@@ -1,10 +1,11 @@
 //! The allowance for work whose cost is a product of configuration and input, such as matching.
 //!
-//! Work is counted, not timed, so a slow or loaded machine reaches the same decision. A unit is about a nanosecond.
+//! Work is counted, not timed, so a slow or loaded machine reaches the same decision. A unit is
+//! about a nanosecond.
 //!
-//! Code that does such work calls [`spend`] and stops if that fails. Its result is then meaningless: the caller of
-//! [`Allowance::meter`] must check [`Allowance::is_exhausted`] before it acts on any result. Outside of `meter`, there
-//! is no limit.
+//! Code that does such work calls [`spend`] and stops if that fails. Its result is then
+//! meaningless: the caller of [`Allowance::meter`] must check [`Allowance::is_exhausted`] before it
+//! acts on any result. Outside of `meter`, there is no limit.
 
 use std::cell::Cell;
 
@@ -98,7 +99,8 @@ pub(crate) fn left() -> usize {
     usize::try_from(CURRENT.get().left).unwrap_or(usize::MAX)
 }
 
-/// Like [`spend`], for work that only speeds up later requests. A failure does not exhaust the allowance.
+/// Like [`spend`], for work that only speeds up later requests. A failure does not exhaust the
+/// allowance.
 pub(crate) fn spend_spare(units: usize) -> bool {
     let current = CURRENT.get();
     let Some(spare) = current.spare.checked_sub(units as u64) else {

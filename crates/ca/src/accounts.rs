@@ -1,7 +1,7 @@
 //! Secrets with a key and certificate for each ServiceAccount of the managed namespaces.
 //!
-//! [`plan`] decides for one account from the current state alone (level-triggered); [`reconcile_all`] applies the
-//! plans.
+//! [`plan`] decides for one account from the current state alone (level-triggered);
+//! [`reconcile_all`] applies the plans.
 
 mod history;
 mod plan;

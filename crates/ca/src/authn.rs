@@ -1,8 +1,8 @@
 //! Authentication of callers of the CSR service.
 //!
-//! The result is one SPIFFE ID. Authenticators run in a fixed order, and the first success wins: the client
-//! certificate, JWTs verified with issuer keys, TokenReview. [`AuthnError`] is for the log only; clients get one
-//! generic message. It contains no part of a token.
+//! The result is one SPIFFE ID. Authenticators run in a fixed order, and the first success wins:
+//! the client certificate, JWTs verified with issuer keys, TokenReview. [`AuthnError`] is for the
+//! log only; clients get one generic message. It contains no part of a token.
 
 pub mod api_server;
 mod https;
@@ -205,8 +205,8 @@ impl Authenticators {
         verified
     }
 
-    /// Verifies a bearer token with the keys of the configured issuers, and otherwise by TokenReview.
-    /// If both fail, the error has both reasons.
+    /// Verifies a bearer token with the keys of the configured issuers, and otherwise by
+    /// TokenReview. If both fail, the error has both reasons.
     async fn authenticate_token(
         &self,
         token: &str,

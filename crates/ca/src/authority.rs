@@ -1,6 +1,7 @@
 //! Signing certificate, key, chain and trusted roots of the CA.
 //!
-//! [`Authority::new`] verifies all parts together. Each certificate is verified as a peer would, before it is handed out.
+//! [`Authority::new`] verifies all parts together. Each certificate is verified as a peer would,
+//! before it is handed out.
 
 mod accepted;
 mod errors;
@@ -210,7 +211,8 @@ impl Authority {
         authority.self_test(now)
     }
 
-    /// Issues a client and server certificate. Its lifetime ends with [`Self::expires_at`] at the latest.
+    /// Issues a client and server certificate. Its lifetime ends with [`Self::expires_at`] at the
+    /// latest.
     pub fn issue(
         &self,
         public_key: &PublicKey,
@@ -243,8 +245,9 @@ impl Authority {
         self.verified(issued, now)
     }
 
-    /// Issues a certificate for this process, also with a revoked signer: the process must run to publish that list.
-    /// Omits the names that constraints forbid, because a single one makes peers reject the others too.
+    /// Issues a certificate for this process, also with a revoked signer: the process must run to
+    /// publish that list. Omits the names that constraints forbid, because a single one makes peers
+    /// reject the others too.
     pub(super) fn issue_own(
         &self,
         public_key: &PublicKey,
@@ -334,8 +337,8 @@ impl Authority {
         self.accepted.check(&self.trust, chain, now.into())
     }
 
-    /// Signs a leaf that expires after `ttl`, or with the chain if that is earlier. Name constraints
-    /// and revocation are left to [`Self::verified`].
+    /// Signs a leaf that expires after `ttl`, or with the chain if that is earlier. Name
+    /// constraints and revocation are left to [`Self::verified`].
     fn sign(
         &self,
         public_key: &PublicKey,
@@ -345,7 +348,8 @@ impl Authority {
         ttl: Duration,
         now: OffsetDateTime,
     ) -> Result<IssuedCertificate, IssueError> {
-        // Certificates have whole seconds; otherwise the lifetime would be up to one second shorter.
+        // Certificates have whole seconds; otherwise the lifetime would be up to one second
+        // shorter.
         let now = now.replace_nanosecond(0).unwrap_or(now);
         let end = self.expires_at();
         if end <= now {
@@ -407,8 +411,8 @@ impl Authority {
             .collect()
     }
 
-    /// Whether one of the CRLs revokes the signing certificate or its chain. Peers with that CRL reject all
-    /// certificates of this CA.
+    /// Whether one of the CRLs revokes the signing certificate or its chain. Peers with that CRL
+    /// reject all certificates of this CA.
     pub fn is_revoked(&self) -> bool {
         self.revoked.is_some()
     }
@@ -438,7 +442,8 @@ impl Authority {
         &self.trust
     }
 
-    /// Returns the leaf of a client certificate chain (leaf first) if it verifies against the current roots and CRLs.
+    /// Returns the leaf of a client certificate chain (leaf first) if it verifies against the
+    /// current roots and CRLs.
     pub fn verify_client(
         &self,
         chain: &[CertificateDer<'static>],
@@ -450,8 +455,8 @@ impl Authority {
         Ok(ParsedCertificate::from_der(leaf.clone())?)
     }
 
-    /// The `cert_chain` of a CSR response: the leaf, each intermediate, and the bundle of all roots as the last
-    /// element.
+    /// The `cert_chain` of a CSR response: the leaf, each intermediate, and the bundle of all roots
+    /// as the last element.
     pub fn csr_response(&self, leaf: &CertificateDer<'_>) -> Vec<String> {
         let mut elements = vec![pem::encode("CERTIFICATE", leaf)];
         elements.extend(self.chain.iter().map(ParsedCertificate::to_pem));

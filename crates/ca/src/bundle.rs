@@ -89,7 +89,8 @@ impl RootBundle {
         other.roots.iter().all(|root| self.contains(root))
     }
 
-    /// Whether this is `other`, except for missing roots that were renewed with the same subject and key.
+    /// Whether this is `other`, except for missing roots that were renewed with the same subject
+    /// and key.
     pub fn can_replace(&self, other: &Self) -> bool {
         let has_current_root = other.roots.first().is_some_and(|root| self.contains(root));
         other.contains_all(self)

@@ -1,4 +1,5 @@
-//! SPIFFE bundle endpoint: serves the roots to other trust domains over HTTPS, without client authentication.
+//! SPIFFE bundle endpoint: serves the roots to other trust domains over HTTPS, without client
+//! authentication.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ use super::own_certificate::OwnCertificateError;
 use super::server_certificate::{ServerCertificate, http1_tls};
 use super::source_limit::SourceLimit;
 
-/// Path in the SPIFFE ID of the endpoint. No ServiceAccount has such an ID, so no workload can impersonate it.
+/// Path in the SPIFFE ID of the endpoint. No ServiceAccount has such an ID, so no workload can
+/// impersonate it.
 const ID_PATH: &str = "/portcullis/bundle-endpoint";
 const REFRESH_HINT: Duration = Duration::from_secs(5 * 60);
 /// Interval of checking for new roots and for the renewal of the certificate.
@@ -74,7 +76,8 @@ impl BundleEndpoint {
         Ok(endpoint)
     }
 
-    /// Serves the bundle, and keeps it and the server certificate current until the port has drained.
+    /// Serves the bundle, and keeps it and the server certificate current until the port has
+    /// drained.
     pub async fn serve(mut self, listener: TcpListener, stop: Stop) {
         let tls = self.certificate.tls();
         let document = self.document.subscribe();
@@ -122,7 +125,8 @@ impl BundleEndpoint {
         let authority = self.authority.load_full();
         if !self.roots.same_as(authority.roots()) {
             self.roots = authority.roots().clone();
-            // From the clock, so that it also increases across restarts and replicas, without a stored counter.
+            // From the clock, so that it also increases across restarts and replicas, without a
+            // stored counter.
             let milliseconds = u64::try_from(now.unix_timestamp_nanos() / 1_000_000).unwrap_or(0);
             self.sequence = milliseconds.max(self.sequence + 1);
             self.document
@@ -153,7 +157,8 @@ fn respond(method: &Method, document: Bytes) -> Response<Full<Bytes>> {
     response
 }
 
-/// A JWK Set (SPIFFE Trust Domain and Bundle, section 4), with the same roots as the ClusterTrustBundle.
+/// A JWK Set (SPIFFE Trust Domain and Bundle, section 4), with the same roots as the
+/// ClusterTrustBundle.
 fn encode(roots: &RootBundle, sequence: u64) -> Value {
     let mut keys = Vec::new();
     for root in roots.iter().filter(|root| root.permissions.is_ca) {

@@ -30,8 +30,8 @@ pub type RequestSender = http2::SendRequest<tonic::body::Body>;
 
 /// Opens an HTTP/2 connection over TLS to the CSR service at `address` (`HOST:PORT`).
 ///
-/// `server_name` is the name in the server certificate, if it differs from the host in `address`. `identity` is the
-/// client certificate.
+/// `server_name` is the name in the server certificate, if it differs from the host in `address`.
+/// `identity` is the client certificate.
 pub async fn connect<'a>(
     address: &str,
     server_name: Option<&str>,

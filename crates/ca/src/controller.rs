@@ -1,7 +1,8 @@
 //! Control loop of the CA: updates the root, ConfigMaps and Secrets.
 //!
-//! [`Controller::reconcile`] is level-triggered and safe to repeat. Its parts fail independently: errors are logged and
-//! retried, and the current authority stays in use. All replicas follow the root; only the leader writes.
+//! [`Controller::reconcile`] is level-triggered and safe to repeat. Its parts fail independently:
+//! errors are logged and retried, and the current authority stays in use. All replicas follow the
+//! root; only the leader writes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -111,8 +112,8 @@ impl<S: CaStore> Controller<S> {
         self.root_error.as_deref()
     }
 
-    /// Reads the change token first, so that changes during a reconciliation cause another one. Without changes and due
-    /// renewals, no object is read.
+    /// Reads the change token first, so that changes during a reconciliation cause another one.
+    /// Without changes and due renewals, no object is read.
     pub async fn reconcile(&mut self, now: OffsetDateTime) {
         let token = self.store.change_token().await;
         let has_changed = !token
@@ -189,7 +190,8 @@ impl<S: CaStore> Controller<S> {
         })
     }
 
-    /// Updates ConfigMaps and Secrets if this replica is the leader. The three parts fail independently.
+    /// Updates ConfigMaps and Secrets if this replica is the leader. The three parts fail
+    /// independently.
     async fn update_objects(
         &mut self,
         token: ChangeToken,
@@ -300,7 +302,8 @@ impl<S: CaStore> Controller<S> {
             .is_err()
         {
             tracing::warn!(
-                "workloads that read the new roots and lists reject all certificates of the previous signer"
+                "workloads that read the new roots and lists reject all certificates of the \
+                 previous signer"
             );
         }
 
@@ -327,7 +330,9 @@ impl<S: CaStore> Controller<S> {
         if done.replaced > 0 {
             tracing::warn!(
                 config_maps = done.replaced,
-                "replaced unrelated root certificates: certificates issued under them no longer verify; if they are still in use, add those roots with --root-cert or to root-cert.pem"
+                "replaced unrelated root certificates: certificates issued under them no longer \
+                 verify; if they are still in use, add those roots with --root-cert or to \
+                 root-cert.pem"
             );
         }
 
@@ -376,7 +381,8 @@ impl<S: CaStore> Controller<S> {
     }
 }
 
-/// Only the message of the API server identifies an immutable ConfigMap. The CA has no permission to delete one.
+/// Only the message of the API server identifies an immutable ConfigMap. The CA has no permission
+/// to delete one.
 fn write_failure(map: &ObjectName, error: &StoreError) -> String {
     let is_immutable = error.to_string().contains("immutable");
     let advice = if is_immutable {

@@ -1,7 +1,7 @@
 //! Certificate signing requests (PKCS#10, RFC 2986).
 //!
-//! Only the public key is used. Subject, names and extensions are ignored, because the identity comes from
-//! authentication.
+//! Only the public key is used. Subject, names and extensions are ignored, because the identity
+//! comes from authentication.
 
 use aws_lc_rs::signature as aws;
 use portcullis_base::pem::{self, PemError};
@@ -31,7 +31,8 @@ pub enum CsrError {
     #[error("the key of the certificate signing request is too weak: RSA needs at least 2048 bits")]
     WeakKey,
     #[error(
-        "the key of the certificate signing request has an unsupported type: use ECDSA P-256, P-384 or P-521, Ed25519 or RSA"
+        "the key of the certificate signing request has an unsupported type: use ECDSA P-256, \
+         P-384 or P-521, Ed25519 or RSA"
     )]
     UnsupportedKey,
     #[error("the signature algorithm of the certificate signing request is weak or unsupported")]
@@ -57,7 +58,8 @@ impl PublicKey {
         Self::from_csr_der(&pem::signing_request(text)?)
     }
 
-    /// Verifies a request in DER and returns its key. The requested names and extensions are ignored.
+    /// Verifies a request in DER and returns its key. The requested names and extensions are
+    /// ignored.
     pub fn from_csr_der(der: &[u8]) -> Result<Self, CsrError> {
         if der.len() > MAX_CSR_BYTES {
             return Err(CsrError::TooLarge(der.len()));

@@ -7,22 +7,26 @@ use super::certificate::{ParsedCertificate, RootFingerprint};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Discontinuity {
     #[error(
-        "there is no signing certificate for the published root {root}: restore the Secret or the files of the CA. {}",
+        "there is no signing certificate for the published root {root}: restore the Secret or the \
+         files of the CA. {}",
         how_to_start_over(root)
     )]
     NoSigner { root: PublishedRoot },
     #[error(
-        "the signing certificate {signer} does not lead to the published root {root}, so running workloads would reject its \
-         certificates: restore the previous CA, and give it the new root first (in its root-cert.pem, or with `ca trust`). {}",
+        "the signing certificate {signer} does not lead to the published root {root}, so running \
+         workloads would reject its certificates: restore the previous CA, and give it the new \
+         root first (in its root-cert.pem, or with `ca trust`). {}",
         how_to_start_over(root)
     )]
     Unrelated { signer: String, root: PublishedRoot },
     #[error(
-        "a published list revokes the signing certificate {signer} or its chain ({error}): replace it"
+        "a published list revokes the signing certificate {signer} or its chain ({error}): \
+         replace it"
     )]
     Revoked { signer: String, error: IssueError },
     #[error(
-        "the signing certificate {signer} cannot issue for the trust domain {trust_domain}: {error}"
+        "the signing certificate {signer} cannot issue for the trust domain {trust_domain}: \
+         {error}"
     )]
     Unfit {
         signer: String,
@@ -62,8 +66,8 @@ impl std::fmt::Display for PublishedRoot {
 
 fn how_to_start_over(root: &PublishedRoot) -> String {
     format!(
-        "To start over, after which no running workload is trusted, run `portcullis ca init --replace-root {}` or set that \
-         fingerprint as ca.replaceRoot in the chart",
+        "To start over, after which no running workload is trusted, run `portcullis ca init \
+         --replace-root {}` or set that fingerprint as ca.replaceRoot in the chart",
         root.fingerprint
     )
 }

@@ -1,7 +1,7 @@
 //! Distribution of root certificates and CRLs in ConfigMaps.
 //!
-//! [`distribute`] compares the existing ConfigMaps with the expected ones (level-triggered) and writes the
-//! differences. Other keys of a ConfigMap are preserved.
+//! [`distribute`] compares the existing ConfigMaps with the expected ones (level-triggered) and
+//! writes the differences. Other keys of a ConfigMap are preserved.
 
 use std::collections::BTreeMap;
 
@@ -86,8 +86,9 @@ pub fn parse_bundle(map: &RawConfigMap) -> Option<RootBundle> {
 pub enum Role<'a> {
     /// A running CA, with its options for Secrets if it writes them.
     Service(Option<&'a AccountOptions>),
-    /// A command, which knows neither the namespaces nor the additional roots of a service. It exchanges the roots
-    /// `previous`, and never takes over a ConfigMap with unrelated ones. Once a service has run, it creates none.
+    /// A command, which knows neither the namespaces nor the additional roots of a service. It
+    /// exchanges the roots `previous`, and never takes over a ConfigMap with unrelated ones. Once a
+    /// service has run, it creates none.
     Command { previous: &'a RootBundle },
 }
 
@@ -105,7 +106,8 @@ pub struct DistributionSummary {
 }
 
 impl DistributionSummary {
-    /// Carries out and records the step for one ConfigMap. Returns who has the ConfigMap afterwards.
+    /// Carries out and records the step for one ConfigMap. Returns who has the ConfigMap
+    /// afterwards.
     async fn apply<S: CaStore>(&mut self, store: &S, name: &ObjectName, step: Step) -> Claim {
         match step {
             Step::Keep => {}
@@ -247,7 +249,8 @@ impl Planner<'_> {
                 // The other CA issues nothing here, so it lets one that does take the ConfigMap.
                 Ownership::Contested(OtherWriter::Installation(_))
                     if self.issues_in(namespace) && ownership::is_yielded(labels) => {}
-                // A conflict is reported only if it keeps data out of a namespace that this CA wants.
+                // A conflict is reported only if it keeps data out of a namespace that this CA
+                // wants.
                 Ownership::Contested(other) if has_new_data && !yields => {
                     return leave(Some(other));
                 }

@@ -1,4 +1,5 @@
-//! Test fixtures of the CA: certificates with chosen defects, signing requests, and verification with OpenSSL.
+//! Test fixtures of the CA: certificates with chosen defects, signing requests, and verification
+//! with OpenSSL.
 
 use std::collections::BTreeSet;
 use std::io::Write;

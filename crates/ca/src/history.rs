@@ -1,5 +1,5 @@
-//! The editions of the CA that were published, by which a backup is recognized. They are a key of the ConfigMap
-//! `istio-security`.
+//! The editions of the CA that were published, by which a backup is recognized. They are a key of
+//! the ConfigMap `istio-security`.
 
 use super::authority::Authority;
 use super::bundle::Edition;

@@ -1,8 +1,9 @@
 //! TLS Secrets for Ingress hosts, requested with the annotation `issue-certificate`.
 //!
-//! The CA manages only Secrets with its own label and deletes those that no Ingress requests. Permission to write an
-//! Ingress must not allow impersonation: the CA issues no certificates for cluster-internal names or for hosts that
-//! another namespace claimed first, and the certificates are valid for servers only.
+//! The CA manages only Secrets with its own label and deletes those that no Ingress requests.
+//! Permission to write an Ingress must not allow impersonation: the CA issues no certificates for
+//! cluster-internal names or for hosts that another namespace claimed first, and the certificates
+//! are valid for servers only.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -55,7 +56,8 @@ pub enum HostError {
     #[error("no certificate for {0:?}: reserved for cluster services or the CA")]
     Reserved(String),
     #[error(
-        "no certificate for {0:?}: its last label is a namespace, so it may be the name of a cluster service"
+        "no certificate for {0:?}: its last label is a namespace, so it may be the name of a \
+         cluster service"
     )]
     InNamespace(String),
     #[error(
@@ -158,8 +160,8 @@ impl<'a> Claims<'a> {
         *first = precedence.min(*first);
     }
 
-    /// Whether `namespace` claimed `host` first. A wildcard must also be older than claims of other namespaces for
-    /// hosts that it covers.
+    /// Whether `namespace` claimed `host` first. A wildcard must also be older than claims of other
+    /// namespaces for hosts that it covers.
     fn check(&self, host: &str, namespace: &str) -> Result<(), HostError> {
         let claimed = |owner: &Precedence<'_>| HostError::Claimed {
             host: host.to_owned(),
@@ -227,7 +229,8 @@ pub fn plan(
     stored.plan(name, authority, &options.grace, now)
 }
 
-/// Creates, renews and deletes the Secrets of all hosts. Also returns the rejected hosts by Ingress.
+/// Creates, renews and deletes the Secrets of all hosts. Also returns the rejected hosts by
+/// Ingress.
 pub async fn reconcile<S: CaStore>(
     store: &S,
     authority: &Authority,
@@ -333,8 +336,8 @@ fn issue<'a>(
     Ok(secret)
 }
 
-/// Rejects names by which cluster clients may reach a service: `NAME.NAMESPACE`, `NAME.NAMESPACE.svc` and everything
-/// in the cluster domain, which is not known here.
+/// Rejects names by which cluster clients may reach a service: `NAME.NAMESPACE`,
+/// `NAME.NAMESPACE.svc` and everything in the cluster domain, which is not known here.
 fn validate_name(
     host: &str,
     namespaces: &BTreeSet<&str>,

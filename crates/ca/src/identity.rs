@@ -56,7 +56,8 @@ impl WorkloadNames {
         }
     }
 
-    /// Adds the names of a verified certificate. Citadel accepted any text, so they are not validated.
+    /// Adds the names of a verified certificate. Citadel accepted any text, so they are not
+    /// validated.
     pub(super) fn inherit(mut self, mut names: Vec<String>) -> Self {
         names.retain(|name| !self.dns.contains(name));
         self.dns.append(&mut names);
@@ -106,8 +107,8 @@ pub struct CustomDnsNames {
 }
 
 impl CustomDnsNames {
-    /// Parses `ACCOUNT.NAMESPACE:DNSNAME,…`. Invalid entries are skipped and returned as errors; an account may have
-    /// several entries.
+    /// Parses `ACCOUNT.NAMESPACE:DNSNAME,…`. Invalid entries are skipped and returned as errors; an
+    /// account may have several entries.
     pub fn parse(list: &str) -> (Self, Vec<NameError>) {
         let mut names = Self::default();
         let mut errors = Vec::new();
@@ -125,7 +126,8 @@ impl CustomDnsNames {
         (names, errors)
     }
 
-    /// Adds the Service names of Istio's admission webhooks in `namespace`, which the API server verifies.
+    /// Adds the Service names of Istio's admission webhooks in `namespace`, which the API server
+    /// verifies.
     pub fn with_webhooks(mut self, namespace: &str) -> Self {
         for service in ["istio-sidecar-injector", "istio-galley"] {
             let names = self

@@ -1,4 +1,5 @@
-//! A running CA: controller, CSR service, bundle endpoint, signer of pod certificates and leader election.
+//! A running CA: controller, CSR service, bundle endpoint, signer of pod certificates and leader
+//! election.
 //!
 //! `portcullis ca serve` runs it in the foreground, the gateway in a separate thread.
 
@@ -64,7 +65,8 @@ pub struct InstanceOptions {
     /// DNS names and IP addresses in the certificate of the CSR service.
     pub hosts: Vec<String>,
     pub issuers: Vec<IssuerOptions>,
-    /// Root certificates for https key sets; `None` means the public roots and those of the machine.
+    /// Root certificates for https key sets; `None` means the public roots and those of the
+    /// machine.
     pub issuer_roots: Option<RootBundle>,
     /// Initial key sets, and later the fetched ones.
     pub fetched_keys: FetchedKeys,
@@ -156,7 +158,8 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// Loads or creates the CA, and calls `report` while it has to wait for that. Must be called within a Tokio runtime, which then runs the watches.
+    /// Loads or creates the CA, and calls `report` while it has to wait for that. Must be called
+    /// within a Tokio runtime, which then runs the watches.
     pub async fn start(
         store: AnyStore,
         options: InstanceOptions,
@@ -211,7 +214,8 @@ impl Instance {
         })
     }
 
-    /// Runs until `stop` becomes true, then drains open calls. Calls `report` when the problems change.
+    /// Runs until `stop` becomes true, then drains open calls. Calls `report` when the problems
+    /// change.
     pub async fn run(
         self,
         listeners: Listeners,
@@ -415,7 +419,8 @@ fn authenticators(
     }
 }
 
-/// The parts that clients wait for. Each has its own thread, so that long reconciliations do not delay it.
+/// The parts that clients wait for. Each has its own thread, so that long reconciliations do not
+/// delay it.
 #[derive(Default)]
 struct Threads(Vec<thread::JoinHandle<()>>);
 
@@ -523,7 +528,8 @@ async fn wait_for_signer(
                 .is_some()
         {
             tracing::info!(
-                "the gateway presents the certificate in the Secret of its account while the CA waits"
+                "the gateway presents the certificate in the Secret of its account while the CA \
+                 waits"
             );
         }
 

@@ -41,11 +41,13 @@ pub enum KeyError {
     #[error("invalid private key: {0}")]
     Pem(#[from] PemError),
     #[error(
-        "invalid private key: expected ECDSA, Ed25519 or RSA (not RSA-PSS) in PKCS#8, PKCS#1 or SEC1"
+        "invalid private key: expected ECDSA, Ed25519 or RSA (not RSA-PSS) in PKCS#8, PKCS#1 or \
+         SEC1"
     )]
     Malformed,
     #[error(
-        "unsupported type of private key: use ECDSA P-256, P-384 or P-521, Ed25519, or RSA of 2048 bits or more"
+        "unsupported type of private key: use ECDSA P-256, P-384 or P-521, Ed25519, or RSA of \
+         2048 bits or more"
     )]
     Unsupported,
     #[error("cannot generate a key")]
@@ -85,7 +87,8 @@ impl PrivateKey {
         Zeroizing::new(pem::encode(label, der))
     }
 
-    /// `None` unless this is an RSA key in PKCS#8 format, whose third field is the PKCS#1 key (RFC 5208, section 5).
+    /// `None` unless this is an RSA key in PKCS#8 format, whose third field is the PKCS#1 key
+    /// (RFC 5208, section 5).
     pub fn to_pkcs1_pem(&self) -> Option<Zeroizing<String>> {
         let fields = Vec::<AnyRef<'_>>::from_der(self.pair.serialized_der()).ok()?;
         match fields.as_slice() {

@@ -1,5 +1,5 @@
-//! Elects the one writer among all processes that share a root: by a Lease in the namespace of the root, or by a lock
-//! in the state directory.
+//! Elects the one writer among all processes that share a root: by a Lease in the namespace of the
+//! root, or by a lock in the state directory.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Workload CA: a root certificate, certificates for ServiceAccounts and Ingress hosts, and a CSR service.
+//! Workload CA: a root certificate, certificates for ServiceAccounts and Ingress hosts, and a CSR
+//! service.
 //!
 //! ```text
 //! store ► roots / plugged_in ► published ► Authority ──► accounts (Secrets) ── distribution (ConfigMaps)
@@ -6,8 +7,8 @@
 //!                                             └────────► pod_certificates, bundle_endpoint
 //! ```
 //!
-//! An [`authority::Authority`] is immutable; rotation and reload replace it. Callers pass the current time. Private
-//! keys never appear in logs, errors or `Debug`.
+//! An [`authority::Authority`] is immutable; rotation and reload replace it. Callers pass the
+//! current time. Private keys never appear in logs, errors or `Debug`.
 //!
 //! Start with [`controller::Controller::reconcile`], one turn of the control loop. From there,
 //! [`signing_ca`] selects the signer, [`published`] decides whether workloads would accept it, and

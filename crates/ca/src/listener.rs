@@ -1,8 +1,8 @@
 //! HTTP/2 listener of the CSR service, with optional client certificates.
 //!
-//! When the server certificate or the trusted roots change, existing connections get a GOAWAY and clients reconnect.
-//! Clients may connect without credentials, so idle connections are closed and connections are limited per source
-//! address.
+//! When the server certificate or the trusted roots change, existing connections get a GOAWAY and
+//! clients reconnect. Clients may connect without credentials, so idle connections are closed and
+//! connections are limited per source address.
 
 use std::io;
 use std::net::IpAddr;
@@ -177,8 +177,8 @@ impl Drop for CallGuard {
     }
 }
 
-/// Completes when a GOAWAY is safe. A client that is about to call would fail instead of reconnecting, unless its
-/// library retries.
+/// Completes when a GOAWAY is safe. A client that is about to call would fail instead of
+/// reconnecting, unless its library retries.
 async fn wait_for_last_call(calls: &mut watch::Receiver<CallCounts>) {
     let before = calls.borrow().started;
     let has_called = |calls: &CallCounts| calls.in_flight > 0 || calls.started != before;

@@ -1,6 +1,7 @@
 //! Metrics of the CA, with the names of Istio's CA (Citadel) so that existing dashboards work.
 //!
-//! Its counters are registered as gauges, because the text format would append `_total` to their names.
+//! Its counters are registered as gauges, because the text format would append `_total` to their
+//! names.
 
 use std::sync::atomic::AtomicI64;
 
@@ -249,7 +250,8 @@ impl Metrics {
         );
         add(
             "trust_problem",
-            "1 if a signing certificate is refused or revoked, or a list or root needs attention; the log has the reason",
+            "1 if a signing certificate is refused or revoked, or a list or root needs attention; \
+             the log has the reason",
             &self.has_problem,
         );
 

@@ -1,7 +1,7 @@
 //! Workload certificate of the gateway itself, issued by the integrated CA.
 //!
-//! Renewed after half of its lifetime and when the signing certificate or the trusted roots change. After an error,
-//! the current certificate stays in use and the next call retries.
+//! Renewed after half of its lifetime and when the signing certificate or the trusted roots change.
+//! After an error, the current certificate stays in use and the next call retries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -120,7 +120,8 @@ impl OwnCertificate {
         self.identity.set(chain, key, bundle, now.into()).ok()
     }
 
-    /// Issues a certificate if there is none, renewal is due, or `authority` has changed. Returns whether it did.
+    /// Issues a certificate if there is none, renewal is due, or `authority` has changed. Returns
+    /// whether it did.
     pub fn refresh(
         &mut self,
         authority: &Arc<Authority>,

@@ -1,11 +1,12 @@
 //! Ownership of the Secrets and ConfigMaps that the CA writes outside its storage namespace.
 //!
-//! Installations with different storage namespaces have different Leases, so each has a leader. To keep them from
-//! replacing each other's objects without end, every write labels its object. An object without labels is taken over,
-//! because Citadel and earlier releases set none.
+//! Installations with different storage namespaces have different Leases, so each has a leader. To
+//! keep them from replacing each other's objects without end, every write labels its object. An
+//! object without labels is taken over, because Citadel and earlier releases set none.
 //!
-//! The ConfigMap with the roots is the [`Claim`] to its namespace. Only one installation can create it, and the Secrets
-//! of accounts follow it, so that certificates and roots of a namespace come from the same CA.
+//! The ConfigMap with the roots is the [`Claim`] to its namespace. Only one installation can create
+//! it, and the Secrets of accounts follow it, so that certificates and roots of a namespace come
+//! from the same CA.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ use super::store::{Namespace, RawSecret};
 pub const ENVIRONMENT_LABEL: &str = "ca.istio.io/env";
 /// The storage namespace of the last writer.
 const NAMESPACE_LABEL: &str = "portcullis.dev/ca-namespace";
-/// A digest of its signing key. Other roots in an object with the current digest cannot stem from an earlier key.
+/// A digest of its signing key. Other roots in an object with the current digest cannot stem from
+/// an earlier key.
 const KEY_LABEL: &str = "portcullis.dev/ca-key";
 /// Follows the digest if the write has replaced such roots. Once, they may be a manual edit.
 const RESTORED: &str = "-restored";
@@ -34,8 +36,9 @@ type Labels = BTreeMap<String, String>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OtherWriter {
     #[error(
-        "it belongs to the CA with the storage namespace {0}: remove one of the CAs or assign the namespace with \
-         the label {ENVIRONMENT_LABEL}; if that CA no longer exists, remove the label {NAMESPACE_LABEL}"
+        "it belongs to the CA with the storage namespace {0}: remove one of the CAs or assign the \
+         namespace with the label {ENVIRONMENT_LABEL}; if that CA no longer exists, remove the \
+         label {NAMESPACE_LABEL}"
     )]
     Installation(String),
     /// Keeps the labels of this CA, as Citadel and istiod do.
@@ -193,7 +196,8 @@ pub fn is_yielded(labels: &Labels) -> bool {
         .is_some_and(|value| value == YIELDS)
 }
 
-/// Whether this installation did not write an object, and its workloads trust none of the roots `own`.
+/// Whether this installation did not write an object, and its workloads trust none of the roots
+/// `own`.
 pub fn is_of_another_mesh(
     labels: &Labels,
     roots: &RootBundle,

@@ -1,7 +1,8 @@
 //! CA certificate and key provided by the operator ("plugged-in CA"), in a directory or a Secret.
 //!
-//! Supported are the `cacerts` format of Istio and `kubernetes.io/tls`. An incomplete set of files is an error, so
-//! that it is never replaced by a self-signed root. A reload uses a consistent set of files or none.
+//! Supported are the `cacerts` format of Istio and `kubernetes.io/tls`. An incomplete set of files
+//! is an error, so that it is never replaced by a self-signed root. A reload uses a consistent set
+//! of files or none.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,7 +26,8 @@ use super::store::{CaStore, RawSecret, SecretBytes, StoreError};
 /// In the storage namespace.
 pub const SECRET_NAME: &str = "cacerts";
 
-/// Istio adds this empty key to a `cacerts` Secret that it generated itself, which is not a plugged-in CA.
+/// Istio adds this empty key to a `cacerts` Secret that it generated itself, which is not a
+/// plugged-in CA.
 pub(super) const GENERATED_MARKER: &str = "istio-generated";
 
 /// The names of the files with CRLs, which are the same in both formats.
@@ -359,7 +361,8 @@ impl PluggedInCa {
         )
     }
 
-    /// Reads the Secret `cacerts`. Returns `None` if it does not exist or contains no plugged-in CA.
+    /// Reads the Secret `cacerts`. Returns `None` if it does not exist or contains no plugged-in
+    /// CA.
     pub async fn load_secret<S: CaStore>(
         store: &S,
         namespace: &str,
@@ -396,8 +399,8 @@ impl PluggedInCa {
         }
     }
 
-    /// Returns the authority of changed files, if `admit` accepts it. Otherwise the next call tries them again, because
-    /// they can become valid without another change.
+    /// Returns the authority of changed files, if `admit` accepts it. Otherwise the next call tries
+    /// them again, because they can become valid without another change.
     pub async fn reload<S: CaStore>(
         &mut self,
         store: &S,

@@ -1,5 +1,6 @@
-//! Signer of Kubernetes' pod certificates (`certificates.k8s.io/v1`): answers PodCertificateRequests and publishes the
-//! roots as a ClusterTrustBundle. See `docs/adr/0061-pod-certificates.md`.
+//! Signer of Kubernetes' pod certificates (`certificates.k8s.io/v1`): answers
+//! PodCertificateRequests and publishes the roots as a ClusterTrustBundle. See
+//! `docs/adr/0061-pod-certificates.md`.
 
 pub mod ledger;
 pub mod request;
@@ -35,7 +36,8 @@ pub struct SignerName(String);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignerNameError {
     #[error(
-        "invalid signer name {0:?}: expected DOMAIN/NAME in lower case, such as portcullis.dev/workload"
+        "invalid signer name {0:?}: expected DOMAIN/NAME in lower case, such as \
+         portcullis.dev/workload"
     )]
     Syntax(String),
     #[error("signer name {0:?} is reserved for Kubernetes: use another domain")]

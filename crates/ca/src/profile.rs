@@ -1,7 +1,8 @@
-//! Certificate profiles (RFC 5280): encoding and signing of workload certificates, roots and requests.
+//! Certificate profiles (RFC 5280): encoding and signing of workload certificates, roots and
+//! requests.
 //!
-//! Certificates are assembled here because two parts must be copied unchanged: the issuer name, which may contain
-//! repeated components, and the public key.
+//! Certificates are assembled here because two parts must be copied unchanged: the issuer name,
+//! which may contain repeated components, and the public key.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -160,7 +161,8 @@ pub struct RootProfile<'a> {
     pub not_after: OffsetDateTime,
 }
 
-/// Signs a root with critical keyUsage (keyCertSign) and basicConstraints (CA:TRUE, without path length).
+/// Signs a root with critical keyUsage (keyCertSign) and basicConstraints (CA:TRUE, without path
+/// length).
 pub fn sign_root(
     root: &RootProfile<'_>,
     key: &PrivateKey,

@@ -1,4 +1,5 @@
-//! What the workloads trust, and whether a signer continues that (`docs/adr/0071-trust-continues-by-what-is-published.md`).
+//! What the workloads trust, and whether a signer continues that
+//! (`docs/adr/0071-trust-continues-by-what-is-published.md`).
 //!
 //! Only the ConfigMaps of the storage namespace count, because tenants can write the others.
 
@@ -40,7 +41,8 @@ impl Published {
         let crl_map = read_own_map(store, storage_namespace, CRL_MAP).await?;
         let self_signed = read_self_signed(store, storage_namespace).await?;
 
-        // A ConfigMap without the writer's label may be left over from another CA, so it comes last.
+        // A ConfigMap without the writer's label may be left over from another CA, so it comes
+        // last.
         let mut maps: Vec<_> = root_map.iter().chain(&legacy_map).collect();
         maps.sort_by_key(|map| writer_of(&map.labels).is_none());
         let roots = maps.into_iter().find_map(distribution::parse_bundle);
@@ -110,8 +112,9 @@ impl Published {
         }
     }
 
-    /// Whether `next` may sign in place of `current`: workloads must accept its certificates before and after they get its
-    /// roots. A list that revokes the signer in use is admitted, because it must be published.
+    /// Whether `next` may sign in place of `current`: workloads must accept its certificates before
+    /// and after they get its roots. A list that revokes the signer in use is admitted, because it
+    /// must be published.
     pub fn admit(
         &self,
         next: &Authority,
@@ -139,7 +142,8 @@ impl Published {
             next.can_issue(now).map_err(unfit)?;
         }
 
-        // Before the change, workloads have only the published roots. Without any, nothing can break.
+        // Before the change, workloads have only the published roots. Without any, nothing can
+        // break.
         let roots_in_use = self.roots_in_use(options, now);
         let Some(first_root) = roots_in_use.iter().next() else {
             return Ok(());
@@ -167,8 +171,8 @@ impl Published {
         })
     }
 
-    /// The published roots that a set from a backup lacks. A set that was never in use is the operator's next step, and
-    /// removes the roots that it does not have.
+    /// The published roots that a set from a backup lacks. A set that was never in use is the
+    /// operator's next step, and removes the roots that it does not have.
     fn roots_missing_from_backup(
         &self,
         edition: Edition,
@@ -187,8 +191,9 @@ impl Published {
         }
     }
 
-    /// If the Secret comes from a backup, adds the roots to it that were published since. Must precede any other change of
-    /// the Secret, after which it is no longer known as a backup. `current` is the root of a running CA.
+    /// If the Secret comes from a backup, adds the roots to it that were published since. Must
+    /// precede any other change of the Secret, after which it is no longer known as a backup.
+    /// `current` is the root of a running CA.
     pub async fn complete_backup<S: CaStore>(
         &self,
         store: &S,
@@ -219,8 +224,9 @@ impl Published {
         Ok(())
     }
 
-    /// Returns `stored`, extended by the published roots and CRLs that workloads still depend on, or
-    /// unchanged if they do not form a valid authority. The roots that the operator `removed` stay out.
+    /// Returns `stored`, extended by the published roots and CRLs that workloads still depend on,
+    /// or unchanged if they do not form a valid authority. The roots that the operator `removed`
+    /// stay out.
     pub fn with_inherited(
         &self,
         stored: &Arc<Authority>,

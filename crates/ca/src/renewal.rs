@@ -37,7 +37,8 @@ impl RenewalAction {
     /// Restricts an action on an existing Secret to what its ownership allows.
     #[must_use]
     pub fn restricted(self, ownership: impl FnOnce() -> Ownership) -> Self {
-        // A Secret that is only due has the expected key and names, so every writer accepts its renewal.
+        // A Secret that is only due has the expected key and names, so every writer accepts its
+        // renewal.
         if matches!(
             self,
             Self::Keep { .. } | Self::Unmanaged | Self::Issue(IssueReason::Due)
@@ -76,7 +77,8 @@ pub struct GracePeriod {
     pub ratio: f64,
     /// Applies if it is longer than `ratio` of the lifetime.
     pub minimum: Duration,
-    /// Fraction of the lifetime by which renewals start earlier, to spread those of certificates issued together.
+    /// Fraction of the lifetime by which renewals start earlier, to spread those of certificates
+    /// issued together.
     pub jitter: f64,
 }
 
@@ -138,7 +140,8 @@ impl StoredChain {
         grace: &GracePeriod,
         now: OffsetDateTime,
     ) -> RenewalAction {
-        // If the signing certificate expires first, a new certificate would not be valid for longer.
+        // If the signing certificate expires first, a new certificate would not be valid for
+        // longer.
         let due =
             (authority.expires_at() > self.leaf.not_after).then(|| due_at(&self.leaf, name, grace));
 
@@ -165,7 +168,8 @@ impl StoredChain {
         }
     }
 
-    /// Decides for a certificate that gets no successor: it stays while it works, until its renewal would be due.
+    /// Decides for a certificate that gets no successor: it stays while it works, until its renewal
+    /// would be due.
     pub fn plan_without_renewal(
         &self,
         name: &ObjectName,
@@ -205,8 +209,8 @@ fn is_signed_with(leaf: &ParsedCertificate, authority: &Authority, now: OffsetDa
     verify(leaf.der(), &[], &anchor, Purpose::Server, now).is_ok()
 }
 
-/// Start of the grace period: `max(ratio × lifetime, minimum)` before expiry, and up to `jitter × lifetime` earlier.
-/// The jitter is constant for each certificate.
+/// Start of the grace period: `max(ratio × lifetime, minimum)` before expiry, and up to
+/// `jitter × lifetime` earlier. The jitter is constant for each certificate.
 pub fn due_at(leaf: &ParsedCertificate, name: &ObjectName, grace: &GracePeriod) -> OffsetDateTime {
     let lifetime = (leaf.not_after - leaf.not_before).as_seconds_f64();
     let grace_seconds = (lifetime * grace.ratio).max(grace.minimum.as_secs_f64());

@@ -1,7 +1,8 @@
 //! Self-signed root: creation, renewal with the same key, and replacement of the key.
 //!
-//! The state is one Secret, `istio-ca-secret`. Every change is a single write against the version that was read, so
-//! concurrent replicas cannot overwrite each other. An invalid Secret is reported and never overwritten.
+//! The state is one Secret, `istio-ca-secret`. Every change is a single write against the version
+//! that was read, so concurrent replicas cannot overwrite each other. An invalid Secret is reported
+//! and never overwritten.
 
 mod material;
 pub mod rollover;
@@ -38,8 +39,8 @@ pub struct RootOptions {
     pub grace_percent: u32,
     /// Additional trusted roots, which are not written to the Secret.
     pub extra_roots: RootBundle,
-    /// The maximum TTL of the CSR service in this process. The Secret stores the highest value, which a replacement
-    /// of the key has to wait for.
+    /// The maximum TTL of the CSR service in this process. The Secret stores the highest value,
+    /// which a replacement of the key has to wait for.
     pub max_workload_ttl: Option<Duration>,
     pub next: NextRoot,
     /// A published root that the operator gives up, together with those beside it.
@@ -89,7 +90,8 @@ pub enum RootError {
     #[error("Secret {0} does not exist: there is no root certificate yet")]
     Missing(ObjectName),
     #[error(
-        "Secret {secret} was deleted and cannot be written back ({reason}); restore it before the CA restarts, or the key is lost"
+        "Secret {secret} was deleted and cannot be written back ({reason}); restore it before the \
+         CA restarts, or the key is lost"
     )]
     Deleted {
         secret: ObjectName,
@@ -130,8 +132,8 @@ pub enum RootCheck {
     Renewed(Box<SelfSignedRoot>),
 }
 
-/// The options for the root of an existing mesh: without `istio-ca-secret`, it can be in a Secret `cacerts` that
-/// istiod generated.
+/// The options for the root of an existing mesh: without `istio-ca-secret`, it can be in a Secret
+/// `cacerts` that istiod generated.
 pub async fn locate<S: CaStore>(
     store: &S,
     options: &RootOptions,
@@ -166,8 +168,8 @@ pub async fn restore<S: CaStore>(store: &S, root: &SelfSignedRoot) -> Result<(),
     }
 }
 
-/// Creates a root only if the Secret certainly does not exist. Concurrent callers all get the root that was created
-/// first.
+/// Creates a root only if the Secret certainly does not exist. Concurrent callers all get the root
+/// that was created first.
 pub async fn load_or_create<S: CaStore>(
     store: &S,
     options: &RootOptions,
@@ -229,7 +231,8 @@ pub async fn check<S: CaStore>(
     Ok(RootCheck::Reloaded(Box::new(reloaded)))
 }
 
-/// Renews the root with the same key and subject, due or not. The old root stays in the bundle until it expires.
+/// Renews the root with the same key and subject, due or not. The old root stays in the bundle
+/// until it expires.
 pub async fn rotate<S: CaStore>(
     store: &S,
     options: &RootOptions,

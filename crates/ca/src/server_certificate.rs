@@ -76,8 +76,8 @@ impl ServerCertificate {
         self.tls.subscribe()
     }
 
-    /// Issues a new certificate if renewal is due or `authority` changed, and returns whether it did. After an error,
-    /// the current certificate stays in use.
+    /// Issues a new certificate if renewal is due or `authority` changed, and returns whether it
+    /// did. After an error, the current certificate stays in use.
     pub fn refresh(
         &mut self,
         authority: &Arc<Authority>,
@@ -111,7 +111,8 @@ fn names_of(hosts: &[String]) -> Vec<SubjectName> {
     hosts.iter().map(name).collect()
 }
 
-/// TLS configuration of the bundle endpoint and the admission webhook: HTTP/1.1 without client certificates.
+/// TLS configuration of the bundle endpoint and the admission webhook: HTTP/1.1 without client
+/// certificates.
 pub(crate) fn http1_tls(
     certificate: ChainAndKey,
     _: &Authority,

@@ -1,7 +1,8 @@
 //! CSR service (`istio.v1.auth.IstioCertificateService`).
 //!
-//! The identity in a certificate comes from authentication or authorized impersonation, never from the request.
-//! Responses contain no details about failed authentication; the log does, without tokens or keys.
+//! The identity in a certificate comes from authentication or authorized impersonation, never from
+//! the request. Responses contain no details about failed authentication; the log does, without
+//! tokens or keys.
 
 mod limits;
 
@@ -27,7 +28,8 @@ use super::proto::istio_certificate_service_server::{
 };
 use super::proto::{IstioCertificateRequest, IstioCertificateResponse};
 
-/// Request extension: the client certificate chain, leaf first. Verified in the handshake, which may be long ago.
+/// Request extension: the client certificate chain, leaf first. Verified in the handshake, which
+/// may be long ago.
 #[derive(Clone, Debug)]
 pub struct PeerChain(pub Arc<[CertificateDer<'static>]>);
 
@@ -97,7 +99,8 @@ impl CertificateService {
             .map_err(|RateExceeded| CallError::RateLimited(caller.id.clone()))?;
         let id = self.subject(&caller, &request)?;
 
-        // The slot is taken after authentication, so that anonymous clients cannot use up the limit.
+        // The slot is taken after authentication, so that anonymous clients cannot use up the
+        // limit.
         let _slot = self
             .limiter
             .acquire(id.namespace())
@@ -142,7 +145,8 @@ impl CertificateService {
         request: &Request<IstioCertificateRequest>,
         now: OffsetDateTime,
     ) -> Result<Caller, CallError> {
-        // The handshake may be long ago: since then, roots, CRLs or the validity of the certificate may have changed.
+        // The handshake may be long ago: since then, roots, CRLs or the validity of the certificate
+        // may have changed.
         let authority = self.authority.load_full();
         let peer = request.extensions().get::<PeerChain>();
         let certificate = peer.map(|peer| authority.verify_client(&peer.0, now));

@@ -1,4 +1,5 @@
-//! Selects the signing CA and follows its changes. Each candidate must continue what is [`Published`].
+//! Selects the signing CA and follows its changes. Each candidate must continue what is
+//! [`Published`].
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -60,7 +61,8 @@ impl From<StoreError> for SigningCaError {
 /// Where the CA looks for its signing certificate and key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CaSource {
-    /// The first of: a plugged-in CA in `cacerts`, `istio-ca-secret`, a `cacerts` of istiod, a new root.
+    /// The first of: a plugged-in CA in `cacerts`, `istio-ca-secret`, a `cacerts` of istiod, a new
+    /// root.
     Store,
     /// Like `Store`, but an existing self-signed root comes first.
     SelfSigned,
@@ -138,7 +140,8 @@ impl SigningCa {
             }
             None => {
                 let mut options = roots::locate(store, options).await?;
-                // A key replacement waits for the default maximum in any case, so the Secret can stay unchanged.
+                // A key replacement waits for the default maximum in any case, so the Secret can
+                // stay unchanged.
                 options
                     .max_workload_ttl
                     .take_if(|ttl| *ttl <= TtlPolicy::default().max);
@@ -152,7 +155,8 @@ impl SigningCa {
 
         if published.is_replaced(options) {
             tracing::warn!(
-                "the published root is given up, as the options say: remove its fingerprint from them afterwards"
+                "the published root is given up, as the options say: remove its fingerprint from \
+                 them afterwards"
             );
         }
 
@@ -192,8 +196,8 @@ impl SigningCa {
         }
     }
 
-    /// Must precede [`Self::update`] if the store has changed. Read in this order, the Secret of the CA is never older than
-    /// what is published, unless it comes from a backup.
+    /// Must precede [`Self::update`] if the store has changed. Read in this order, the Secret of
+    /// the CA is never older than what is published, unless it comes from a backup.
     pub async fn read_published<S: CaStore>(&mut self, store: &S) -> Result<(), SigningCaError> {
         self.published = Published::read(store, &self.options.storage_namespace)
             .await?
@@ -306,7 +310,8 @@ impl SigningCa {
         self.warn_of_ignored();
     }
 
-    /// Replaces `authority` only if it changes, because that renews the certificates of this process.
+    /// Replaces `authority` only if it changes, because that renews the certificates of this
+    /// process.
     fn inherit(&mut self, now: OffsetDateTime) {
         let next = self
             .published

@@ -1,5 +1,6 @@
-//! Years of a mesh with two replicas of the CA, an [`operator`] who follows the manual between accidents, and
-//! [`workloads`] that read their files late. Any two workloads must verify each other at every moment, unless one is revoked.
+//! Years of a mesh with two replicas of the CA, an [`operator`] who follows the manual between
+//! accidents, and [`workloads`] that read their files late. Any two workloads must verify each
+//! other at every moment, unless one is revoked.
 //!
 //! `CA_SEEDS=100` runs more years.
 

@@ -1,7 +1,9 @@
-//! Storage of the CA: Secrets and ConfigMaps, and the ServiceAccounts, Namespaces and Ingresses it reads.
+//! Storage of the CA: Secrets and ConfigMaps, and the ServiceAccounts, Namespaces and Ingresses it
+//! reads.
 //!
-//! Writes use optimistic concurrency: each write names the version that it replaces, or none to create the object.
-//! Implementations are [`directory::DirectoryStore`], [`kubernetes::KubernetesStore`] and [`any::AnyStore`].
+//! Writes use optimistic concurrency: each write names the version that it replaces, or none to
+//! create the object. Implementations are [`directory::DirectoryStore`],
+//! [`kubernetes::KubernetesStore`] and [`any::AnyStore`].
 
 pub mod any;
 pub mod directory;
@@ -75,7 +77,8 @@ pub trait CaStore: Send + Sync {
     /// Must be much cheaper than reading the objects: called in every reconciliation.
     fn change_token(&self) -> impl Future<Output = Result<ChangeToken, StoreError>> + Send;
 
-    /// Completes when the change token may differ from `since`; never, if the store has no change notifications.
+    /// Completes when the change token may differ from `since`; never, if the store has no change
+    /// notifications.
     fn changed(&self, since: &ChangeToken) -> impl Future<Output = ()> + Send;
 
     /// `None` only if the Secret certainly does not exist.
@@ -130,7 +133,8 @@ pub trait CaStore: Send + Sync {
 
     fn accounts(&self) -> impl Future<Output = Result<Accounts, StoreError>> + Send;
 
-    /// Ingresses with hosts or certificate requests, without requests for Secrets that have another source.
+    /// Ingresses with hosts or certificate requests, without requests for Secrets that have another
+    /// source.
     fn ingresses(&self) -> impl Future<Output = Result<Vec<IngressHosts>, StoreError>> + Send;
 
     /// The Secrets managed by [`hosts`](super::hosts).

@@ -1,9 +1,10 @@
 //! Certificates of the admission webhook.
 //!
-//! All replicas share a root in a Secret. Each replica issues its own server certificate for the names in the
-//! ValidatingWebhookConfiguration. Any replica creates the root and adds it to `caBundle`, because in a rollout the leader
-//! can be a pod without a webhook, or with another root. Only the leader renews it. A renewed root keeps its key and
-//! name, so certificates verify before `caBundle` is updated.
+//! All replicas share a root in a Secret. Each replica issues its own server certificate for the
+//! names in the ValidatingWebhookConfiguration. Any replica creates the root and adds it to
+//! `caBundle`, because in a rollout the leader can be a pod without a webhook, or with another
+//! root. Only the leader renews it. A renewed root keeps its key and name, so certificates verify
+//! before `caBundle` is updated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,9 +34,11 @@ use super::store::kubernetes::KubernetesStore;
 const FIELD_MANAGER: &str = "portcullis-admission";
 const ROOT_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for which `caBundle` keeps an earlier root, for the pods that a rollout has not replaced yet.
+/// Time for which `caBundle` keeps an earlier root, for the pods that a rollout has not replaced
+/// yet.
 const OVERLAP: Duration = Duration::from_secs(600);
-/// Intervals of checks, after success and after an error. A change of the configuration also causes one.
+/// Intervals of checks, after success and after an error. A change of the configuration also causes
+/// one.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Limits the writes if another controller also sets `caBundle`.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
@@ -158,8 +161,8 @@ impl WebhookIdentity {
         }
     }
 
-    /// Keeps the root, the server certificate and `caBundle` in step with the webhook configuration,
-    /// which names the hosts that the API server calls.
+    /// Keeps the root, the server certificate and `caBundle` in step with the webhook
+    /// configuration, which names the hosts that the API server calls.
     async fn refresh(&mut self, now: OffsetDateTime) -> Result<(), IdentityError> {
         let name = self
             .settings
@@ -261,7 +264,8 @@ impl WebhookIdentity {
     }
 }
 
-/// A forced upgrade with Helm empties `caBundle`. Without the permission to watch, only the regular checks remain.
+/// A forced upgrade with Helm empties `caBundle`. Without the permission to watch, only the regular
+/// checks remain.
 async fn changed(watch: &mut Watch) {
     while !matches!(
         watch.next().await,

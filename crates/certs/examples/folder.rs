@@ -1,4 +1,5 @@
-//! Serves HTTPS with the `*.pem` files of a folder. Each holds a certificate chain, then its private key.
+//! Serves HTTPS with the `*.pem` files of a folder. Each holds a certificate chain, then its
+//! private key.
 
 use std::{
     collections::BTreeMap, env, error::Error, fs, path::PathBuf, sync::Arc, thread, time::Duration,

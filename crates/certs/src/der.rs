@@ -1,5 +1,5 @@
-//! Reads the DER of extensions and revocation lists without copying. Each function returns `None` for invalid input,
-//! and never a part of it.
+//! Reads the DER of extensions and revocation lists without copying. Each function returns `None`
+//! for invalid input, and never a part of it.
 
 pub const BOOLEAN: u8 = 0x01;
 pub const INTEGER: u8 = 0x02;
@@ -67,7 +67,8 @@ impl<'a> Element<'a> {
 
         let (length, rest) = match first {
             0..=0x7f => (usize::from(*first), rest),
-            // In the long form, the low bits count the bytes of the length (X.690, section 8.1.3.5).
+            // In the long form, the low bits count the bytes of the length (X.690, section
+            // 8.1.3.5).
             0x81..=0x84 => {
                 let (bytes, rest) = rest.split_at_checked(usize::from(first & 0x7f))?;
                 let length = bytes

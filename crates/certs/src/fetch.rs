@@ -1,5 +1,6 @@
-//! The HTTP client for the gateway's own requests (`docs/adr/0055-outgoing-connections.md`). Each has its own
-//! connection, which closes when the future is dropped. There are no redirects, cookies or compression.
+//! The HTTP client for the gateway's own requests (`docs/adr/0055-outgoing-connections.md`). Each
+//! has its own connection, which closes when the future is dropped. There are no redirects, cookies
+//! or compression.
 
 use std::error::Error;
 use std::sync::Arc;

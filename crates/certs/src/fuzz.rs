@@ -13,8 +13,9 @@ use crate::revocation::crl::{self, Scope};
 use crate::revocation::testing::UnsignedList;
 use crate::testing::certificates::Authority;
 
-/// Only the signed response may be accepted; changes are possible in its unsigned parts. The input is parsed as a
-/// response, and as a list of edits to a valid one: two bytes for the position, one for the value.
+/// Only the signed response may be accepted; changes are possible in its unsigned parts. The input
+/// is parsed as a response, and as a list of edits to a valid one: two bytes for the position, one
+/// for the value.
 pub fn ocsp_response(bytes: &[u8]) {
     const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
     struct Good {
@@ -61,8 +62,9 @@ pub fn pem_pair(bytes: &[u8]) {
     let _ = FileContents::of(bytes);
 }
 
-/// A tenant can sign any list, so the signed part is untrusted too. The input is parsed as a CRL, as its signed part,
-/// and as a list of edits to a valid one: one byte for the position, one for the value.
+/// A tenant can sign any list, so the signed part is untrusted too. The input is parsed as a CRL,
+/// as its signed part, and as a list of edits to a valid one: one byte for the position, one for
+/// the value.
 pub fn revocation_list(bytes: &[u8]) {
     const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
     static GOOD: OnceLock<(Scope, Vec<u8>)> = OnceLock::new();

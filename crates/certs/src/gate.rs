@@ -1,7 +1,8 @@
-//! The gate: decides whether a certificate may replace those that a name serves (`docs/adr/0069-one-gate.md`).
+//! The gate: decides whether a certificate may replace those that a name serves
+//! (`docs/adr/0069-one-gate.md`).
 //!
-//! It is pure and knows no sources. Which CAs clients trust is not known either, so it compares the candidate with what
-//! they accept today.
+//! It is pure and knows no sources. Which CAs clients trust is not known either, so it compares the
+//! candidate with what they accept today.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,8 @@
 //! Certificate chains with their private keys, parsed from Secrets and PEM files when they arrive.
 //!
-//! A [`KeyPair`] can always be served: its key type and size are supported, and the key matches the leaf certificate.
-//! During the handshake [`KeyPair::certified`] is passed to rustls without a copy.
+//! A [`KeyPair`] can always be served: its key type and size are supported, and the key matches the
+//! leaf certificate. During the handshake [`KeyPair::certified`] is passed to rustls without a
+//! copy.
 
 mod chain;
 mod client_keys;
@@ -54,7 +55,8 @@ pub const MAX_NAMES: usize = 1000;
 pub struct KeyPair {
     /// Chain and key for rustls, without OCSP response.
     pub certified: Arc<CertifiedKey>,
-    /// DNS names of the subject alternative names, or the common name if there are none. Malformed names are omitted.
+    /// DNS names of the subject alternative names, or the common name if there are none. Malformed
+    /// names are omitted.
     pub names: Few<HostPattern>,
     /// IP addresses of the subject alternative names, sorted. Clients send no server name for them.
     pub addresses: Box<[IpAddr]>,
@@ -68,22 +70,25 @@ pub struct KeyPair {
     pub accepted_from: Timestamp,
     pub accepted_until: Timestamp,
     pub lineage: Lineage,
-    /// Where the next certificate of a chain that may be incomplete can be downloaded. Not validated.
+    /// Where the next certificate of a chain that may be incomplete can be downloaded. Not
+    /// validated.
     pub issuer_url: Option<Box<str>>,
     /// The leaf names a CRL.
     pub has_crl: bool,
-    /// OCSP responder of the leaf (RFC 5280, section 4.2.2.1): the first `http` or `https` URL, otherwise the first
-    /// of any scheme. Not validated.
+    /// OCSP responder of the leaf (RFC 5280, section 4.2.2.1): the first `http` or `https` URL,
+    /// otherwise the first of any scheme. Not validated.
     pub ocsp_responder: Option<Box<str>>,
     /// The leaf requires OCSP stapling (RFC 7633).
     pub must_staple: bool,
-    /// The leaf has an extended key usage without `clientAuth`, so servers reject it as a client certificate.
+    /// The leaf has an extended key usage without `clientAuth`, so servers reject it as a client
+    /// certificate.
     pub lacks_client_auth: bool,
     /// The same for `serverAuth`, so clients reject it.
     pub lacks_server_auth: bool,
     /// The leaf is the copy for certificate transparency logs, which clients reject.
     pub is_precertificate: bool,
-    /// Start of the fingerprint of the root, for a certificate of the local CA. Parsing leaves it `None`.
+    /// Start of the fingerprint of the root, for a certificate of the local CA. Parsing leaves it
+    /// `None`.
     pub local_root: Option<[u8; 4]>,
     /// SHA-256 of the leaf in DER.
     pub fingerprint: Fingerprint,
@@ -96,13 +101,15 @@ pub struct KeyPair {
 }
 
 impl KeyPair {
-    /// Parses a chain and its private key in PEM (RFC 7468), such as `tls.crt` and `tls.key` of a Secret. Also
-    /// accepts DER and base64 without PEM headers. Both arguments may be the same text.
+    /// Parses a chain and its private key in PEM (RFC 7468), such as `tls.crt` and `tls.key` of a
+    /// Secret. Also accepts DER and base64 without PEM headers. Both arguments may be the same
+    /// text.
     ///
-    /// The leaf is the certificate that matches the key. The others are sorted by issuer; duplicates and certificates
-    /// that are not part of the chain are removed.
+    /// The leaf is the certificate that matches the key. The others are sorted by issuer;
+    /// duplicates and certificates that are not part of the chain are removed.
     pub fn parse(certificates_pem: &[u8], key_pem: &[u8]) -> Result<Self, KeyPairError> {
-        // Common mistakes get an error that names them, in place of the syntax error that they cause.
+        // Common mistakes get an error that names them, in place of the syntax error that they
+        // cause.
         match Self::decode(certificates_pem, key_pem) {
             Err(_) if encoding::is_pkcs12(certificates_pem) => {
                 Err(KeyPairError::Pkcs12(Part::Certificate))
@@ -115,7 +122,8 @@ impl KeyPair {
         }
     }
 
-    /// Parses the key, then the chain that belongs to it. Other encodings are first converted to PEM.
+    /// Parses the key, then the chain that belongs to it. Other encodings are first converted to
+    /// PEM.
     fn decode(certificates_pem: &[u8], key_pem: &[u8]) -> Result<Self, KeyPairError> {
         let converted = encoding::to_pem(certificates_pem, Part::Certificate);
         let certificates_pem = converted
@@ -144,7 +152,8 @@ impl KeyPair {
         })
     }
 
-    /// For a key that need not be in memory. If it does not reveal its public key, the first certificate is the leaf.
+    /// For a key that need not be in memory. If it does not reveal its public key, the first
+    /// certificate is the leaf.
     pub fn with_signer(
         chain: &[CertificateDer<'_>],
         key: Arc<dyn SigningKey>,
@@ -167,8 +176,8 @@ impl KeyPair {
         })
     }
 
-    /// Generates the self-signed default certificate: P-256, valid for 365 days. Dashboards for ingress-nginx look
-    /// for its common name.
+    /// Generates the self-signed default certificate: P-256, valid for 365 days. Dashboards for
+    /// ingress-nginx look for its common name.
     pub fn generate_default() -> Result<Self, GenerateError> {
         Self::default_with(&rcgen::KeyPair::generate()?)
     }
@@ -205,8 +214,8 @@ impl KeyPair {
         (self.accepted_from..=self.accepted_until).contains(&now)
     }
 
-    /// Whether the certificate is valid for `host`. A wildcard host requires the same wildcard name; rules without a
-    /// host are never covered.
+    /// Whether the certificate is valid for `host`. A wildcard host requires the same wildcard
+    /// name; rules without a host are never covered.
     pub fn covers(&self, host: &HostPattern) -> bool {
         match host {
             HostPattern::Exact(name) => self.matches(name.as_str()),
@@ -224,7 +233,8 @@ impl KeyPair {
                 .any(|address| address_of(host) == Some(*address))
     }
 
-    /// The hosts that get this certificate without a reference to it: its DNS names, or its addresses if it has none.
+    /// The hosts that get this certificate without a reference to it: its DNS names, or its
+    /// addresses if it has none.
     pub fn hosts(&self) -> impl Iterator<Item = HostPattern> {
         let addresses: &[IpAddr] = if self.names.is_empty() {
             &self.addresses

@@ -1,5 +1,5 @@
-//! The threshold at which warnings, the admin page and the CLI report that a certificate expires soon. The alert
-//! `PortcullisCertificateExpires` repeats it in PromQL.
+//! The threshold at which warnings, the admin page and the CLI report that a certificate expires
+//! soon. The alert `PortcullisCertificateExpires` repeats it in PromQL.
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::pem;
@@ -11,8 +11,8 @@ use crate::keys::KeyPair;
 /// In seconds. Without this limit, a certificate for ten years would be reported for years.
 const MAX_WARNING: i64 = 10 * 24 * 3600;
 
-/// The last quarter of the lifetime, in seconds. ACME clients renew when a third is left, so the period starts only
-/// after a renewal has failed for some time.
+/// The last quarter of the lifetime, in seconds. ACME clients renew when a third is left, so the
+/// period starts only after a renewal has failed for some time.
 pub fn warning_period(not_before: Timestamp, not_after: Timestamp) -> i64 {
     ((not_after - not_before) / 4).clamp(0, MAX_WARNING)
 }

@@ -1,7 +1,9 @@
-//! Certificates by server name: the exact name first, then a wildcard, then the default certificate.
+//! Certificates by server name: the exact name first, then a wildcard, then the default
+//! certificate.
 //!
-//! A host has one certificate for each key algorithm; the signature schemes, cipher suites and curves of the client
-//! select one. The gateway and the resolver both select with [`find`], [`select`] and [`stapled`].
+//! A host has one certificate for each key algorithm; the signature schemes, cipher suites and
+//! curves of the client select one. The gateway and the resolver both select with [`find`],
+//! [`select`] and [`stapled`].
 
 use std::iter;
 use std::sync::Arc;
@@ -29,7 +31,8 @@ pub fn find<'a, T>(
     wildcard: &'a SharedMap<HostName, T>,
     sni: &str,
 ) -> impl Iterator<Item = &'a T> + Clone {
-    // A wildcard covers exactly one label. Its lookup is lazy, so an exact match does not pay for it.
+    // A wildcard covers exactly one label. Its lookup is lazy, so an exact match does not pay for
+    // it.
     let wildcard_entry = iter::once_with(move || wildcard.get(parent_of(sni)?));
     exact.get(sni).into_iter().chain(wildcard_entry.flatten())
 }
@@ -89,7 +92,8 @@ pub struct ServedCertificate {
     pub pair: Arc<KeyPair>,
     /// `None` for the generated default certificate.
     pub secret: Option<ObjectName>,
-    /// Full handshakes with this certificate for its host. Its successor from the same Secret continues the count.
+    /// Full handshakes with this certificate for its host. Its successor from the same Secret
+    /// continues the count.
     pub handshakes: Arc<Counter>,
 }
 
@@ -109,8 +113,9 @@ impl CertificateMap {
         find(&self.exact, &self.wildcard, sni).next()
     }
 
-    /// Like [`HostCertificates::select`] for `found`, the certificates of `sni`. A client that supports none of their
-    /// keys gets a wildcard or default certificate that covers the name, if it supports that one.
+    /// Like [`HostCertificates::select`] for `found`, the certificates of `sni`. A client that
+    /// supports none of their keys gets a wildcard or default certificate that covers the name, if
+    /// it supports that one.
     #[inline]
     pub fn select<'a>(
         &'a self,
@@ -272,8 +277,8 @@ impl HostCertificates {
         &self.awaited
     }
 
-    /// The first certificate whose key the client supports, ECDSA before RSA. If it supports none, the preferred one:
-    /// rustls then aborts the handshake with the right alert.
+    /// The first certificate whose key the client supports, ECDSA before RSA. If it supports none,
+    /// the preferred one: rustls then aborts the handshake with the right alert.
     #[inline]
     pub fn select(&self, client: ClientKeys) -> &Arc<ServedCertificate> {
         let binding = self.supported(client).unwrap_or(&self.preferred);
@@ -308,12 +313,13 @@ impl HostCertificates {
     }
 }
 
-/// A certificate of a host, and why it is served there. `compile` needs the reason when objects change.
+/// A certificate of a host, and why it is served there. `compile` needs the reason when objects
+/// change.
 #[derive(Clone, Debug)]
 pub struct Binding {
     pub certificate: Arc<ServedCertificate>,
-    /// The Ingress that refers to the Secret; `None` for the default certificate and for PEM files, which are served
-    /// for their own DNS names.
+    /// The Ingress that refers to the Secret; `None` for the default certificate and for PEM files,
+    /// which are served for their own DNS names.
     pub ingress: Option<ObjectName>,
     /// When its Secret was deleted.
     pub missing_since: Option<Timestamp>,
@@ -377,7 +383,8 @@ impl Binding {
     }
 }
 
-/// A new certificate that waits for its status or its issuer. Meanwhile, the previous one is served.
+/// A new certificate that waits for its status or its issuer. Meanwhile, the previous one is
+/// served.
 #[derive(Clone, Debug)]
 pub struct Awaited {
     pub certificate: Arc<ServedCertificate>,

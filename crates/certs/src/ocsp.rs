@@ -1,5 +1,5 @@
-//! OCSP protocol (RFC 6960, RFC 5019): requests, verification of responses and the renewal schedule. The network
-//! requests are in `stapler`.
+//! OCSP protocol (RFC 6960, RFC 5019): requests, verification of responses and the renewal
+//! schedule. The network requests are in `stapler`.
 //!
 //! Invariant: [`response::verify`] has accepted the bytes of every [`Staple`] for one certificate.
 

@@ -1,6 +1,8 @@
-//! The documented API. Its types wrap those of the hidden modules, so that these can change (ADR 42).
+//! The documented API. Its types wrap those of the hidden modules, so that these can change
+//! (ADR 42).
 //!
-//! Writers change the [`Inventory`] under a lock and publish a copy of its [`Table`], which handshakes read.
+//! Writers change the [`Inventory`] under a lock and publish a copy of its [`Table`], which
+//! handshakes read.
 
 pub mod error;
 pub mod gate;
@@ -43,36 +45,40 @@ const TLS13_SUITES: RangeInclusive<u16> = 0x1301..=0x1305;
 /// This type is for other programs. The Portcullis gateway does not use it: it selects certificates
 /// with the same building blocks in `tls/handshake.rs` of the crate `portcullis-snapshot`.
 ///
-/// Pass it to [`with_cert_resolver`](rustls::ConfigBuilder::with_cert_resolver), and keep a clone of the [`Arc`] to
-/// change certificates while serving. Any thread may do so. Each change is atomic and applies from the next
-/// handshake on; handshakes never wait for one. A resumed session presents no certificate, so it outlives the one
-/// with which it started.
+/// Pass it to [`with_cert_resolver`](rustls::ConfigBuilder::with_cert_resolver), and keep a clone
+/// of the [`Arc`] to change certificates while serving. Any thread may do so. Each change is atomic
+/// and applies from the next handshake on; handshakes never wait for one. A resumed session
+/// presents no certificate, so it outlives the one with which it started.
 ///
 /// # Selection
 ///
-/// 1. The server name (SNI) selects the certificates with exactly that name or with a wildcard for its first label,
-///    otherwise that of the [fallback](Self::set_fallback), or the default. Case and a trailing dot are ignored. Without a default, the handshake fails.
+/// 1. The server name (SNI) selects the certificates with exactly that name or with a wildcard for
+///    its first label, otherwise that of the [fallback](Self::set_fallback), or the default. Case
+///    and a trailing dot are ignored. Without a default, the handshake fails.
 /// 2. Of these, only certificates whose key the client supports are considered.
-/// 3. A certificate that is valid now precedes one that is expired or not yet valid. The latter is served if there is
-///    no other, so that the client can report the cause.
+/// 3. A certificate that is valid now precedes one that is expired or not yet valid. The latter is
+///    served if there is no other, so that the client can report the cause.
 /// 4. The exact name precedes the wildcard.
 /// 5. ML-DSA precedes ECDSA on any curve, then Ed25519, then RSA.
-/// 6. The certificate that was inserted last precedes earlier ones. If more than nine unexpired ones share a name
-///    and an algorithm, the earliest are not considered until later ones are removed.
+/// 6. The certificate that was inserted last precedes earlier ones. If more than nine unexpired
+///    ones share a name and an algorithm, the earliest are not considered until later ones are
+///    removed.
 pub struct Resolver {
     table: ArcSwap<Table>,
     inventory: Mutex<Inventory>,
 }
 
 impl Resolver {
-    /// Creates a resolver that serves `default` to clients that send an unknown server name, or none.
+    /// Creates a resolver that serves `default` to clients that send an unknown server name, or
+    /// none.
     pub fn new(default: KeyPair) -> Arc<Self> {
         let resolver = Self::without_default();
         resolver.set_default([default]);
         resolver
     }
 
-    /// Creates a resolver that fails the handshake of clients that send an unknown server name, or none.
+    /// Creates a resolver that fails the handshake of clients that send an unknown server name, or
+    /// none.
     pub fn without_default() -> Arc<Self> {
         Arc::new(Self {
             table: ArcSwap::default(),
@@ -82,12 +88,13 @@ impl Resolver {
 
     /// Serves `pair` for its [names](KeyPair::names).
     ///
-    /// It replaces certificates with the same names and key algorithm (ML-DSA, any ECDSA, Ed25519 or RSA), so a
-    /// renewal needs no other call. If `pair` is expired or not yet valid, a valid predecessor stays and is served
-    /// while `pair` is not valid.
+    /// It replaces certificates with the same names and key algorithm (ML-DSA, any ECDSA, Ed25519
+    /// or RSA), so a renewal needs no other call. If `pair` is expired or not yet valid, a valid
+    /// predecessor stays and is served while `pair` is not valid.
     ///
-    /// A certificate that shares only some names stays: it serves its other names, and the shared ones again when
-    /// `pair` is removed. Use [`replace`](Self::replace) if the names change in a rotation.
+    /// A certificate that shares only some names stays: it serves its other names, and the shared
+    /// ones again when `pair` is removed. Use [`replace`](Self::replace) if the names change in a
+    /// rotation.
     ///
     /// ```
     /// # use portcullis_certs::{KeyPair, Resolver};
@@ -106,13 +113,14 @@ impl Resolver {
         self.change(|inventory| inventory.insert(pair, clock::now()));
     }
 
-    /// Stops serving `pair` for its names, and returns whether the resolver had it. The default does not change.
+    /// Stops serving `pair` for its names, and returns whether the resolver had it. The default
+    /// does not change.
     pub fn remove(&self, pair: &KeyPair) -> bool {
         self.change(|inventory| inventory.remove(pair))
     }
 
-    /// [Inserts](Self::insert) `new` and [removes](Self::remove) `old` in one step, even if `new` is not valid now.
-    /// Returns whether the resolver had `old`.
+    /// [Inserts](Self::insert) `new` and [removes](Self::remove) `old` in one step, even if `new`
+    /// is not valid now. Returns whether the resolver had `old`.
     ///
     /// ```
     /// # use portcullis_certs::{KeyPair, Resolver};
@@ -132,13 +140,13 @@ impl Resolver {
         self.change(|inventory| inventory.replace(old, new, clock::now()))
     }
 
-    /// Replaces `old` with `new`, also as the default, if that passes the `gate`. Anything may replace a certificate that
-    /// OCSP reports as revoked.
+    /// Replaces `old` with `new`, also as the default, if that passes the `gate`. Anything may
+    /// replace a certificate that OCSP reports as revoked.
     ///
     /// # Errors
     ///
-    /// Clients would reject `new`, and `old` stays in use. Call it again before `old` expires, or use
-    /// [`replace`](Self::replace) if the change is intended.
+    /// Clients would reject `new`, and `old` stays in use. Call it again before `old` expires, or
+    /// use [`replace`](Self::replace) if the change is intended.
     ///
     /// ```
     /// # use portcullis_certs::{ErrorKind, Gate, KeyPair, Resolver};
@@ -160,16 +168,18 @@ impl Resolver {
         Ok(renewal)
     }
 
-    /// Sets the resolver for server names without a certificate, and for clients that send none. If it returns nothing,
-    /// the default is served. Its certificates are neither checked nor stapled.
+    /// Sets the resolver for server names without a certificate, and for clients that send none. If
+    /// it returns nothing, the default is served. Its certificates are neither checked nor stapled.
     pub fn set_fallback(&self, fallback: Option<Arc<dyn ResolvesServerCert>>) {
         self.change(|inventory| inventory.set_fallback(fallback));
     }
 
-    /// Replaces all certificates except the default in one step, for example after a folder was read again.
+    /// Replaces all certificates except the default in one step, for example after a folder was
+    /// read again.
     ///
-    /// Certificates that the resolver already has keep their staples. `pairs` count as inserted in the order in which
-    /// they become valid, so the newest serves a shared name; they do not replace each other.
+    /// Certificates that the resolver already has keep their staples. `pairs` count as inserted in
+    /// the order in which they become valid, so the newest serves a shared name; they do not
+    /// replace each other.
     pub fn replace_all(&self, pairs: impl IntoIterator<Item = KeyPair>) {
         // The iterator may be slow or call the resolver, so it does not run under the lock.
         let pairs = pairs.into_iter().collect();
@@ -178,8 +188,8 @@ impl Resolver {
 
     /// Replaces the default: `[pair]`, `[ecdsa, rsa]`, or `[]` for none.
     ///
-    /// The default is only the last resort of the [selection](Self#selection). Also [`insert`](Self::insert) it if its
-    /// names must precede the wildcard of another certificate.
+    /// The default is only the last resort of the [selection](Self#selection). Also
+    /// [`insert`](Self::insert) it if its names must precede the wildcard of another certificate.
     pub fn set_default(&self, pairs: impl IntoIterator<Item = KeyPair>) {
         let pairs = pairs.into_iter().collect();
         self.change(|inventory| inventory.set_default(pairs));
@@ -190,11 +200,12 @@ impl Resolver {
         self.lock().pairs()
     }
 
-    /// Returns the task that fetches and renews the OCSP staples of all present and future certificates, including
-    /// the default. Spawn it on a Tokio runtime with I/O and time enabled.
+    /// Returns the task that fetches and renews the OCSP staples of all present and future
+    /// certificates, including the default. Spawn it on a Tokio runtime with I/O and time enabled.
     ///
-    /// The task exits when the resolver is dropped, or when the task of a later call starts, which is how settings are
-    /// changed. If it is aborted, existing staples are served until they expire.
+    /// The task exits when the resolver is dropped, or when the task of a later call starts, which
+    /// is how settings are changed. If it is aborted, existing staples are served until they
+    /// expire.
     ///
     /// ```
     /// # use portcullis_certs::{OcspSettings, Resolver};
@@ -252,7 +263,8 @@ impl Resolver {
         }
     }
 
-    /// Returns whether `pair` is stapled, and why not. `None` if it is neither inserted nor the default.
+    /// Returns whether `pair` is stapled, and why not. `None` if it is neither inserted nor the
+    /// default.
     ///
     /// ```
     /// # let resolver = portcullis_certs::Resolver::without_default();

@@ -145,7 +145,8 @@ pub struct CrlAnswer {
 }
 
 impl CrlAnswer {
-    /// Whether `self` replaces `known`. A revocation is final, except a hold that a newer list releases.
+    /// Whether `self` replaces `known`. A revocation is final, except a hold that a newer list
+    /// releases.
     pub fn supersedes(&self, known: &Self) -> bool {
         match (known.revocation, self.revocation) {
             (Some(revocation), None) => {

@@ -17,8 +17,8 @@ use crate::fetch::{Stream, TlsError, Verifier};
 pub static PUBLIC: LazyLock<RootCertStore> =
     LazyLock::new(|| TLS_SERVER_ROOTS.iter().cloned().collect());
 
-/// From `SSL_CERT_FILE` and `SSL_CERT_DIR`, or else from the system. Without copies of public roots, which would lack
-/// Mozilla's name constraints.
+/// From `SSL_CERT_FILE` and `SSL_CERT_DIR`, or else from the system. Without copies of public
+/// roots, which would lack Mozilla's name constraints.
 pub static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(|| {
     let mut found = rustls_native_certs::load_native_certs();
 
@@ -29,7 +29,8 @@ pub static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(|| {
     let saved: Vec<_> = pem::parse_saved_file(&file).unwrap_or_default();
     if saved.is_empty() && !file.is_empty() {
         tracing::warn!(
-            "SSL_CERT_FILE has no certificate in PEM or DER: convert it with openssl x509, and restart"
+            "SSL_CERT_FILE has no certificate in PEM or DER: convert it with openssl x509, and \
+             restart"
         );
     }
     found.certs.retain(|der| !saved.contains(der));
@@ -49,7 +50,8 @@ pub static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(|| {
     found.certs
 });
 
-/// These roots and the issuer of the certificate that an OCSP request is about. The gateway has its own verifier.
+/// These roots and the issuer of the certificate that an OCSP request is about. The gateway has its
+/// own verifier.
 pub(crate) struct WithIssuer(pub CertificateDer<'static>);
 
 impl Verifier for WithIssuer {

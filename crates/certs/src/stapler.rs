@@ -1,8 +1,8 @@
 //! Keeps a verified staple for each certificate with a responder.
 //!
-//! [`run`] is a single task. It receives the wanted certificates ([`Update`]) and sends their status
-//! ([`StapleEvent`]). Updates never block; pending events are
-//! merged for each certificate. [`Cache`] has a copy of the staples on disk.
+//! [`run`] is a single task. It receives the wanted certificates ([`Update`]) and sends their
+//! status ([`StapleEvent`]). Updates never block; pending events are merged for each certificate.
+//! [`Cache`] has a copy of the staples on disk.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -72,7 +72,8 @@ pub enum Update {
     /// Removes a certificate, which is confirmed with [`StapleEvent::Gone`].
     Remove(Fingerprint),
     Settings(OcspSettings),
-    /// Revoked and unknown certificates from the previous generation, by fingerprint. Must be sent first.
+    /// Revoked and unknown certificates from the previous generation, by fingerprint. Must be sent
+    /// first.
     Withdrawn(HashMap<Fingerprint, Withdrawal>),
 }
 
@@ -110,7 +111,8 @@ impl Environment {
 
 /// Runs until one of the channels is closed. `cache` is `None` without a state folder.
 ///
-/// `updates` is unbounded so that the sender never waits; the number of its certificates limits the size.
+/// `updates` is unbounded so that the sender never waits; the number of its certificates limits the
+/// size.
 pub async fn run(
     environment: Environment,
     cache: Option<Cache>,

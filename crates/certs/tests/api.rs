@@ -1,4 +1,5 @@
-//! Uses every documented item, and no other. A change that breaks this file breaks users: only add to it.
+//! Uses every documented item, and no other. A change that breaks this file breaks users: only add
+//! to it.
 
 use std::fmt::{Debug, Display};
 use std::hash::Hash;

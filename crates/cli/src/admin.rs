@@ -25,7 +25,8 @@ use super::own_container;
 
 #[derive(Args, Clone, Debug)]
 pub struct AdminArgs {
-    /// Address of the admin port [default: that of this container, 127.0.0.1:10254, or else your newest running proxy or demo]
+    /// Address of the admin port [default: that of this container, 127.0.0.1:10254, or else your
+    /// newest running proxy or demo]
     #[arg(long, value_name = "ADDRESS")]
     pub(super) admin: Option<String>,
     /// The address that responded first, so that a command never changes its gateway.
@@ -46,14 +47,16 @@ pub enum Output {
 #[derive(Debug, thiserror::Error)]
 pub enum AdminError {
     #[error(
-        "cannot connect to the admin port at {address}: {source}. Start a gateway with portcullis serve, proxy or \
-         demo, or name its admin port with --admin ADDRESS. For the pods of a cluster, use kubectl portcullis or kubectl exec."
+        "cannot connect to the admin port at {address}: {source}. Start a gateway with portcullis \
+         serve, proxy or demo, or name its admin port with --admin ADDRESS. For the pods of a \
+         cluster, use kubectl portcullis or kubectl exec."
     )]
     Connect { address: String, source: io::Error },
     #[error("no response from {0} within {limit} s: check the address of the admin port", limit = TIMEOUT.as_secs())]
     Timeout(String),
     #[error(
-        "unexpected response from {address}: {problem}. Check that --admin is the address of the admin port."
+        "unexpected response from {address}: {problem}. Check that --admin is the address of the \
+         admin port."
     )]
     Answer { address: String, problem: String },
     #[error("another pod answers at {0}")]

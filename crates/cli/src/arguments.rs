@@ -1,4 +1,5 @@
-//! Command-line arguments, including those of a container spec for ingress-nginx or Citadel, and of a kubectl plugin.
+//! Command-line arguments, including those of a container spec for ingress-nginx or Citadel, and of
+//! a kubectl plugin.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -22,7 +23,8 @@ pub(super) fn is_plugin(arguments: &[OsString]) -> bool {
         .is_some_and(|program| Path::new(program).ends_with(PLUGIN))
 }
 
-/// Advice for a call of the plugin that would work on local files, and name them like objects of the cluster.
+/// Advice for a call of the plugin that would work on local files, and name them like objects of
+/// the cluster.
 pub(super) fn misuse_of_plugin(arguments: &[OsString]) -> Option<&'static str> {
     let has = |start: &str| {
         arguments

@@ -1,7 +1,7 @@
 //! `portcullis ca`: commands for the root, certificates and the CSR service.
 //!
-//! They use a state directory or the objects of a cluster. Exit codes: 0 success, 1 error or negative result, 2 wrong
-//! usage.
+//! They use a state directory or the objects of a cluster. Exit codes: 0 success, 1 error or
+//! negative result, 2 wrong usage.
 
 pub(super) mod citadel;
 mod csr;
@@ -54,15 +54,18 @@ pub struct CaArgs {
 enum Command {
     /// Create the self-signed root certificate, or show the existing one.
     Init,
-    /// Create the storage namespace in the cluster if it is missing. The Helm chart runs this before an installation.
+    /// Create the storage namespace in the cluster if it is missing. The Helm chart runs this
+    /// before an installation.
     CreateNamespace,
     /// Show the root certificate, the trusted roots and the state of a key replacement.
     Show(root::ShowArgs),
     /// Renew the root certificate with the same key and subject.
     Rotate(root::RotateArgs),
-    /// Start the next phase of replacing the CA key: trust the next root, sign with it, remove the old one.
+    /// Start the next phase of replacing the CA key: trust the next root, sign with it, remove the
+    /// old one.
     RotateKey(root::RotateKeyArgs),
-    /// Let workloads trust further roots besides the self-signed one, such as that of your company before it signs.
+    /// Let workloads trust further roots besides the self-signed one, such as that of your company
+    /// before it signs.
     Trust(root::TrustArgs),
     /// Issue a certificate with a new key.
     Issue(issue::IssueArgs),
@@ -102,8 +105,8 @@ struct Common {
     /// Directory with manifests of ServiceAccounts, Namespaces and Ingresses.
     #[arg(long, global = true, value_name = "DIR")]
     manifests: Vec<PathBuf>,
-    /// Directory with a plugged-in CA (ca-cert.pem, ca-key.pem, cert-chain.pem, root-cert.pem; or tls.crt, tls.key,
-    /// ca.crt).
+    /// Directory with a plugged-in CA (ca-cert.pem, ca-key.pem, cert-chain.pem, root-cert.pem; or
+    /// tls.crt, tls.key, ca.crt).
     #[arg(long, global = true, value_name = "DIR")]
     ca_dir: Option<PathBuf>,
     /// SPIFFE trust domain. Default: cluster.local; `rotate-key` keeps the subject of the root.
@@ -118,7 +121,8 @@ struct Common {
         default_value = "istio-system"
     )]
     storage_namespace: String,
-    /// Key algorithm of a new root certificate. Default: ecdsa-p256; `rotate-key` keeps that of the root.
+    /// Key algorithm of a new root certificate. Default: ecdsa-p256; `rotate-key` keeps that of the
+    /// root.
     #[arg(long, global = true, value_enum)]
     key_algorithm: Option<KeyAlgorithm>,
     /// Lifetime of a new root certificate, such as 3650d.
@@ -131,8 +135,8 @@ struct Common {
     /// PEM file with additional root certificates that workloads should trust.
     #[arg(long, global = true, value_name = "FILE")]
     root_cert: Option<PathBuf>,
-    /// SHA-256 fingerprint of a published root that `init` and `serve` give up to start over. Running workloads then
-    /// trust no new certificate.
+    /// SHA-256 fingerprint of a published root that `init` and `serve` give up to start over.
+    /// Running workloads then trust no new certificate.
     #[arg(
         long,
         global = true,

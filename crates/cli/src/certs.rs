@@ -27,7 +27,8 @@ pub struct CertsArgs {
     /// Show the state of the OCSP staple of each certificate
     #[arg(long)]
     pub ocsp: bool,
-    /// Show whether each certificate is revoked or due for renewal, according to OCSP, its CRL and ARI
+    /// Show whether each certificate is revoked or due for renewal, according to OCSP, its CRL and
+    /// ARI
     #[arg(long, conflicts_with = "ocsp")]
     pub revocation: bool,
     /// List everything that expires by date: served chains, CAs, CRLs and client certificates
@@ -43,7 +44,8 @@ enum Command {
     Wait(Box<wait::WaitArgs>),
 }
 
-/// The used fields of `/api/v1/certificates`. Missing fields are empty, because the gateway may have another version.
+/// The used fields of `/api/v1/certificates`. Missing fields are empty, because the gateway may
+/// have another version.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct CertificateRow {

@@ -1,4 +1,5 @@
-//! Asks the replicas of a gateway in a cluster, through port-forwarding (`docs/adr/0073-a-kubectl-plugin.md`).
+//! Asks the replicas of a gateway in a cluster, through port-forwarding
+//! (`docs/adr/0073-a-kubectl-plugin.md`).
 
 mod aspects;
 pub mod comparison;
@@ -26,7 +27,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Args, Clone, Default)]
 #[command(next_help_heading = "Options for a cluster")]
 pub struct ClusterArgs {
-    /// Ask all replicas in the cluster of the kubeconfig, or in the named one; the flags below imply it
+    /// Ask all replicas in the cluster of the kubeconfig, or in the named one; the flags below
+    /// imply it
     #[arg(long, value_name = "NAME", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     #[arg(overrides_with = "cluster")]
     cluster: Option<String>,
@@ -41,8 +43,8 @@ pub struct ClusterArgs {
     /// Kubeconfig file [default: $KUBECONFIG, or ~/.kube/config]
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// Context of the kubeconfig. These flags of kubectl also work: --as, --as-group, --user, --token, --server,
-    /// --certificate-authority, --insecure-skip-tls-verify
+    /// Context of the kubeconfig. These flags of kubectl also work: --as, --as-group, --user,
+    /// --token, --server, --certificate-authority, --insecure-skip-tls-verify
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
     /// Time for the answer of a replica [default: 10s]
@@ -186,7 +188,8 @@ impl Cluster {
             Err(Failure::Api(ApiError::Refused {
                 code: 403, message, ..
             })) => bail!(
-                "this command requires the verbs get and create on pods/portforward in namespace {}: {message}",
+                "this command requires the verbs get and create on pods/portforward in namespace \
+                 {}: {message}",
                 replica.pod.namespace
             ),
             Err(Failure::Api(error)) => error.to_string(),

@@ -1,5 +1,5 @@
-//! The container image, in which `proxy` and `demo` are used from outside: a published port does not reach loopback,
-//! and the user cannot open the files that they name.
+//! The container image, in which `proxy` and `demo` are used from outside: a published port does
+//! not reach loopback, and the user cannot open the files that they name.
 
 use std::path::Path;
 use std::{env, io};
@@ -11,7 +11,8 @@ pub fn is_own_image() -> bool {
     env::var_os("IN_PORTCULLIS_IMAGE").is_some_and(|value| value == "1")
 }
 
-/// Adds the repair to an error in the state folder, which keeps its owner if it is mounted from the host.
+/// Adds the repair to an error in the state folder, which keeps its owner if it is mounted from the
+/// host.
 pub fn with_volume_advice(error: anyhow::Error) -> anyhow::Error {
     let cause = error
         .chain()
@@ -23,7 +24,8 @@ pub fn with_volume_advice(error: anyhow::Error) -> anyhow::Error {
 
     let user = rustix::process::geteuid().as_raw();
     error.context(format!(
-        "the volume must belong to user {user} (use a new named volume, podman's option :U, or chown -R {user})"
+        "the volume must belong to user {user} (use a new named volume, podman's option :U, or \
+         chown -R {user})"
     ))
 }
 

@@ -1,8 +1,8 @@
-//! `portcullis demo`: a gateway with a demo environment, which replaces a certificate under load, with good and
-//! with bad renewals.
+//! `portcullis demo`: a gateway with a demo environment, which replaces a certificate under load,
+//! with good and with bad renewals.
 //!
-//! The CA, backends, OCSP responder and clients run in this process; the gateway is `portcullis serve` in a child
-//! process.
+//! The CA, backends, OCSP responder and clients run in this process; the gateway is
+//! `portcullis serve` in a child process.
 
 mod accidents;
 mod backend;

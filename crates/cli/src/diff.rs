@@ -1,7 +1,8 @@
-//! `portcullis diff OLD NEW`: compares two settings files or two folders of manifests, and reports which changes
-//! require a restart.
+//! `portcullis diff OLD NEW`: compares two settings files or two folders of manifests, and reports
+//! which changes require a restart.
 //!
-//! Prints the paths of changed fields, but not the values of objects, so that Secrets can be compared too.
+//! Prints the paths of changed fields, but not the values of objects, so that Secrets can be
+//! compared too.
 
 mod certificates;
 mod objects;
@@ -25,8 +26,8 @@ use super::table::{Cell, Table};
 ///
 /// For folders, also shows the certificates that a running gateway would hold or report.
 ///
-/// Exits with 0 if there are no changes or all apply without a restart, with 3 if a change requires a restart, and
-/// with 1 on an error.
+/// Exits with 0 if there are no changes or all apply without a restart, with 3 if a change requires
+/// a restart, and with 1 on an error.
 #[derive(Args, Clone, Debug)]
 pub struct DiffArgs {
     /// Settings file, or folder with manifests and optionally a settings.yaml

@@ -1,4 +1,5 @@
-//! Fields of answers of the admin port. Missing ones are empty, because the gateway may have another version.
+//! Fields of answers of the admin port. Missing ones are empty, because the gateway may have
+//! another version.
 
 use serde_json::Value;
 

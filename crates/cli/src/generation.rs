@@ -60,7 +60,8 @@ fn serve(args: ServeArgs, link: &Rc<Link>, start: &Start) -> anyhow::Result<()> 
     let mut inputs = args.inputs(std::env::vars_os());
     inputs.in_force.clone_from(&start.in_force);
     let loaded = match &start.settings {
-        // Replaces a crashed generation with the same settings. Later changes are reloaded as usual.
+        // Replaces a crashed generation with the same settings. Later changes are reloaded as
+        // usual.
         Some(settings) => Loaded {
             settings: Settings::clone(settings),
             notices: Vec::new(),

@@ -13,7 +13,8 @@ use super::ports;
 use super::report::{Report, TargetArgs, WatchArgs};
 use super::table::Table;
 
-/// List the hosts and the TCP and UDP services of a running gateway with their state, the worst first
+/// List the hosts and the TCP and UDP services of a running gateway with their state, the worst
+/// first
 #[derive(Args, Clone, Debug)]
 pub struct HostsArgs {
     /// Only hosts with this text in their name, problem or objects

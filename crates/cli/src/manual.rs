@@ -1,4 +1,5 @@
-//! `portcullis completions` and `portcullis man`, generated from the definition of the command line.
+//! `portcullis completions` and `portcullis man`, generated from the definition of the command
+//! line.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -1,9 +1,11 @@
-//! `portcullis migrate PATH…`: reports what changes for each Ingress when Portcullis replaces ingress-nginx.
+//! `portcullis migrate PATH…`: reports what changes for each Ingress when Portcullis replaces
+//! ingress-nginx.
 //!
-//! Annotations are read by the same code as in the gateway. `differences` lists behavior that differs by design.
+//! Annotations are read by the same code as in the gateway. `differences` lists behavior that
+//! differs by design.
 //!
-//! `installation` derives the gateway's settings from those of ingress-nginx and compiles the input.
-//! `compatibility` then judges each Ingress, and `report` prints the result.
+//! `installation` derives the gateway's settings from those of ingress-nginx and compiles the
+//! input. `compatibility` then judges each Ingress, and `report` prints the result.
 
 mod alike;
 mod causes;
@@ -46,15 +48,16 @@ use super::output::{Text, colors, exit_code};
 
 /// Report what changes for the Ingresses of ingress-nginx
 ///
-/// Exits with 1 if an Ingress or a setting is refused, if a handshake with a backend fails, or if a part of the input
-/// cannot be read. With --to, exits with 1
-/// if a host is not converted, or if the conversion causes an error.
+/// Exits with 1 if an Ingress or a setting is refused, if a handshake with a backend fails, or if a
+/// part of the input cannot be read. With --to, exits with 1 if a host is not converted, or if the
+/// conversion causes an error.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct MigrateArgs {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Folders or files with Ingresses, the objects that they refer to, and the Deployment of ingress-nginx
+    /// Folders or files with Ingresses, the objects that they refer to, and the Deployment of
+    /// ingress-nginx
     #[arg(
         required_unless_present = "cluster",
         conflicts_with = "cluster",
@@ -76,7 +79,8 @@ pub struct MigrateArgs {
     /// IngressClass of ingress-nginx [default: that of its Deployment, or nginx]
     #[arg(long, value_name = "NAME")]
     ingress_class: Option<String>,
-    /// Controller name in its IngressClass [default: that of its Deployment, or k8s.io/ingress-nginx]
+    /// Controller name in its IngressClass [default: that of its Deployment, or
+    /// k8s.io/ingress-nginx]
     #[arg(long, value_name = "NAME")]
     controller_class: Option<String>,
     /// Output format

@@ -86,7 +86,8 @@ pub fn about_arguments(error: &Error, root: &Command, arguments: &[OsString]) ->
     }
 }
 
-/// A long flag with one dash, as in Go programs. `-https-port` would otherwise print the help, as `-h`.
+/// A long flag with one dash, as in Go programs. `-https-port` would otherwise print the help, as
+/// `-h`.
 pub fn single_dash(root: &Command, arguments: &[OsString]) -> Option<String> {
     let command = root.find_subcommand(arguments.get(1)?)?;
     let names = arguments
@@ -109,7 +110,7 @@ fn about_command(word: &str) -> Option<String> {
     } else if word.starts_with("http://") || word.starts_with("https://") {
         Some(
             "to serve a host: portcullis proxy app.localhost 3000; to test a URL: portcullis \
-         explain URL"
+             explain URL"
                 .into(),
         )
     } else if path.exists() || has_manifest_extension(path) {
@@ -146,7 +147,7 @@ fn about_flag(root: &Command, command: &str, flag: &str, is_misspelled: bool) ->
             .map(|first| format!("flags follow their command, as in portcullis {first} {flag}")),
         ("check", Some(_)) => Some(format!(
             "{name} is a setting of the gateway: leave it out, or put it in a file for --settings \
-         FILE"
+             FILE"
         )),
         ("serve", Some(setting)) => Some(format!(
             "{name} is a setting without a flag: put it in a file for --settings FILE, or set {}",
@@ -154,7 +155,7 @@ fn about_flag(root: &Command, command: &str, flag: &str, is_misspelled: bool) ->
         )),
         ("proxy", Some(setting)) => Some(format!(
             "proxy has no flag for the setting {name}: set {}, or use --save FILE and portcullis \
-         serve",
+             serve",
             setting.env()
         )),
         _ if is_misspelled || others.is_empty() || others.contains(&command) => None,
@@ -197,11 +198,11 @@ pub fn about_path(path: &Path) -> Option<String> {
     } else if path.join("index.html").is_file() {
         habits::NO_FILE_SERVER
     } else if !exists && is_port(name) {
-        "this is read as a path. To listen on a port, use --http-port or --https-port; to forward to it, use \
-         portcullis proxy app.localhost PORT"
+        "this is read as a path. To listen on a port, use --http-port or --https-port; to forward \
+         to it, use portcullis proxy app.localhost PORT"
     } else if !exists && (name.contains("://") || is_host(name) && !has_manifest_extension(path)) {
-        "this is read as a path. To serve a host without manifests, use portcullis proxy HOST PORT; to test a URL, use \
-         portcullis explain URL"
+        "this is read as a path. To serve a host without manifests, use portcullis proxy HOST \
+         PORT; to test a URL, use portcullis explain URL"
     } else if path.file_name().is_some_and(|name| name == "settings.yaml") {
         "this is read as manifests. Name a file with settings with --settings FILE"
     } else {
@@ -235,7 +236,8 @@ pub fn warn_about_paths(paths: &[PathBuf]) {
     }
 }
 
-/// Root can read every file, so its check misses the files that the service of the package cannot read.
+/// Root can read every file, so its check misses the files that the service of the package cannot
+/// read.
 pub fn warn_about_root(paths: &[PathBuf]) {
     let belongs_to_service = |path: &PathBuf| {
         std::path::absolute(path).is_ok_and(|path| path.starts_with("/etc/portcullis"))
@@ -243,8 +245,8 @@ pub fn warn_about_root(paths: &[PathBuf]) {
 
     if rustix::process::geteuid().is_root() && paths.iter().any(belongs_to_service) {
         errln!(
-            "warning: root can read files that the service cannot. To check their permissions too, run this \
-             command with sudo -u portcullis"
+            "warning: root can read files that the service cannot. To check their permissions \
+             too, run this command with sudo -u portcullis"
         );
     }
 }

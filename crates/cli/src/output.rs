@@ -1,7 +1,8 @@
 //! The only way from a command to standard output and standard error.
 //!
-//! Names, files, certificates and responses can contain characters that control a terminal or forge a line. A [`Text`]
-//! escapes all that is added to it, so its line breaks and colors are always those of the program.
+//! Names, files, certificates and responses can contain characters that control a terminal or forge
+//! a line. A [`Text`] escapes all that is added to it, so its line breaks and colors are always
+//! those of the program.
 
 use std::fmt::{self, Display};
 use std::io::{self, IsTerminal, Write};
@@ -80,7 +81,8 @@ impl Text {
         Ok(Self(printable_json(&serde_json::to_string(value)?) + "\n"))
     }
 
-    /// Keeps the line breaks. Only for formats whose writer handles those of values: YAML, PEM, Markdown.
+    /// Keeps the line breaks. Only for formats whose writer handles those of values: YAML, PEM,
+    /// Markdown.
     pub fn document(text: &str) -> Self {
         text.lines().collect()
     }

@@ -1,5 +1,5 @@
-//! The gateway or CA that is the main process of this container. Commands that `kubectl exec` starts take their defaults
-//! from its arguments.
+//! The gateway or CA that is the main process of this container. Commands that `kubectl exec`
+//! starts take their defaults from its arguments.
 
 use std::ffi::OsString;
 use std::fs;

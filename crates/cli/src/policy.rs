@@ -1,7 +1,8 @@
-//! `portcullis policy`: compiles, evaluates and explains mTLS policies from files, with the code of the gateway.
+//! `portcullis policy`: compiles, evaluates and explains mTLS policies from files, with the code of
+//! the gateway.
 //!
-//! Results go to standard output, diagnostics to standard error. Exit codes: 0 success, also if a connection is
-//! denied; 1 error in the input; 2 wrong usage.
+//! Results go to standard output, diagnostics to standard error. Exit codes: 0 success, also if a
+//! connection is denied; 1 error in the input; 2 wrong usage.
 
 mod evaluate;
 mod explain;
@@ -45,7 +46,8 @@ enum PolicyCommand {
 
 #[derive(Args, Debug)]
 struct PolicyInput {
-    /// File or directory with YAML or JSON documents, or '-' for standard input. Default: standard input.
+    /// File or directory with YAML or JSON documents, or '-' for standard input. Default: standard
+    /// input.
     #[arg(short = 'f', long = "file", value_name = "PATH")]
     files: Vec<PathBuf>,
 

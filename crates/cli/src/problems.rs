@@ -13,7 +13,8 @@ use super::table::{Cell, Table};
 
 /// List the problems of a running gateway with their repairs, the worst first
 ///
-/// Exits with 1 if a host or port fails, the configuration has an error or the gateway is not ready.
+/// Exits with 1 if a host or port fails, the configuration has an error or the gateway is not
+/// ready.
 #[derive(Args, Clone, Debug)]
 pub struct ProblemsArgs {
     #[command(flatten)]

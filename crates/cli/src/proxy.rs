@@ -1,4 +1,5 @@
-//! `portcullis proxy HOST TARGET…`: generates manifests and serves them with automatic certificates.
+//! `portcullis proxy HOST TARGET…`: generates manifests and serves them with automatic
+//! certificates.
 
 mod login;
 mod sharing;
@@ -51,13 +52,16 @@ use crate::container;
   portcullis proxy app.localhost 3000 app.localhost/api 4000 --strip-prefix
   portcullis proxy shop.example.com 3000 --acme-email you@example.com")]
 pub struct ProxyArgs {
-    /// Pairs of a host name, optionally with a path, and its target: a local port, HOST:PORT, a URL or unix:/PATH
+    /// Pairs of a host name, optionally with a path, and its target: a local port, HOST:PORT, a URL
+    /// or unix:/PATH
     #[arg(required = true, value_name = "HOST TARGET")]
     sites: Vec<String>,
-    /// Remove the path of a site from its requests: /api/users reaches the target of HOST/api as /users
+    /// Remove the path of a site from its requests: /api/users reaches the target of HOST/api as
+    /// /users
     #[arg(long)]
     strip_prefix: bool,
-    /// HTTP port, which redirects to HTTPS [default: the first free one from 8080; 80 with --acme-email]
+    /// HTTP port, which redirects to HTTPS [default: the first free one from 8080; 80 with
+    /// --acme-email]
     #[arg(long, value_name = "PORT", env = "PORTCULLIS_HTTP_PORT", value_parser = value_parser!(u16).range(1..))]
     http_port: Option<u16>,
     /// HTTPS port [default: the first free one from 8443; 443 with --acme-email]
@@ -69,7 +73,8 @@ pub struct ProxyArgs {
     /// Addresses to listen on [default: loopback; all with --acme-email and in the container image]
     #[arg(long, value_name = "ADDRESS", env = "PORTCULLIS_BIND_ADDRESS", value_delimiter = ',', value_parser = addresses)]
     bind_address: Vec<Addresses>,
-    /// Order public certificates with this contact address, and accept the terms of service of the CA
+    /// Order public certificates with this contact address, and accept the terms of service of the
+    /// CA
     #[arg(long, value_name = "EMAIL", env = "PORTCULLIS_ACME_EMAIL")]
     acme_email: Option<String>,
     /// Directory URL of the ACME CA [default: Let's Encrypt]
@@ -85,7 +90,8 @@ pub struct ProxyArgs {
     login: LoginArgs,
 }
 
-/// How long open connections may continue after Ctrl-C. A browser tab would keep its WebSocket for minutes.
+/// How long open connections may continue after Ctrl-C. A browser tab would keep its WebSocket for
+/// minutes.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a command waits for the ports of a gateway that stops.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -195,7 +201,8 @@ impl ProxyArgs {
 
             self.print_sites(sites, ports.https, has_login);
             outln!(
-                "Added to the running portcullis proxy, which logs the requests. Ctrl-C removes the sites again."
+                "Added to the running portcullis proxy, which logs the requests. Ctrl-C removes \
+                 the sites again."
             );
             if !wait_for_takeover(connection, ports, state_dir)? {
                 return Ok(ExitCode::SUCCESS);
@@ -244,7 +251,8 @@ impl ProxyArgs {
                 Ok(client) => client,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     bail!(
-                        "the running portcullis proxy does not respond: if it is suspended, resume it with fg"
+                        "the running portcullis proxy does not respond: if it is suspended, \
+                         resume it with fg"
                     )
                 }
                 // A demo, or a gateway that stops.
@@ -284,8 +292,8 @@ impl ProxyArgs {
             local_ca::check_wildcard(host).map_err(|error| error.to_string())?;
             if self.acme_email.is_none() && self.save.is_none() && !local_ca::permits(host) {
                 return Err(format!(
-                    "the local CA cannot issue a certificate for {host}: add --acme-email for a public one, or use \
-                     a name such as app.localhost, in {}",
+                    "the local CA cannot issue a certificate for {host}: add --acme-email for a \
+                     public one, or use a name such as app.localhost, in {}",
                     local_ca::DOMAINS.join(", ")
                 ));
             }
@@ -475,10 +483,12 @@ impl ProxyArgs {
         if container::is_own_image() && sites.iter().any(|site| site.target.is_local()) {
             outln!();
             outln!(
-                "A local target is inside this container. For another container, write NAME:PORT. For your"
+                "A local target is inside this container. For another container, write NAME:PORT. \
+                 For your"
             );
             outln!(
-                "machine, write host.containers.internal:PORT (podman) or host.docker.internal:PORT (Docker)."
+                "machine, write host.containers.internal:PORT (podman) or \
+                 host.docker.internal:PORT (Docker)."
             );
         }
 
@@ -542,7 +552,8 @@ fn hash_of_variables() -> String {
     HEXLOWER.encode(digest(&SHA256, format!("{variables:?}").as_bytes()).as_ref())
 }
 
-/// Waits until the gateway of another command has stopped and released its ports. Returns `false` after a signal.
+/// Waits until the gateway of another command has stopped and released its ports. Returns `false`
+/// after a signal.
 fn wait_for_takeover(connection: UnixStream, ports: Ports, state_dir: &Path) -> io::Result<bool> {
     const POLL: Duration = Duration::from_millis(20);
     let has_successor = || {
@@ -619,7 +630,8 @@ fn prepare_local_ca(state_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A closed terminal sends SIGHUP, which only restarts the gateway: it would keep its ports in the background.
+/// A closed terminal sends SIGHUP, which only restarts the gateway: it would keep its ports in the
+/// background.
 fn stop_with_terminal() {
     let stdin = io::stdin();
     if stdin.is_terminal() {

@@ -84,8 +84,8 @@ impl TargetArgs {
             }
 
             shown = text;
-            // After its first answer, a watch outlasts outages. Clearing `shown` reports each outage
-            // once, and prints the next answer even if it is unchanged.
+            // After its first answer, a watch outlasts outages. Clearing `shown` reports each
+            // outage once, and prints the next answer even if it is unchanged.
             answer = loop {
                 sleep(INTERVAL);
                 match ask() {

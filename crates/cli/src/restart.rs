@@ -1,7 +1,7 @@
 //! `portcullis restart`: starts a new generation of a running gateway and waits for it.
 //!
-//! The admin port is read-only. It provides the process ID for a signal, so the operating system checks the
-//! permission.
+//! The admin port is read-only. It provides the process ID for a signal, so the operating system
+//! checks the permission.
 
 use std::fs;
 use std::process::ExitCode;
@@ -18,8 +18,9 @@ use super::output::Text;
 
 /// Start a new generation of the gateway on this machine
 ///
-/// It takes over the sockets when it is ready, without losing connections, and applies settings that require a restart
-/// and an updated executable. Exits with 1 if the new generation fails; the old one then continues.
+/// It takes over the sockets when it is ready, without losing connections, and applies settings
+/// that require a restart and an updated executable. Exits with 1 if the new generation fails; the
+/// old one then continues.
 #[derive(Args, Clone, Debug)]
 pub struct RestartArgs {
     #[command(flatten)]
@@ -35,13 +36,13 @@ pub enum RestartError {
     #[error("the admin port does not report the process ID of the supervisor")]
     NoSupervisor,
     #[error(
-        "the gateway does not run on this machine or in this container. Run this command there, for example with \
-         `kubectl exec`."
+        "the gateway does not run on this machine or in this container. Run this command there, \
+         for example with `kubectl exec`."
     )]
     Elsewhere,
     #[error(
-        "cannot send a signal to process {pid}: {source}. Run this command on the same machine, in the same container \
-         and as the same user."
+        "cannot send a signal to process {pid}: {source}. Run this command on the same machine, \
+         in the same container and as the same user."
     )]
     Signal { pid: u64, source: std::io::Error },
     #[error("{0}")]
@@ -91,7 +92,8 @@ impl RestartArgs {
     }
 }
 
-/// Through a forwarded port, the process IDs are those of another machine and belong to other programs here.
+/// Through a forwarded port, the process IDs are those of another machine and belong to other
+/// programs here.
 fn send_hangup(supervisor: u64, generation: u64) -> Result<(), RestartError> {
     let pid = i32::try_from(supervisor)
         .ok()

@@ -24,7 +24,8 @@ pub struct Serve {
 }
 
 impl Serve {
-    /// Runs until the gateway exits. The generation reports invalid settings; all errors are logged.
+    /// Runs until the gateway exits. The generation reports invalid settings; all errors are
+    /// logged.
     ///
     /// # Errors
     /// Logging cannot be initialized.
@@ -59,7 +60,8 @@ impl Serve {
             .load()
             .map_or_else(|_| inputs.log_settings(), |loaded| loaded.settings);
 
-        // The thread of the log must not accept signals, or one could be lost while the supervisor upgrades itself.
+        // The thread of the log must not accept signals, or one could be lost while the supervisor
+        // upgrades itself.
         supervisor::signals::postpone();
         let logging = Rc::new(Logging::start(&settings)?);
 

@@ -1,6 +1,5 @@
-//! `portcullis tickets rotate`: adds a session ticket key to the Secret that replicas share, and removes the oldest
-//! one.
-//! Intended for a CronJob; gateways reload the Secret automatically.
+//! `portcullis tickets rotate`: adds a session ticket key to the Secret that replicas share, and
+//! removes the oldest one. Intended for a CronJob; gateways reload the Secret automatically.
 //!
 //! Keys are named by creation time, so that they sort by age. They are never printed.
 
@@ -43,8 +42,9 @@ enum Command {
 
 /// Add a key to the Secret and remove the oldest ones; creates the Secret if necessary
 ///
-/// The new key encrypts new session tickets. The kept keys still decrypt older tickets, so that clients can resume
-/// their sessions. Rotate rarely enough that the oldest key outlives the sessions (setting `ssl-session-timeout`).
+/// The new key encrypts new session tickets. The kept keys still decrypt older tickets, so that
+/// clients can resume their sessions. Rotate rarely enough that the oldest key outlives the
+/// sessions (setting `ssl-session-timeout`).
 #[derive(Args, Clone, Debug)]
 struct RotateArgs {
     /// The Secret from the setting `ssl-session-ticket-secret`
@@ -67,8 +67,8 @@ pub enum TicketsError {
     #[error("Secret {0} is not changed, because its type is not {TICKET_KEYS_TYPE}")]
     WrongType(ObjectName),
     #[error(
-        "the key {name:?} in Secret {secret} has a name that sorts after the new key, \
-         so it would remain the newest: rename or delete it"
+        "the key {name:?} in Secret {secret} has a name that sorts after the new key, so it would \
+         remain the newest: rename or delete it"
     )]
     NotNewest { secret: ObjectName, name: String },
     #[error("cannot generate random bytes")]
@@ -124,7 +124,8 @@ impl RotateArgs {
             let before = secrets.get_opt(&self.secret.name).await.map_err(Box::new)?;
             let after = self.rotated(before.clone())?;
 
-            // `after` has the resourceVersion that was read, so a concurrent change is not overwritten.
+            // `after` has the resourceVersion that was read, so a concurrent change is not
+            // overwritten.
             let written = match before {
                 Some(_) => {
                     secrets
@@ -232,8 +233,8 @@ fn rotated(
     let mut keys: BTreeMap<_, _> = secret.data.take().unwrap_or_default();
     keys.extend(text);
 
-    // Keys are ordered by their name, which is their time, so the new one must sort last. Formatting
-    // cannot fail for years with four digits.
+    // Keys are ordered by their name, which is their time, so the new one must sort last.
+    // Formatting cannot fail for years with four digits.
     let new = now.format(NAME).unwrap_or_default();
     if let Some((last, _)) = keys.last_key_value()
         && *last >= new

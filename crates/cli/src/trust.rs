@@ -55,13 +55,15 @@ impl TrustArgs {
             );
             ensure!(
                 self.state_dir.is_some() || std::env::var_os("SUDO_USER").is_none(),
-                "with sudo, this would create a second CA for root: run it without sudo, or set --state-dir"
+                "with sudo, this would create a second CA for root: run it without sudo, or set \
+                 --state-dir"
             );
         }
         Ok(exit_code(self.change_stores(&LocalCa::open(&folder)?)?))
     }
 
-    /// Prints the commands and runs them after confirmation. Returns whether all stores are as requested.
+    /// Prints the commands and runs them after confirmation. Returns whether all stores are as
+    /// requested.
     pub(super) fn change_stores(&self, ca: &LocalCa) -> anyhow::Result<bool> {
         let stores = self.stores();
         ensure!(
@@ -114,7 +116,8 @@ impl TrustArgs {
             print_error(error);
         }
         outln!(
-            "Changed {} of {} trust stores. Running programs, such as your browser, need a restart.",
+            "Changed {} of {} trust stores. Running programs, such as your browser, need a \
+             restart.",
             plans.len() - errors.len(),
             plans.len()
         );
@@ -133,7 +136,8 @@ impl TrustArgs {
             }
             if stores.is_empty() && !self.remove {
                 outln!(
-                    "No browser profile was found. Start your browser once, then run `portcullis trust`."
+                    "No browser profile was found. Start your browser once, then run `portcullis \
+                     trust`."
                 );
             }
         }

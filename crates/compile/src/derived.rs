@@ -1,5 +1,5 @@
-//! Values that are derived from shared ones, computed once in a compile. A copy or comparison for each route would
-//! cost the number of routes times the size of their annotations.
+//! Values that are derived from shared ones, computed once in a compile. A copy or comparison for
+//! each route would cost the number of routes times the size of their annotations.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -54,7 +54,8 @@ pub(crate) enum Change {
     HeaderFilter(Identity),
     Cors(Identity),
     Attempts(Identity),
-    /// The first `ExternalAuth` filter of a rule, and the digest of the gateway's client certificate.
+    /// The first `ExternalAuth` filter of a rule, and the digest of the gateway's client
+    /// certificate.
     AuthFilters(Identity, Option<ChainDigest>),
     NoGlobalAuth,
     NoLogin,
@@ -91,7 +92,8 @@ impl Derived {
         *policy = changed.clone();
     }
 
-    /// One snippet that runs all `snippets` in order. `finish` must be the same for the same snippets.
+    /// One snippet that runs all `snippets` in order. `finish` must be the same for the same
+    /// snippets.
     pub fn joined(
         &self,
         snippets: impl Iterator<Item = Arc<Snippet>>,

@@ -1,8 +1,10 @@
-//! Compiles objects into a snapshot. The control loop calls this pure function after every batch of events.
+//! Compiles objects into a snapshot. The control loop calls this pure function after every batch of
+//! events.
 //!
-//! It does no I/O, reads no clock and never panics. An invalid object causes a diagnostic in the [`Report`] and does
-//! not affect other objects. Only changed hosts, backends and Ingresses are recompiled; everything else keeps its
-//! `Arc`, so the cost depends on the size of the change. The result does not depend on the order of events.
+//! It does no I/O, reads no clock and never panics. An invalid object causes a diagnostic in the
+//! [`Report`] and does not affect other objects. Only changed hosts, backends and Ingresses are
+//! recompiled; everything else keeps its `Arc`, so the cost depends on the size of the change. The
+//! result does not depend on the order of events.
 //!
 //! Start reading at [`compile`], which lists the phases. The folders have the same subjects as
 //! those of the snapshot. A Secret reaches the SNI map through [`tls`].
@@ -66,9 +68,11 @@ use self::tls::{bundles, certificates, inherited_certificates, ticket_keys};
 pub struct Compiled {
     pub snapshot: Snapshot,
     pub report: Report,
-    /// Hosts whose certificates changed or expired since this list was last taken. `Any` is the default certificate.
+    /// Hosts whose certificates changed or expired since this list was last taken. `Any` is the
+    /// default certificate.
     pub recertified: Vec<HostPattern>,
-    /// Hosts for which the last compile may have changed the listeners and routes that request a certificate.
+    /// Hosts for which the last compile may have changed the listeners and routes that request a
+    /// certificate.
     pub changed_certificate_requests: Arc<[HostPattern]>,
     /// The hostnames whose listener the last compile may have added, replaced or removed.
     pub replaced_listeners: Arc<[(SiteKey, HostPattern)]>,
@@ -104,8 +108,8 @@ pub enum EmptyError {
 }
 
 impl Compiled {
-    /// The initial snapshot: revision 0, no hosts and a generated default certificate. Fails if the TLS library
-    /// does not support the TLS settings.
+    /// The initial snapshot: revision 0, no hosts and a generated default certificate. Fails if the
+    /// TLS library does not support the TLS settings.
     pub fn empty(
         settings: &Arc<Settings>,
         tickets: &Arc<Tickets>,
@@ -138,8 +142,8 @@ impl Compiled {
         })
     }
 
-    /// Whether [`compile`] can be skipped: objects and settings are unchanged, and no recheck is due at `now`.
-    /// Always `false` before the first compile.
+    /// Whether [`compile`] can be skipped: objects and settings are unchanged, and no recheck is
+    /// due at `now`. Always `false` before the first compile.
     pub fn is_current(&self, changes: &Changes, settings: &Arc<Settings>, now: Timestamp) -> bool {
         self.snapshot.revision > 0
             && changes.is_empty()

@@ -1,5 +1,5 @@
-//! Schedule for compiling parts again without a change, for example when a certificate becomes valid. Copies share
-//! structure.
+//! Schedule for compiling parts again without a change, for example when a certificate becomes
+//! valid. Copies share structure.
 
 use std::sync::Arc;
 

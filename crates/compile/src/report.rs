@@ -126,7 +126,8 @@ impl Report {
             .collect()
     }
 
-    /// The subjects whose diagnostics changed, with their current ones. The cost depends on the difference only.
+    /// The subjects whose diagnostics changed, with their current ones. The cost depends on the
+    /// difference only.
     pub fn changes_since<'a>(
         &'a self,
         before: &'a Self,

@@ -1,12 +1,14 @@
-//! Validating admission webhook for Ingresses. It denies an Ingress with invalid values or with paths that another
-//! Ingress owns, and returns warnings for other problems. For TLS Secrets it only returns warnings.
+//! Validating admission webhook for Ingresses. It denies an Ingress with invalid values or with
+//! paths that another Ingress owns, and returns warnings for other problems. For TLS Secrets it
+//! only returns warnings.
 //!
 //! ```text
 //! API server ──TLS──► service: read, decode ──ReviewRequest──► control loop: judge ──decision──► service
 //! ```
 //!
-//! A review changes nothing: the control loop adds the candidate to its store, compiles, and removes it again before
-//! it handles any other event. Clients need no credentials, so only one review at a time is decoded or judged.
+//! A review changes nothing: the control loop adds the candidate to its store, compiles, and
+//! removes it again before it handles any other event. Clients need no credentials, so only one
+//! review at a time is decoded or judged.
 
 mod body;
 pub mod certificate_files;

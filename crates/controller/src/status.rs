@@ -1,11 +1,12 @@
-//! Writes to the API server: the status of objects, Events for diagnostics, the Services of Gateways, and the first
-//! session ticket key. Only the replica with the Lease writes, in tasks that never block the control loop.
+//! Writes to the API server: the status of objects, Events for diagnostics, the Services of
+//! Gateways, and the first session ticket key. Only the replica with the Lease writes, in tasks
+//! that never block the control loop.
 //!
-//! The control loop passes the desired state to an [`Outbox`]. Writes are deferred while the Lease or the API server is
-//! unavailable.
+//! The control loop passes the desired state to an [`Outbox`]. Writes are deferred while the Lease
+//! or the API server is unavailable.
 //!
-//! The status of a new kind needs an implementation of `records::Status`, a table in `wanted::DesiredStatus`, a
-//! line in `writer`, and `with_status` in `sources::kubernetes`.
+//! The status of a new kind needs an implementation of `records::Status`, a table in
+//! `wanted::DesiredStatus`, a line in `writer`, and `with_status` in `sources::kubernetes`.
 
 mod addresses;
 mod api;
@@ -214,8 +215,9 @@ impl Outbox {
         });
     }
 
-    /// Writes pending Events and releases the Lease, in bounded time. With `update-status-on-shutdown`, the last
-    /// replica also clears the status of Ingresses, unless it only restarts.
+    /// Writes pending Events and releases the Lease, in bounded time. With
+    /// `update-status-on-shutdown`, the last replica also clears the status of Ingresses, unless it
+    /// only restarts.
     pub async fn end(self, is_shutdown: bool) {
         let leads = self.is_leader();
         self.flush.send_replace(true);
@@ -248,7 +250,8 @@ async fn clear_if_last(client: &Client, replicas: &Replicas, wanted: &DesiredSta
     }
 }
 
-/// The objects whose last event is their deletion: one batch may delete an object and create it again.
+/// The objects whose last event is their deletion: one batch may delete an object and create it
+/// again.
 fn deleted(events: &[Event]) -> BTreeSet<(Kind, &ObjectName)> {
     let mut deleted = BTreeSet::new();
     for event in events {

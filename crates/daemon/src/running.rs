@@ -1,7 +1,7 @@
 //! The gateways that `proxy` and `demo` run for a user, so that other commands find them.
 //!
-//! Each has a private folder in the state directory, and holds a lock on it. The folder of a killed process has no lock:
-//! it is ignored, and removed by the next one that starts.
+//! Each has a private folder in the state directory, and holds a lock on it. The folder of a killed
+//! process has no lock: it is ignored, and removed by the next one that starts.
 
 use std::fs::{self, File, Permissions};
 use std::io;

@@ -19,8 +19,8 @@ pub fn local() -> io::Result<LocalRuntime> {
         .build_local(Default::default())
 }
 
-/// Raises the soft limit of open files, which is often 1,024, to the hard limit. A generation needs two files for each
-/// proxied connection, and the supervisor one for each worker and port.
+/// Raises the soft limit of open files, which is often 1,024, to the hard limit. A generation needs
+/// two files for each proxied connection, and the supervisor one for each worker and port.
 pub fn raise_file_limit() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;

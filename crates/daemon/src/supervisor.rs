@@ -1,10 +1,11 @@
-//! Supervisor process of `portcullis serve`: it owns the listening sockets and runs generations that accept
-//! from them (`docs/adr/0001-process-model.md`).
+//! Supervisor process of `portcullis serve`: it owns the listening sockets and runs generations
+//! that accept from them (`docs/adr/0001-process-model.md`).
 //!
-//! It reads no objects or settings and does no TLS: each generation reports the sockets it needs and the settings it
-//! runs with. `lifecycle` decides what happens, `actions` executes it, and `sockets` keeps sockets in use open. A
-//! restart loses no connections: the new generation accepts from the same sockets before the old one stops. After
-//! an upgrade, `self_upgrade` moves this process to the new program too.
+//! It reads no objects or settings and does no TLS: each generation reports the sockets it needs
+//! and the settings it runs with. `lifecycle` decides what happens, `actions` executes it, and
+//! `sockets` keeps sockets in use open. A restart loses no connections: the new generation accepts
+//! from the same sockets before the old one stops. After an upgrade, `self_upgrade` moves this
+//! process to the new program too.
 
 mod actions;
 pub mod channel;
@@ -70,11 +71,12 @@ pub struct Shutdown {
     pub on_start: Option<Box<dyn FnOnce()>>,
 }
 
-/// Runs the gateway until it is stopped. `arguments` are those of `serve`; every generation gets them.
+/// Runs the gateway until it is stopped. `arguments` are those of `serve`; every generation gets
+/// them.
 ///
 /// # Errors
-/// A system call failed at the start. Invalid settings are reported by the first generation, whose exit code this
-/// process returns.
+/// A system call failed at the start. Invalid settings are reported by the first generation, whose
+/// exit code this process returns.
 pub fn run(
     arguments: Vec<OsString>,
     logging: Rc<Logging>,
@@ -161,7 +163,8 @@ struct LastGood {
     traffic_state: Option<HandoverState>,
     /// Progress of the generations that have exited.
     published: Progress,
-    /// From generations that crashed since the last one started to serve. `None` until one has sent its marks.
+    /// From generations that crashed since the last one started to serve. `None` until one has sent
+    /// its marks.
     refusals: Option<Vec<RefusedVersion>>,
 }
 
@@ -182,7 +185,8 @@ impl Supervisor {
         } else {
             self.lifecycle.start()
         };
-        // Children of the program that this one replaced may have exited before there was a handler.
+        // Children of the program that this one replaced may have exited before there was a
+        // handler.
         actions.extend(self.reap());
 
         loop {
@@ -232,14 +236,16 @@ impl Supervisor {
             }
             _ => {
                 tracing::info!(
-                    "SIGUSR1 and SIGUSR2 are ignored: there is no log file to reopen, and SIGHUP upgrades"
+                    "SIGUSR1 and SIGUSR2 are ignored: there is no log file to reopen, and SIGHUP \
+                     upgrades"
                 );
                 Vec::new()
             }
         }
     }
 
-    /// A signal or a message that this process has taken from the kernel would be lost in `exec`, so it goes first.
+    /// A signal or a message that this process has taken from the kernel would be lost in `exec`,
+    /// so it goes first.
     async fn upgrade_self_if_idle(
         &mut self,
         signals: &mut Signals,
@@ -276,7 +282,8 @@ impl Supervisor {
         self.lifecycle.stop()
     }
 
-    /// Handles SIGHUP: starts a generation with the executable and the settings that are on disk now.
+    /// Handles SIGHUP: starts a generation with the executable and the settings that are on disk
+    /// now.
     fn upgrade(&mut self) -> Vec<Action> {
         self.systemd.reloading();
         if let Err(reason) = self.open_program() {

@@ -1,7 +1,8 @@
-//! HTTP/3 server (RFC 9114) for a single thread, on a connection of [`net::quic`](portcullis_net::quic).
+//! HTTP/3 server (RFC 9114) for a single thread, on a connection of
+//! [`net::quic`](portcullis_net::quic).
 //!
-//! `frame`, `message`, `control` and `qpack` parse bytes without I/O. Header fields are validated by the code of
-//! [`http2`](crate::http2), because both versions have the same rules for them.
+//! `frame`, `message`, `control` and `qpack` parse bytes without I/O. Header fields are validated
+//! by the code of [`http2`](crate::http2), because both versions have the same rules for them.
 
 mod connection;
 pub mod control;

@@ -1,4 +1,5 @@
-//! The sending side of an HTTP/2 or HTTP/3 stream, so that the same code sends the responses of both.
+//! The sending side of an HTTP/2 or HTTP/3 stream, so that the same code sends the responses of
+//! both.
 
 use std::io;
 use std::task::{Context, Poll};
@@ -64,8 +65,8 @@ pub trait ResponseStream {
         end: StreamEnd,
     ) -> Result<(), Reset>;
 
-    /// Sends the start of `data`, removes it from `data` and returns its length. Must be called again until `data` is
-    /// empty. [`StreamEnd::Last`] ends the response after all of `data`.
+    /// Sends the start of `data`, removes it from `data` and returns its length. Must be called
+    /// again until `data` is empty. [`StreamEnd::Last`] ends the response after all of `data`.
     fn poll_send(
         &mut self,
         cx: &mut Context<'_>,
@@ -76,14 +77,15 @@ pub trait ResponseStream {
     /// Trailers end the response.
     fn send_trailers(&mut self, trailers: &HeaderMap) -> Result<(), Reset>;
 
-    /// A position in bytes that grows while the client takes the data that this stream waits for, also that of other
-    /// streams.
+    /// A position in bytes that grows while the client takes the data that this stream waits for,
+    /// also that of other streams.
     fn progress(&mut self) -> u64;
 
     /// Bytes that were sent on the stream, but may not have left the gateway.
     fn undelivered(&self) -> u64;
 
-    /// Ready when nothing is undelivered, or the rest is lost. [`Self::progress`] must be called from time to time.
+    /// Ready when nothing is undelivered, or the rest is lost. [`Self::progress`] must be called
+    /// from time to time.
     fn poll_delivered(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 
     fn abort(&mut self, reason: Abort);
@@ -96,6 +98,7 @@ pub trait ResponseStream {
     /// Ready when the stream can be dropped without harm to its complete response.
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 
-    /// How long to wait for [`Self::poll_closed`], if the client may pause reading for `pause_limit`.
+    /// How long to wait for [`Self::poll_closed`], if the client may pause reading for
+    /// `pause_limit`.
     fn close_timeout(pause_limit: Duration) -> Duration;
 }

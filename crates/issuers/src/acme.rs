@@ -1,4 +1,5 @@
-//! ACME client (RFC 8555): orders and renews one certificate per name (`docs/adr/0052-acme-planner.md`).
+//! ACME client (RFC 8555): orders and renews one certificate per name
+//! (`docs/adr/0052-acme-planner.md`).
 //!
 //! ```text
 //! wanted ──► planner ──► jobs ──► CA
@@ -9,8 +10,9 @@
 //!        Issued, challenges for the data plane
 //! ```
 //!
-//! `planner`, `record` and `document` have no I/O and no clock, so `simulation` runs them through a year. Certificates
-//! and challenges reach the data plane only through the storage: the replica that orders is no special case.
+//! `planner`, `record` and `document` have no I/O and no clock, so `simulation` runs them through a
+//! year. Certificates and challenges reach the data plane only through the storage: the replica
+//! that orders is no special case.
 //!
 //! Start reading at `task`, the loop around the planner. `planner::name` decides when a name needs
 //! an order, and `order` runs it.
@@ -51,7 +53,8 @@ pub use storage::Storage;
 pub use subject::{Request, Subject, Wanted};
 pub use task::{AcmeTask, Issued, Revocations};
 
-/// The errors in the files `acme-accounts` and `acme-dns`. A missing one may exist where the gateway runs.
+/// The errors in the files `acme-accounts` and `acme-dns`. A missing one may exist where the
+/// gateway runs.
 pub fn check_files(
     settings: &portcullis_settings::Settings,
 ) -> impl Iterator<Item = anyhow::Error> {

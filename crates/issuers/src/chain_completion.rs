@@ -1,7 +1,8 @@
 //! Downloads the intermediates that chains lack, from the issuer's URL in their last certificate
 //! (`enable-ssl-chain-completion`).
 //!
-//! Tenants choose these URLs, so the address rules of OCSP apply, and each namespace has its own downloads.
+//! Tenants choose these URLs, so the address rules of OCSP apply, and each namespace has its own
+//! downloads.
 
 use std::collections::HashMap;
 use std::rc::{Rc, Weak};

@@ -1,7 +1,8 @@
 //! Downloads and renews the revocation lists that the annotation `portcullis.dev/crl-urls` names.
 //!
-//! Tenants choose these URLs, so the address rules of OCSP apply, and each namespace has its own share of the traffic and
-//! of the memory. The transport needs no trust: a list is only taken if its CA has signed it, and if it is newer.
+//! Tenants choose these URLs, so the address rules of OCSP apply, and each namespace has its own
+//! share of the traffic and of the memory. The transport needs no trust: a list is only taken if
+//! its CA has signed it, and if it is newer.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -110,7 +111,8 @@ impl ListDownloads {
         }
     }
 
-    /// The events that remove lists from `store`. Those that are needed but not renewed have limits of their own.
+    /// The events that remove lists from `store`. Those that are needed but not renewed have limits
+    /// of their own.
     pub fn obsolete(&self, store: &Store) -> Vec<Event> {
         let mut kept = Sizes::default();
         let mut removals = Vec::new();
@@ -271,8 +273,8 @@ fn verify_list(
     }
 }
 
-/// `left` are the seconds until the current list expires, if there is a valid one. `retry` doubles while something is
-/// wrong.
+/// `left` are the seconds until the current list expires, if there is a valid one. `retry` doubles
+/// while something is wrong.
 fn pause(left: Option<u64>, has_failed: bool, retry: &mut u64) -> Duration {
     let usual = left
         .map_or(MAX_PAUSE, |left| left / 2)

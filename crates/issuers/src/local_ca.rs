@@ -1,6 +1,8 @@
-//! CA for development hosts, whose root `portcullis trust` installs (`docs/adr/0031-a-constrained-local-ca.md`).
+//! CA for development hosts, whose root `portcullis trust` installs
+//! (`docs/adr/0031-a-constrained-local-ca.md`).
 //!
-//! Name constraints limit the root to reserved domains, so that its key cannot be used to impersonate public sites.
+//! Name constraints limit the root to reserved domains, so that its key cannot be used to
+//! impersonate public sites.
 
 mod current;
 
@@ -27,7 +29,8 @@ const FOLDER: &str = "local-ca";
 const AUTHORITY: &str = "ca.pem";
 const ROOT: &str = "ca.crt";
 const ROOT_LIFETIME: Duration = Duration::days(3650);
-/// 2025-01-01. A root is in trust stores for years, so its start must not depend on a clock that may be wrong.
+/// 2025-01-01. A root is in trust stores for years, so its start must not depend on a clock that
+/// may be wrong.
 const ROOT_START: OffsetDateTime =
     OffsetDateTime::UNIX_EPOCH.saturating_add(Duration::seconds(1_735_689_600));
 const LEAF_LIFETIME: Duration = Duration::days(90);
@@ -57,7 +60,8 @@ pub fn permits(host: &HostPattern) -> bool {
 pub fn check_wildcard(host: &HostPattern) -> anyhow::Result<()> {
     match host {
         HostPattern::Wildcard(parent) if !parent.as_str().contains('.') => anyhow::bail!(
-            "clients reject certificates for {host}: list the names, or use a wildcard such as *.app.{parent}"
+            "clients reject certificates for {host}: list the names, or use a wildcard such as \
+             *.app.{parent}"
         ),
         _ => Ok(()),
     }

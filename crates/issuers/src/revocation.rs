@@ -1,8 +1,9 @@
 //! Checks the served certificates against their CRLs and the renewal information of their CAs
 //! (`docs/adr/0054-one-revocation-verdict.md`).
 //!
-//! [`run`] receives the certificates and starts a task for each CRL (`lists`) and for each certificate with a known
-//! ACME directory (`ari`). The tasks write to `results`, whose changes become events for the store.
+//! [`run`] receives the certificates and starts a task for each CRL (`lists`) and for each
+//! certificate with a known ACME directory (`ari`). The tasks write to `results`, whose changes
+//! become events for the store.
 
 mod ari;
 pub(crate) mod budget;
@@ -44,7 +45,8 @@ pub enum Update {
     /// Adds a certificate, or replaces the one with the same leaf.
     Add(Arc<ServedCertificate>),
     Remove(Fingerprint),
-    /// Whether OCSP fails to give the status of a certificate with a responder. Only then is its CRL downloaded.
+    /// Whether OCSP fails to give the status of a certificate with a responder. Only then is its
+    /// CRL downloaded.
     OcspFails(Fingerprint, bool),
     /// What the ACME client has learned about one of the gateway's own certificates.
     RenewalInfo(Fingerprint, RenewalInfo),
@@ -55,7 +57,8 @@ pub enum Update {
 
 /// Runs on a local runtime until one of the channels is closed.
 ///
-/// `updates` is unbounded so that the sender never waits; the number of its certificates limits the size.
+/// `updates` is unbounded so that the sender never waits; the number of its certificates limits the
+/// size.
 pub async fn run(
     environment: Environment,
     options: Options,
@@ -75,8 +78,8 @@ pub async fn run(
     }
 }
 
-/// Each batch causes a compile and a check of all hosts, so the pause grows with the number of certificates: one
-/// second for each thousand.
+/// Each batch causes a compile and a check of all hosts, so the pause grows with the number of
+/// certificates: one second for each thousand.
 async fn report(results: &Results, batches: &mpsc::Sender<Batch>) {
     loop {
         let batch = Batch {
@@ -158,7 +161,8 @@ impl Watcher {
         );
     }
 
-    /// A certificate that its list has revoked stays with it, because a responder may be slower than the list.
+    /// A certificate that its list has revoked stays with it, because a responder may be slower
+    /// than the list.
     fn join_list(
         &self,
         certificate: &ServedCertificate,
@@ -209,7 +213,8 @@ impl Watcher {
         });
     }
 
-    /// Restarts all checks. Their results stay until there are new ones, and so do the pauses of CAs.
+    /// Restarts all checks. Their results stay until there are new ones, and so do the pauses of
+    /// CAs.
     async fn reconfigure(&mut self, options: Options) {
         let environment = self.context.environment.clone();
         let results = self.context.results.clone();

@@ -1,5 +1,5 @@
-//! Delay before the next request to the API server after an error. It grows to a low limit and is randomized, so that
-//! replicas do not retry at the same time.
+//! Delay before the next request to the API server after an error. It grows to a low limit and is
+//! randomized, so that replicas do not retry at the same time.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use super::ApiError;
 const OUTAGE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// For missing permissions and resource types, which only an administrator can add.
 const MISCONFIGURED_DELAY: Duration = Duration::from_secs(5);
-/// After a 403: an API server that has just started denies all requests until it has loaded its roles.
+/// After a 403: an API server that has just started denies all requests until it has loaded its
+/// roles.
 const FORBIDDEN_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), MISCONFIGURED_DELAY);
 /// Upper limit for `Retry-After`.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -27,15 +28,15 @@ impl Retries {
         self.failures = 0;
     }
 
-    /// The delay after `error`: randomly between half and all of a value that doubles each time, or up to 50% more than
-    /// `Retry-After`.
+    /// The delay after `error`: randomly between half and all of a value that doubles each time, or
+    /// up to 50% more than `Retry-After`.
     pub fn delay_after(&mut self, error: &ApiError) -> Duration {
         let earlier_failures = self.failures;
         self.failures = earlier_failures.saturating_add(1);
 
         let pause = match error {
-            // The next step is a new list, which can follow immediately. Only a server that repeats the error needs a
-            // delay.
+            // The next step is a new list, which can follow immediately. Only a server that repeats
+            // the error needs a delay.
             ApiError::Expired | ApiError::Rewound if earlier_failures == 0 => Duration::ZERO,
             ApiError::Refused { code: 403, .. } => FORBIDDEN_BACKOFF.delay(earlier_failures),
             ApiError::Absent

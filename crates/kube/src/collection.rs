@@ -6,7 +6,8 @@ use portcullis_base::names::object::ObjectName;
 /// A set of objects that can be listed and watched.
 #[derive(Clone, Debug)]
 pub struct Collection {
-    /// API versions that the caller supports, the preferred one first, such as `networking.k8s.io/v1`.
+    /// API versions that the caller supports, the preferred one first, such as
+    /// `networking.k8s.io/v1`.
     pub(super) versions: &'static [&'static str],
     /// The version that is used.
     pub(super) api_version: &'static str,

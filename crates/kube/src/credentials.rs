@@ -1,5 +1,5 @@
-//! Credentials for the API server, from a kubeconfig or the ServiceAccount of the pod. They are read again when one of
-//! their files changes, and after the API server has rejected them.
+//! Credentials for the API server, from a kubeconfig or the ServiceAccount of the pod. They are
+//! read again when one of their files changes, and after the API server has rejected them.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -19,8 +19,8 @@ use tower_service::Service;
 
 use super::{ApiError, transport, with_causes};
 
-/// Minimum time between reads when the API server rejects credentials whose files are unchanged. Each read may run an
-/// exec plugin.
+/// Minimum time between reads when the API server rejects credentials whose files are unchanged.
+/// Each read may run an exec plugin.
 const MIN_RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A client that sends each request with the latest credentials. Clones share them.
@@ -37,8 +37,8 @@ struct Shared {
 
 enum Source {
     Pod,
-    /// The files, and the context at startup: `kubectl config use-context` must not move a running gateway to another
-    /// cluster.
+    /// The files, and the context at startup: `kubectl config use-context` must not move a running
+    /// gateway to another cluster.
     Kubeconfig(Vec<PathBuf>, Option<String>),
 }
 
@@ -92,7 +92,8 @@ impl RenewingClient {
 }
 
 impl Shared {
-    /// The client with the latest credentials. If they cannot be read, the previous ones stay in use.
+    /// The client with the latest credentials. If they cannot be read, the previous ones stay in
+    /// use.
     async fn client(&self) -> Client {
         let mut current = self.current.lock().await;
         let changed = current.update_stamps();

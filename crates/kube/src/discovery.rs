@@ -40,9 +40,9 @@ struct KindName {
 }
 
 impl Api {
-    /// The first of `versions`, such as `networking.k8s.io/v1`, in which the server has the resource type `plural`.
-    /// `None` only if discovery reports no such version: a 404 alone may come from a proxy in front of the API
-    /// server.
+    /// The first of `versions`, such as `networking.k8s.io/v1`, in which the server has the
+    /// resource type `plural`. `None` only if discovery reports no such version: a 404 alone may
+    /// come from a proxy in front of the API server.
     ///
     /// # Errors
     /// The server did not respond, or returned an error.

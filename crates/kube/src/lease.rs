@@ -1,8 +1,8 @@
-//! Leader election with a Lease, compatible with `client-go`. Only the leader writes to the API server; all replicas
-//! serve traffic.
+//! Leader election with a Lease, compatible with `client-go`. Only the leader writes to the API
+//! server; all replicas serve traffic.
 //!
-//! Clocks of different machines are never compared: a Lease has expired if this replica has seen no change in it for
-//! its whole duration.
+//! Clocks of different machines are never compared: a Lease has expired if this replica has seen no
+//! change in it for its whole duration.
 
 use std::mem;
 use std::time::Duration;
@@ -69,7 +69,8 @@ impl Election {
         self.problem.subscribe()
     }
 
-    /// Takes part until `stop` is true, then releases the Lease so that another replica does not have to wait.
+    /// Takes part until `stop` is true, then releases the Lease so that another replica does not
+    /// have to wait.
     pub async fn run(mut self, mut stop: watch::Receiver<bool>) {
         loop {
             let error = match timeout(REQUEST_TIMEOUT, self.attempt()).await {

@@ -1,8 +1,9 @@
-//! Client of the Kubernetes API server, used for reading objects, writing status, the workload CA and the webhook.
-//! Every request has a timeout, so that a hanging server does not block the gateway.
+//! Client of the Kubernetes API server, used for reading objects, writing status, the workload CA
+//! and the webhook. Every request has a timeout, so that a hanging server does not block the
+//! gateway.
 //!
-//! `kube` handles kubeconfig, ServiceAccount tokens, the CA and exec plugins; requests and responses are plain HTTP
-//! with JSON text.
+//! `kube` handles kubeconfig, ServiceAccount tokens, the CA and exec plugins; requests and
+//! responses are plain HTTP with JSON text.
 //!
 //! Start with [`Watch::next`], which turns a [`List`] and the changes after it into one sequence
 //! of events. Single requests go through [`Api`], and [`lease`] elects a leader.
@@ -48,14 +49,16 @@ use zeroize::Zeroizing;
 
 /// The path of the keys that sign ServiceAccount tokens.
 pub const KEY_SET: &str = "/openid/v1/jwks";
-/// Timeout for the response head. An API server limits its own requests to 60 s, and may need them under load.
+/// Timeout for the response head. An API server limits its own requests to 60 s, and may need them
+/// under load.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(65);
 /// Maximum pause within a response body, except for watches.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum length of a response in bytes, except for watches.
 const MAX_RESPONSE_SIZE: usize = 64 << 20;
 
-/// Why a request failed. Never quotes a response body, which may be a Secret, except the message of a `Status`.
+/// Why a request failed. Never quotes a response body, which may be a Secret, except the message of
+/// a `Status`.
 #[derive(Debug, thiserror::Error)]
 pub enum ApiError {
     #[error("the API server cannot be reached: {0}")]
@@ -75,7 +78,8 @@ pub enum ApiError {
     /// Status code 410: the requested version is no longer available.
     #[error("the watched version is no longer available on the API server")]
     Expired,
-    /// etcd was restored from a backup. A watch from a later version would silently report no changes.
+    /// etcd was restored from a backup. A watch from a later version would silently report no
+    /// changes.
     #[error("the data of the API server is older than before (restored from a backup?)")]
     Rewound,
     /// A list can be read in smaller pages.
@@ -99,8 +103,8 @@ pub struct Api {
     credentials: Arc<AuthInfo>,
 }
 
-/// Creates a client from `kubeconfig` if given, otherwise from the ServiceAccount of the pod, `$KUBECONFIG` or
-/// `~/.kube/config`. Does not connect yet.
+/// Creates a client from `kubeconfig` if given, otherwise from the ServiceAccount of the pod,
+/// `$KUBECONFIG` or `~/.kube/config`. Does not connect yet.
 ///
 /// # Errors
 /// The credentials are missing or invalid.

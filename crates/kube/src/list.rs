@@ -42,8 +42,8 @@ struct Progress {
 pub struct Page<'a> {
     /// The first page of a list. Discards the pages of an earlier list that was not completed.
     pub is_first: bool,
-    /// The `resourceVersion` is lower than before, as after etcd was restored from a backup: the same version may now
-    /// stand for other content.
+    /// The `resourceVersion` is lower than before, as after etcd was restored from a backup: the
+    /// same version may now stand for other content.
     pub is_rewound: bool,
     /// API version of the objects, such as `networking.k8s.io/v1`.
     pub api_version: &'static str,
@@ -146,8 +146,9 @@ impl List {
     /// # Errors
     /// [`ApiError::Rewound`], which a watch does not report by itself.
     pub(super) async fn check_version(&self) -> Result<(), ApiError> {
-        // With a selector, the server reads all objects that do not match, such as Helm's large Secrets. A request
-        // for one namespace with a matching object is cheaper and returns the same version.
+        // With a selector, the server reads all objects that do not match, such as Helm's large
+        // Secrets. A request for one namespace with a matching object is cheaper and returns the
+        // same version.
         let path = self
             .collection
             .path_within(self.namespace.as_deref(), &[("limit", "1")]);
@@ -233,8 +234,8 @@ struct Metadata {
 }
 
 impl Metadata {
-    /// The `resourceVersion`, if the response is a list. An overloaded server or a proxy may return 200 with a
-    /// `Status`; read as an empty list it would delete all objects.
+    /// The `resourceVersion`, if the response is a list. An overloaded server or a proxy may return
+    /// 200 with a `Status`; read as an empty list it would delete all objects.
     fn version(&self, kind: &str) -> Result<&str, ApiError> {
         if kind.ends_with("List") && !self.resource_version.is_empty() {
             Ok(&self.resource_version)

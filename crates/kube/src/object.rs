@@ -5,7 +5,8 @@ use portcullis_base::names::object::ObjectName;
 
 use super::ApiError;
 
-/// An object that borrows from the response text. Its own copies are wiped when dropped, because it may be a Secret.
+/// An object that borrows from the response text. Its own copies are wiped when dropped, because it
+/// may be a Secret.
 pub struct ApiObject<'a> {
     pub name: ObjectName,
     pub document: Element<'a>,
@@ -30,8 +31,8 @@ impl<'a> ApiObject<'a> {
         Some(Self { name, document })
     }
 
-    /// `metadata.resourceVersion`, empty if missing. Opaque, except that equal versions of an object have equal
-    /// content.
+    /// `metadata.resourceVersion`, empty if missing. Opaque, except that equal versions of an
+    /// object have equal content.
     pub fn version(&self) -> &str {
         version_of(&self.document)
     }

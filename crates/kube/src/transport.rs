@@ -1,8 +1,8 @@
 //! HTTP connections to the API server, with the credentials of one configuration.
 //!
-//! The layers are those of `kube::Client::try_from`, except that TCP keepalive detects dead connections, which would
-//! otherwise go unnoticed during a watch without changes. Failed requests are not logged here, because each caller
-//! reports an outage once.
+//! The layers are those of `kube::Client::try_from`, except that TCP keepalive detects dead
+//! connections, which would otherwise go unnoticed during a watch without changes. Failed requests
+//! are not logged here, because each caller reports an outage once.
 
 use std::io;
 use std::net::SocketAddr;
@@ -31,8 +31,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 const PROBES: u32 = 3;
 /// Time without acknowledgement until the connection is closed. client-go takes 45 s.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(30);
-/// How long an unused connection stays open. Short, because the next request on a dead connection would wait for its
-/// full timeout.
+/// How long an unused connection stays open. Short, because the next request on a dead connection
+/// would wait for its full timeout.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Builds a client, which does not connect yet.
@@ -61,7 +61,8 @@ pub(super) fn client(mut config: Config) -> Result<Client, kube::Error> {
     })
 }
 
-/// The crate kube compares `NO_PROXY` with the proxy instead of the server, and needs a scheme in `HTTPS_PROXY`.
+/// The crate kube compares `NO_PROXY` with the proxy instead of the server, and needs a scheme in
+/// `HTTPS_PROXY`.
 fn usable_proxy(proxy: Uri, server: &Uri) -> Option<Uri> {
     let mut variables = ["HTTPS_PROXY", "https_proxy"]
         .into_iter()

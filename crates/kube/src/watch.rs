@@ -7,8 +7,8 @@
 //!  └──────────────── delay ◄────────────┴─────────────────┘
 //! ```
 //!
-//! After any other end than a normal close the collection is listed again, because the server may have other data than
-//! before. Callers keep the versions of known objects and skip unchanged ones.
+//! After any other end than a normal close the collection is listed again, because the server may
+//! have other data than before. Callers keep the versions of known objects and skip unchanged ones.
 
 use std::time::Duration;
 
@@ -22,8 +22,9 @@ use super::list::{List, Page};
 use super::object::{ApiObject, version_of};
 use super::{ApiError, Retries};
 
-/// Lifetime of a watch. It is short, because only the normal end of a silent watch proves that there
-/// were no changes: a proxy may keep a connection alive while the API server behind it is gone.
+/// Lifetime of a watch. It is short, because only the normal end of a silent watch proves that
+/// there were no changes: a proxy may keep a connection alive while the API server behind it is
+/// gone.
 const LIFETIME: Lifetime = Lifetime {
     shortest: Duration::from_secs(25),
     spread: Duration::from_secs(10),
@@ -126,8 +127,8 @@ impl Watch {
         }
     }
 
-    /// Opens, awaits and confirms watches until there is something to report. Returns an event about
-    /// the watch itself, or `None` if the caller is to [`read`] a page or a line.
+    /// Opens, awaits and confirms watches until there is something to report. Returns an event
+    /// about the watch itself, or `None` if the caller is to [`read`] a page or a line.
     async fn advance(&mut self) -> Result<Option<WatchEvent<'static>>, ApiError> {
         if let Some(resume) = self.resume {
             sleep_until(resume).await;
@@ -158,7 +159,8 @@ impl Watch {
                 },
                 Step::Confirm(version, after) => {
                     sleep_until(*after).await;
-                    // A watch would stay silent after a restore of etcd, so that is ruled out first.
+                    // A watch would stay silent after a restore of etcd, so that is ruled out
+                    // first.
                     self.list.check_version().await?;
                     let version = std::mem::take(version);
                     self.step = Step::Open(version.clone());

@@ -1,4 +1,5 @@
-//! The sizes of the buffers of one thread, which follow the memory that is left for each of its requests.
+//! The sizes of the buffers of one thread, which follow the memory that is left for each of its
+//! requests.
 
 use std::cell::Cell;
 use std::os::fd::AsRawFd;
@@ -9,8 +10,8 @@ use tokio::net::TcpStream;
 
 use crate::send_queue::tcp_state;
 
-/// Unsent bytes at which a short send queue takes no more. Data that waits for its acknowledgement does not count, so
-/// this does not limit the throughput.
+/// Unsent bytes at which a short send queue takes no more. Data that waits for its acknowledgement
+/// does not count, so this does not limit the throughput.
 const MAX_UNSENT: u32 = 128 << 10;
 /// The range of [`Sizes::queue`], in bytes. At its end, the kernel sizes the receive queues.
 const MIN_QUEUE: u32 = 32 << 10;
@@ -97,8 +98,8 @@ impl Default for Queues {
 }
 
 impl Queues {
-    /// Applies the current sizes, during a long transfer. The receive queue for a distant peer is capped only while
-    /// memory is scarce, because it limits the throughput.
+    /// Applies the current sizes, during a long transfer. The receive queue for a distant peer is
+    /// capped only while memory is scarce, because it limits the throughput.
     #[inline]
     pub fn follow(&mut self, socket: Option<&TcpStream>) {
         if let Some(socket) = socket
@@ -118,8 +119,8 @@ impl Queues {
         };
         let is_near = Duration::from_micros(state.tcpi_rtt.into()) < NEAR;
         if self.is_capped || sizes.are_small || (is_near && sizes != AMPLE) {
-            // The kernel doubles it. With room for less than two segments, the sender would wait for delayed
-            // acknowledgements.
+            // The kernel doubles it. With room for less than two segments, the sender would wait
+            // for delayed acknowledgements.
             let size = sizes.queue.max(state.tcpi_snd_mss);
             self.is_capped |= SockRef::from(socket)
                 .set_recv_buffer_size(size as usize)

@@ -1,7 +1,8 @@
 //! Connections to backends and workloads.
 //!
-//! Those that lead back to the admin port are recorded, because neither relayed bytes nor a request whose header fields
-//! a route has removed show that they passed the gateway. The record is global, as the sockets of a process are.
+//! Those that lead back to the admin port are recorded, because neither relayed bytes nor a request
+//! whose header fields a route has removed show that they passed the gateway. The record is global,
+//! as the sockets of a process are.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -54,7 +55,8 @@ pub fn record_connections_to(admin_port: u16) {
     ADMIN_PORT.store(admin_port, Ordering::Relaxed);
 }
 
-/// The client of a connection to the admin port. Dropping it removes the connection from the record.
+/// The client of a connection to the admin port. Dropping it removes the connection from the
+/// record.
 pub struct AdminClient(SocketAddr);
 
 impl AdminClient {

@@ -1,10 +1,12 @@
-//! Open client connections of one worker, and their eviction. When the worker has reached its connection limit, it
-//! closes one idle connection for each new one: the longest idle connection of the client network that has the most.
-//! Clients that hold idle connections open therefore displace their own.
+//! Open client connections of one worker, and their eviction. When the worker has reached its
+//! connection limit, it closes one idle connection for each new one: the longest idle connection of
+//! the client network that has the most. Clients that hold idle connections open therefore displace
+//! their own.
 //!
 //! At the memory limit, it also sheds connections that have requests.
 //!
-//! The request path only writes a few cells. Idle connections are sorted only while the worker is full, once per tick.
+//! The request path only writes a few cells. Idle connections are sorted only while the worker is
+//! full, once per tick.
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;

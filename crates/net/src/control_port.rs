@@ -1,9 +1,9 @@
-//! Accepting and draining for the ports that are not served by workers: admin ports, the admission webhook and the CSR
-//! service.
+//! Accepting and draining for the ports that are not served by workers: admin ports, the admission
+//! webhook and the CSR service.
 //!
-//! A client cannot know that a server drains until it reads a response, and its request may already be in transit. So a
-//! connection is only closed after a response that announces it, or when it has been idle for
-//! [`LAST_REQUEST`](crate::drain::LAST_REQUEST).
+//! A client cannot know that a server drains until it reads a response, and its request may already
+//! be in transit. So a connection is only closed after a response that announces it, or when it has
+//! been idle for [`LAST_REQUEST`](crate::drain::LAST_REQUEST).
 
 mod activity;
 pub mod http1;
@@ -20,7 +20,8 @@ use tokio::time::timeout;
 
 use crate::limited::LimitedListener;
 
-/// Maximum duration of a drain. Less than the time that the supervisor grants after `worker-shutdown-timeout`.
+/// Maximum duration of a drain. Less than the time that the supervisor grants after
+/// `worker-shutdown-timeout`.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
 /// Maximum number of connections that are taken from the kernel's queue when a drain starts.
 const MAX_QUEUED: usize = 128;

@@ -1,13 +1,14 @@
 //! Coarse timeouts for all tasks of one worker, without a runtime timer for each.
 //!
-//! Setting a runtime timer may cost a system call; a request sets several, and almost none fires. Here a deadline is
-//! an entry in a table that one 100 ms interval ([`Deadlines::run`]) sweeps. Setting, moving and dropping a deadline
-//! takes a few instructions. A deadline fires on time or up to two ticks late, never early. Time during which the
-//! worker itself was blocked does not count against its peers.
+//! Setting a runtime timer may cost a system call; a request sets several, and almost none fires.
+//! Here a deadline is an entry in a table that one 100 ms interval ([`Deadlines::run`]) sweeps.
+//! Setting, moving and dropping a deadline takes a few instructions. A deadline fires on time or up
+//! to two ticks late, never early. Time during which the worker itself was blocked does not count
+//! against its peers.
 //!
-//! After each sweep the interval pauses until shortly before the next deadline, so an idle worker sleeps no matter
-//! how many connections it has. [`Deadlines::now`] stays correct meanwhile. [`Deadlines::wake`] and polling a
-//! deadline start the interval again.
+//! After each sweep the interval pauses until shortly before the next deadline, so an idle worker
+//! sleeps no matter how many connections it has. [`Deadlines::now`] stays correct meanwhile.
+//! [`Deadlines::wake`] and polling a deadline start the interval again.
 
 use std::cell::{Cell, RefCell};
 use std::pin::Pin;
@@ -26,8 +27,8 @@ mod tests;
 /// Resolution of all deadlines.
 pub const TICK: Duration = Duration::from_millis(100);
 
-/// The most ticks that one sweep advances. A worker that was blocked for longer has not read from its sockets, and must
-/// read what has arrived before its peers time out.
+/// The most ticks that one sweep advances. A worker that was blocked for longer has not read from
+/// its sockets, and must read what has arrived before its peers time out.
 const MAX_TICKS_AT_ONCE: u64 = 2;
 
 /// Coarse time: ticks since the worker started.
@@ -64,8 +65,8 @@ pub struct Deadlines(Rc<Table>);
 struct Table {
     /// Time at `known`.
     now: Cell<Tick>,
-    /// Time of the last sweep. While the interval is paused: of the last whole tick that was read. `None` before the
-    /// interval first runs.
+    /// Time of the last sweep. While the interval is paused: of the last whole tick that was read.
+    /// `None` before the interval first runs.
     known: Cell<Option<Instant>>,
     /// Whether the interval is paused, so that `now` lags behind the clock.
     is_paused: Cell<bool>,
@@ -94,8 +95,8 @@ impl Deadlines {
         Self::default()
     }
 
-    /// Sweeps the table; each worker runs this once, for its whole life. Calls `at_tick` at each tick, which returns
-    /// the time after which it must be called again even if no deadline is due.
+    /// Sweeps the table; each worker runs this once, for its whole life. Calls `at_tick` at each
+    /// tick, which returns the time after which it must be called again even if no deadline is due.
     pub async fn run(&self, mut at_tick: impl FnMut() -> Option<Duration>) {
         let mut interval = interval(TICK);
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);

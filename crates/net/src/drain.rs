@@ -13,12 +13,13 @@ use super::connections::OpenConnection;
 
 /// How long an idle connection stays open for one more request after the worker starts to drain.
 pub const LAST_REQUEST: Duration = Duration::from_secs(2);
-/// The same for HTTP/1 during a restart. It has no GOAWAY, so closing can cross a request. Clients that do not repeat
-/// that request close idle connections themselves within this time: Node after 4 or 5 s, httpx after 5 s.
+/// The same for HTTP/1 during a restart. It has no GOAWAY, so closing can cross a request. Clients
+/// that do not repeat that request close idle connections themselves within this time: Node after 4
+/// or 5 s, httpx after 5 s.
 pub const LAST_HTTP1_REQUEST: Duration = Duration::from_secs(6);
 
-/// The listening sockets, by local address, that no process accepts from after a drain. Connections in their queues
-/// must be accepted before they are closed.
+/// The listening sockets, by local address, that no process accepts from after a drain. Connections
+/// in their queues must be accepted before they are closed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Closing {

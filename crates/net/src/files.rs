@@ -1,4 +1,5 @@
-//! Divides the limit on open files, so that traffic cannot take the descriptors of the control plane.
+//! Divides the limit on open files, so that traffic cannot take the descriptors of the control
+//! plane.
 
 use rustix::process::{Resource, getrlimit};
 

@@ -4,7 +4,8 @@ use std::ffi::CStr;
 use std::net::IpAddr;
 use std::{io, ptr};
 
-/// kube-proxy in IPVS mode assigns all ClusterIPs to this interface of the node, although they lead to other pods.
+/// kube-proxy in IPVS mode assigns all ClusterIPs to this interface of the node, although they lead
+/// to other pods.
 const CLUSTER_IP_INTERFACE: &CStr = c"kube-ipvs0";
 
 /// Returns the addresses of all interfaces, except the ClusterIPs that kube-proxy assigns to a
@@ -19,8 +20,8 @@ pub fn addresses() -> io::Result<Vec<IpAddr>> {
 
     let mut addresses = Vec::new();
     let mut next = first;
-    // SAFETY: the entries are valid until the list is freed, which happens once and last. Each has a terminated name,
-    // and either no address or one of the type that its family states.
+    // SAFETY: the entries are valid until the list is freed, which happens once and last. Each has
+    // a terminated name, and either no address or one of the type that its family states.
     unsafe {
         while let Some(entry) = next.as_ref() {
             next = entry.ifa_next;

@@ -1,5 +1,6 @@
-//! Listener with a connection limit, for ports with few clients: the admin ports and the webhook. Further connections
-//! wait in the kernel's queue. Accept errors are logged and never stop the listener.
+//! Listener with a connection limit, for ports with few clients: the admin ports and the webhook.
+//! Further connections wait in the kernel's queue. Accept errors are logged and never stop the
+//! listener.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ impl LimitedListener {
         }
     }
 
-    /// Returns the next connection and its permit, which must be kept until the connection closes. Cancel-safe.
+    /// Returns the next connection and its permit, which must be kept until the connection closes.
+    /// Cancel-safe.
     pub async fn accept(&self) -> (TcpStream, OwnedSemaphorePermit) {
         // The semaphore is never closed.
         let Ok(permit) = self.permits.clone().acquire_owned().await else {

@@ -1,9 +1,9 @@
-//! Listening sockets. Each worker has its own in one `SO_REUSEPORT` group, so the kernel distributes connections and
-//! workers share no accept queue.
+//! Listening sockets. Each worker has its own in one `SO_REUSEPORT` group, so the kernel
+//! distributes connections and workers share no accept queue.
 //!
-//! The supervisor binds them, and its generations accept from them. A socket that is bound refuses connections
-//! until it listens. A listening socket must not be closed while clients connect: the kernel would reset the
-//! connections in its queue.
+//! The supervisor binds them, and its generations accept from them. A socket that is bound refuses
+//! connections until it listens. A listening socket must not be closed while clients connect: the
+//! kernel would reset the connections in its queue.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
@@ -23,13 +23,14 @@ pub(super) enum PortUse {
     Shared,
 }
 
-/// Binds `count` sockets to one address. They refuse connections until [`claim`] or [`start`]. With port 0 the system
-/// chooses one port for all of them.
+/// Binds `count` sockets to one address. They refuse connections until [`claim`] or [`start`]. With
+/// port 0 the system chooses one port for all of them.
 ///
 /// # Errors
 /// Another process listens on the address, or this process may not bind it.
 pub fn bind(mut address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {
-    // With SO_REUSEPORT two gateways of one user would silently share a port, so try without it first.
+    // With SO_REUSEPORT two gateways of one user would silently share a port, so try without it
+    // first.
     if address.port() != 0 {
         drop(open(address, PortUse::Exclusive)?);
     }
@@ -43,7 +44,8 @@ pub fn bind(mut address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener
     Ok(sockets)
 }
 
-/// Binds `count` further sockets to a port of this gateway. They get no connections before [`start`].
+/// Binds `count` further sockets to a port of this gateway. They get no connections before
+/// [`start`].
 ///
 /// # Errors
 /// Another process listens on the address, or this process may not bind it.
@@ -51,11 +53,12 @@ pub fn reserve(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>
     (0..count).map(|_| open(address, PortUse::Shared)).collect()
 }
 
-/// Binds `count` sockets next to one that another process opened with `SO_REUSEPORT`. They get no connections before
-/// [`start`].
+/// Binds `count` sockets next to one that another process opened with `SO_REUSEPORT`. They get no
+/// connections before [`start`].
 ///
 /// # Errors
-/// The socket belongs to another user, or the port is below 1024 and this process lacks `CAP_NET_BIND_SERVICE`.
+/// The socket belongs to another user, or the port is below 1024 and this process lacks
+/// `CAP_NET_BIND_SERVICE`.
 pub fn join(socket: &TcpListener, count: usize) -> io::Result<Vec<TcpListener>> {
     let address = socket.local_addr()?;
     // With another value the new sockets would take IPv4 connections from other sockets.
@@ -70,8 +73,8 @@ pub fn join(socket: &TcpListener, count: usize) -> io::Result<Vec<TcpListener>> 
 /// # Errors
 /// Another process listens on the address, perhaps since [`bind`].
 pub fn claim(socket: &TcpListener) -> io::Result<()> {
-    // Without SO_REUSEPORT the kernel lets a socket listen only if no other one does. Further sockets of this gateway
-    // need the option again.
+    // Without SO_REUSEPORT the kernel lets a socket listen only if no other one does. Further
+    // sockets of this gateway need the option again.
     set_socket_reuseport(socket, false)?;
     let claimed = start(socket);
     set_socket_reuseport(socket, true)?;
@@ -111,8 +114,8 @@ fn with_ipv4_fallback<T>(
     }
 }
 
-/// Binds `count` UDP sockets to one address. They receive datagrams immediately. The kernel delivers those of one
-/// client to the same socket while the number of sockets is unchanged.
+/// Binds `count` UDP sockets to one address. They receive datagrams immediately. The kernel
+/// delivers those of one client to the same socket while the number of sockets is unchanged.
 ///
 /// # Errors
 ///

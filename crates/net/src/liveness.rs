@@ -1,4 +1,5 @@
-//! Tells a host that is gone from a process that is busy: the kernel of the second still acknowledges packets.
+//! Tells a host that is gone from a process that is busy: the kernel of the second still
+//! acknowledges packets.
 
 use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::time::Duration;
@@ -23,8 +24,8 @@ impl Probe {
         Self(socket.as_raw_fd())
     }
 
-    /// Whether the peer has stopped acknowledging. The first call starts keepalive probes, so that a later one can
-    /// also tell on a connection without traffic.
+    /// Whether the peer has stopped acknowledging. The first call starts keepalive probes, so that
+    /// a later one can also tell on a connection without traffic.
     pub fn is_silent(self) -> bool {
         // SAFETY: The owner of the socket keeps it open while it uses the probe.
         let socket = unsafe { BorrowedFd::borrow_raw(self.0) };

@@ -1,4 +1,5 @@
-//! A file mapped as atomic words. Stores reach the page cache without a system call, and thus outlive the process.
+//! A file mapped as atomic words. Stores reach the page cache without a system call, and thus
+//! outlive the process.
 
 use std::fs::File;
 use std::io;
@@ -6,7 +7,8 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::AtomicU64;
 
-/// Fills `file` with zeros and maps it until the process exits. Truncating the file causes `SIGBUS`.
+/// Fills `file` with zeros and maps it until the process exits. Truncating the file causes
+/// `SIGBUS`.
 pub fn zeroed_words<const N: usize>(file: &File) -> io::Result<&'static [AtomicU64; N]> {
     let length = size_of::<[AtomicU64; N]>();
     // Unlike a hole, this fails now if the disk is full.
@@ -28,7 +30,7 @@ pub fn zeroed_words<const N: usize>(file: &File) -> io::Result<&'static [AtomicU
         return Err(io::Error::last_os_error());
     }
 
-    // SAFETY: the mapping is page-aligned, has this length and is never removed. Atomics are valid with any content,
-    // and may be changed by others.
+    // SAFETY: the mapping is page-aligned, has this length and is never removed. Atomics are valid
+    // with any content, and may be changed by others.
     Ok(unsafe { &*address.cast() })
 }

@@ -1,4 +1,5 @@
-//! Measures the memory that a cgroup charges for this process: resident pages, and the kernel's socket buffers.
+//! Measures the memory that a cgroup charges for this process: resident pages, and the kernel's
+//! socket buffers.
 
 mod limit;
 mod others;
@@ -17,7 +18,8 @@ const HOT_CODE: u64 = 16 << 20;
 
 /// Measures the memory of this process, in bytes.
 ///
-/// Keeps its files open, because it must work when no descriptor is free. Without `/proc`, all results are 0.
+/// Keeps its files open, because it must work when no descriptor is free. Without `/proc`, all
+/// results are 0.
 pub struct MemoryProbe {
     statm: Option<File>,
     status: Option<File>,
@@ -59,8 +61,8 @@ impl MemoryProbe {
             .sum()
     }
 
-    /// The buffers of all TCP and UDP sockets of the machine. Takes one system call, so it shows cheaply when
-    /// [`Self::sockets`] may have changed.
+    /// The buffers of all TCP and UDP sockets of the machine. Takes one system call, so it shows
+    /// cheaply when [`Self::sockets`] may have changed.
     pub fn machine_sockets(&self) -> u64 {
         read(self.sockstat.as_ref(), |text| {
             Some(numbers_after(text, "mem").sum())
@@ -141,7 +143,8 @@ pub fn release_free_pages() {
         libc::malloc_trim(0);
     }
     #[cfg(feature = "jemalloc")]
-    // SAFETY: The name is a C string, and the call neither reads nor writes a value. Arena 4096 stands for all.
+    // SAFETY: The name is a C string, and the call neither reads nor writes a value. Arena 4096
+    // stands for all.
     unsafe {
         use std::ptr::null_mut;
         tikv_jemalloc_sys::mallctl(

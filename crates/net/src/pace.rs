@@ -1,7 +1,8 @@
 //! Lets established connections go on while many clients start handshakes.
 //!
-//! A step of a handshake takes ten times as long as a request, and the runtime runs all tasks that are ready before it
-//! polls the sockets again. So only a few steps run between two polls, and the others wait in order.
+//! A step of a handshake takes ten times as long as a request, and the runtime runs all tasks that
+//! are ready before it polls the sockets again. So only a few steps run between two polls, and the
+//! others wait in order.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -13,7 +14,8 @@ use std::task::Poll;
 use tokio::sync::Semaphore;
 use tokio::task::{spawn_local, yield_now};
 
-/// Between two polls of the sockets. With 4, others wait a fifth less, and handshakes cost up to 6 % more.
+/// Between two polls of the sockets. With 4, others wait a fifth less, and handshakes cost up to 6
+/// % more.
 const STEPS: usize = 8;
 
 /// Limits the handshake steps of one worker between two polls of its sockets.

@@ -1,8 +1,8 @@
 //! PROXY protocol, versions 1 and 2: the header in which a load balancer sends the client address.
 //!
-//! Workers read it on the ports that the settings select, within a deadline of the caller. Reading consumes exactly the
-//! header, because TLS or HTTP follows. The gateway sends a header to backends if the route of a relayed connection
-//! requires one.
+//! Workers read it on the ports that the settings select, within a deadline of the caller. Reading
+//! consumes exactly the header, because TLS or HTTP follows. The gateway sends a header to backends
+//! if the route of a relayed connection requires one.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,7 +18,8 @@ const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 const VERSION_1: &[u8] = b"PROXY ";
 /// Maximum length of a version 1 header, including the line end.
 const MAX_VERSION_1: usize = 107;
-/// Maximum length after the first 16 bytes of version 2. Addresses take up to 36 bytes, TLVs the rest.
+/// Maximum length after the first 16 bytes of version 2. Addresses take up to 36 bytes, TLVs the
+/// rest.
 const MAX_VERSION_2: usize = 4096;
 
 /// Addresses of a connection that a load balancer accepted.
@@ -51,8 +52,8 @@ pub enum ProxyProtocolError {
     Malformed,
 }
 
-/// Reads the header. Returns `None` if it has no client address: a health check of the load balancer (`LOCAL`), or an
-/// unknown protocol (`UNKNOWN`).
+/// Reads the header. Returns `None` if it has no client address: a health check of the load
+/// balancer (`LOCAL`), or an unknown protocol (`UNKNOWN`).
 pub async fn read_header(stream: &mut TcpStream) -> Result<Option<Proxied>, ProxyProtocolError> {
     let mut header = vec![0; SIGNATURE.len()];
     stream.read_exact(&mut header).await?;
@@ -88,7 +89,8 @@ async fn read_version_2(
     Ok(())
 }
 
-/// Reads up to the line end, which may arrive in several segments. Peeks first, in order not to read beyond it.
+/// Reads up to the line end, which may arrive in several segments. Peeks first, in order not to
+/// read beyond it.
 async fn read_version_1(
     stream: &mut TcpStream,
     header: &mut Vec<u8>,
@@ -146,7 +148,8 @@ pub fn parse(header: &[u8]) -> Result<Option<Proxied>, ProxyProtocolError> {
 }
 
 impl Proxied {
-    /// Encodes the header. If the addresses are of different families, the IPv4 address is mapped to IPv6.
+    /// Encodes the header. If the addresses are of different families, the IPv4 address is mapped
+    /// to IPv6.
     pub fn header(&self, version: ProxyVersion) -> Vec<u8> {
         let client = canonical(self.client);
         let destination = canonical(self.destination);

@@ -1,8 +1,9 @@
-//! Bidirectional byte relay between two connections, for WebSocket and other upgrades, TLS passthrough and tunnels.
-//! Each direction closes separately.
+//! Bidirectional byte relay between two connections, for WebSocket and other upgrades, TLS
+//! passthrough and tunnels. Each direction closes separately.
 //!
-//! An idle relay holds no buffer: all relays of a thread read into a shared one, and only bytes that the peer does not
-//! accept immediately are copied. Large transfers between two plain sockets stay in the kernel.
+//! An idle relay holds no buffer: all relays of a thread read into a shared one, and only bytes
+//! that the peer does not accept immediately are copied. Large transfers between two plain sockets
+//! stay in the kernel.
 
 use std::io;
 use std::net::Shutdown;
@@ -75,8 +76,8 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
         }
     }
 
-    /// Ready when both directions have closed and their data is sent, or with `TimedOut` after `idle` without traffic.
-    /// The relay must then be dropped.
+    /// Ready when both directions have closed and their data is sent, or with `TimedOut` after
+    /// `idle` without traffic. The relay must then be dropped.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let before = self.passed();
         let a_to_b = self
@@ -118,7 +119,8 @@ impl<A: RelayStream, B: RelayStream> Relay<A, B> {
             return Poll::Ready(());
         };
 
-        // The last direction has left its FIN to the end of the socket. Fails if the connection is lost.
+        // The last direction has left its FIN to the end of the socket. Fails if the connection is
+        // lost.
         let _ = socket2::SockRef::from(socket).shutdown(Shutdown::Write);
         poll_emptied(cx, socket, unsent, &mut self.closing, &self.deadlines).map(drop)
     }

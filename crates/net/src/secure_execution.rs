@@ -1,8 +1,9 @@
-//! The side effects of the file capability for ports below 1024 (`docs/adr/0019-a-static-program-with-glibc.md`).
+//! The side effects of the file capability for ports below 1024
+//! (`docs/adr/0019-a-static-program-with-glibc.md`).
 //!
-//! Linux and glibc treat a program that gets a capability from its file like a set-user-ID program (ld.so(8),
-//! "Secure-execution mode"). That protects its privileges from its caller. Here there is nothing to protect: the caller
-//! selects the ports, and what is served on them, anyway.
+//! Linux and glibc treat a program that gets a capability from its file like a set-user-ID program
+//! (ld.so(8), "Secure-execution mode"). That protects its privileges from its caller. Here there is
+//! nothing to protect: the caller selects the ports, and what is served on them, anyway.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -11,8 +12,8 @@ use std::{env, fs, io};
 use rustix::process::{DumpableBehavior, getegid, geteuid, getgid, getuid, set_dumpable_behavior};
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 
-/// The variables that glibc deletes and that configure the gateway or its name resolution. The others, such as
-/// `LD_PRELOAD`, stay deleted.
+/// The variables that glibc deletes and that configure the gateway or its name resolution. The
+/// others, such as `LD_PRELOAD`, stay deleted.
 const RESTORED: [&str; 5] = [
     "TMPDIR",
     "LOCALDOMAIN",
@@ -21,16 +22,17 @@ const RESTORED: [&str; 5] = [
     "RESOLV_HOST_CONF",
 ];
 
-/// Enables `CAP_NET_BIND_SERVICE` if it is permitted, and undoes the side effects of getting it from the file.
+/// Enables `CAP_NET_BIND_SERVICE` if it is permitted, and undoes the side effects of getting it
+/// from the file.
 ///
 /// Each process calls this first, because every `execve` of the file is a secure execution again.
 ///
 /// # Errors
 /// `/proc` is not mounted, a system call is denied, or another thread has already started.
 pub fn undo_side_effects() -> io::Result<()> {
-    // The file only permits the capability: with the effective bit, it could not be executed where the capability is
-    // not granted. Processes that bind no port need it too. Without it, Linux denies them `/proc/PID/fd` of the other
-    // generations, through which they measure memory.
+    // The file only permits the capability: with the effective bit, it could not be executed where
+    // the capability is not granted. Processes that bind no port need it too. Without it, Linux
+    // denies them `/proc/PID/fd` of the other generations, through which they measure memory.
     let mut sets = capabilities(None)?;
     if sets
         .permitted
@@ -52,8 +54,8 @@ pub fn undo_side_effects() -> io::Result<()> {
         return Ok(());
     }
 
-    // A process that gained the capability is not dumpable, so its files in `/proc` belong to root. Tracing it still
-    // requires the capability afterwards.
+    // A process that gained the capability is not dumpable, so its files in `/proc` belong to root.
+    // Tracing it still requires the capability afterwards.
     set_dumpable_behavior(DumpableBehavior::Dumpable)?;
     restore_variables()
 }

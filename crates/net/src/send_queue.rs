@@ -1,7 +1,7 @@
 //! Data that was written to a connection, but has not reached the peer.
 //!
-//! The kernel discards it if the peer sends anything after the socket is closed, and when the network namespace of a
-//! pod ends. A connection therefore stays open while its queue shrinks.
+//! The kernel discards it if the peer sends anything after the socket is closed, and when the
+//! network namespace of a pod ends. A connection therefore stays open while its queue shrinks.
 
 use std::os::fd::{AsRawFd, RawFd};
 use std::task::{Context, Poll};
@@ -14,7 +14,8 @@ use super::stall::Stall;
 
 /// A response up to this length counts as delivered once it is queued, which saves a system call.
 pub const UNTRACKED: u64 = 16 * 1024;
-/// Unsent bytes at which a multiplexed connection takes no more. They cannot be overtaken by a more urgent stream.
+/// Unsent bytes at which a multiplexed connection takes no more. They cannot be overtaken by a more
+/// urgent stream.
 const MAX_UNSENT: u32 = 32 * 1024;
 /// In bytes per second: the slowest reader for which [`reading_time`] is sufficient.
 const SLOW_READER: u64 = 16 * 1024;
@@ -73,8 +74,8 @@ fn queue_length(socket: &TcpStream, request: libc::Ioctl) -> u64 {
     u64::try_from(length).unwrap_or(0)
 }
 
-/// Returns the rest of `timeout`, counted from when the kernel last sent new data. A slow peer takes data from the queue
-/// long after the last write.
+/// Returns the rest of `timeout`, counted from when the kernel last sent new data. A slow peer
+/// takes data from the queue long after the last write.
 pub fn time_left(socket: &TcpStream, timeout: Duration) -> Duration {
     match tcp_info(socket.as_raw_fd()) {
         // A retransmission is no sign that the peer takes data.
@@ -115,7 +116,8 @@ pub(crate) fn tcp_state(socket: RawFd) -> Option<libc::tcp_info> {
     (result == 0).then_some(info)
 }
 
-/// Ready with `true` when `queued`, a length of `queue`, is 0, and with `false` when it has stopped shrinking.
+/// Ready with `true` when `queued`, a length of `queue`, is 0, and with `false` when it has stopped
+/// shrinking.
 pub fn poll_emptied(
     cx: &mut Context<'_>,
     queue: &impl SendQueue,
@@ -133,8 +135,8 @@ pub fn poll_emptied(
         .map(|()| false)
 }
 
-/// How long a client may need for `bytes` that its own buffers have taken. Meanwhile it does not close the connection,
-/// but may still send flow-control credit.
+/// How long a client may need for `bytes` that its own buffers have taken. Meanwhile it does not
+/// close the connection, but may still send flow-control credit.
 pub fn reading_time(bytes: u64) -> Duration {
     Duration::from_secs(bytes / SLOW_READER)
 }

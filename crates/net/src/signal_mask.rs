@@ -1,4 +1,5 @@
-//! The signal mask of the calling thread (`pthread_sigmask(3)`). New threads inherit it, and `exec` keeps it.
+//! The signal mask of the calling thread (`pthread_sigmask(3)`). New threads inherit it, and `exec`
+//! keeps it.
 
 use std::mem::MaybeUninit;
 use std::ptr;
@@ -18,8 +19,8 @@ pub fn unblock(signals: &[Signal]) {
 fn change(how: libc::c_int, signals: &[Signal]) {
     let mut set = MaybeUninit::<libc::sigset_t>::zeroed();
 
-    // SAFETY: `set` outlives the calls, and `sigemptyset` initializes it. They fail only for an invalid signal
-    // number or an invalid `how`.
+    // SAFETY: `set` outlives the calls, and `sigemptyset` initializes it. They fail only for an
+    // invalid signal number or an invalid `how`.
     unsafe {
         libc::sigemptyset(set.as_mut_ptr());
         for signal in signals {

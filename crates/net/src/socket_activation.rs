@@ -1,5 +1,5 @@
-//! Listening sockets that systemd opened for the gateway (socket activation, `sd_listen_fds(3)`). The supervisor takes
-//! them once, before it opens any file.
+//! Listening sockets that systemd opened for the gateway (socket activation, `sd_listen_fds(3)`).
+//! The supervisor takes them once, before it opens any file.
 
 use std::io;
 use std::net::TcpListener;
@@ -18,26 +18,29 @@ pub struct ActivatedSocket {
     pub socket: TcpListener,
 }
 
-/// Takes the sockets that systemd passed to this process, if any. Must be called only once. systemd opens one socket
-/// for each address; with `ReusePort=yes`, this function adds one for each further worker.
+/// Takes the sockets that systemd passed to this process, if any. Must be called only once. systemd
+/// opens one socket for each address; with `ReusePort=yes`, this function adds one for each further
+/// worker.
 ///
 /// # Errors
-/// The environment variables of systemd are invalid, or a descriptor is neither a listening TCP socket nor a datagram
-/// socket.
+/// The environment variables of systemd are invalid, or a descriptor is neither a listening TCP
+/// socket nor a datagram socket.
 pub fn take_sockets() -> io::Result<Vec<ActivatedSocket>> {
     let mut sockets = Vec::new();
     for (number, name) in sd_notify::listen_fds_with_names()? {
-        // SAFETY: systemd passes ownership of these descriptors to this process (`sd_listen_fds(3)`), and the library
-        // has checked that this one is open. No other code takes it.
+        // SAFETY: systemd passes ownership of these descriptors to this process
+        // (`sd_listen_fds(3)`), and the library has checked that this one is open. No other code
+        // takes it.
         let descriptor = unsafe { OwnedFd::from_raw_fd(number) };
 
-        // Each worker of each generation needs a UDP socket of its own, and the kernel lets no other user add
-        // sockets to a port that systemd has bound.
+        // Each worker of each generation needs a UDP socket of its own, and the kernel lets no
+        // other user add sockets to a port that systemd has bound.
         if socket_type(&descriptor) == Ok(SocketType::DGRAM) {
             tracing::warn!(
                 socket = name,
-                "ignored a datagram socket from systemd: remove ListenDatagram= from the socket unit. For HTTP/3 \
-                 and UDP services the gateway binds the port itself, which requires CAP_NET_BIND_SERVICE below 1024"
+                "ignored a datagram socket from systemd: remove ListenDatagram= from the socket \
+                 unit. For HTTP/3 and UDP services the gateway binds the port itself, which \
+                 requires CAP_NET_BIND_SERVICE below 1024"
             );
             continue;
         }
@@ -76,7 +79,8 @@ fn add_shared(sockets: &mut Vec<ActivatedSocket>, count: usize) -> io::Result<()
                     socket,
                 }));
             }
-            // Clearing the option makes later generations share the socket instead of failing again.
+            // Clearing the option makes later generations share the socket instead of failing
+            // again.
             Err(error) => {
                 tracing::info!(%address, %error, "all workers share the socket from systemd, because opening one for each failed");
                 set_socket_reuseport(&first.socket, false)?;

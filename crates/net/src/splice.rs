@@ -1,6 +1,7 @@
 //! Moves bytes from one socket to another inside the kernel, without a copy.
 //!
-//! `splice` requires a pipe in between. All relays of a thread share one, so it must be empty after each call.
+//! `splice` requires a pipe in between. All relays of a thread share one, so it must be empty after
+//! each call.
 
 use std::cell::Cell;
 use std::io::{self, PipeReader, PipeWriter, Read};
@@ -26,8 +27,8 @@ pub struct Spliced {
     pub rest: Vec<u8>,
 }
 
-/// Both sockets must be non-blocking. After `None`, the caller must read from `source`: it is empty, has ended or is
-/// at urgent data, or `splice` is unavailable.
+/// Both sockets must be non-blocking. After `None`, the caller must read from `source`: it is
+/// empty, has ended or is at urgent data, or `splice` is unavailable.
 pub fn transfer(source: impl AsFd, sink: impl AsFd) -> io::Result<Option<Spliced>> {
     let Some((mut reader, writer)) = PIPE.take().or_else(open_pipe) else {
         return Ok(None);

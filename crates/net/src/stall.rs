@@ -1,7 +1,8 @@
 //! Distinguishes a peer that reads slowly from one that does not read.
 //!
-//! A write can be blocked for a long time although the peer reads steadily: the kernel reports free space in large
-//! steps, and a stream may wait for its turn. So the wait is judged by samples of the progress that is made meanwhile.
+//! A write can be blocked for a long time although the peer reads steadily: the kernel reports free
+//! space in large steps, and a stream may wait for its turn. So the wait is judged by samples of
+//! the progress that is made meanwhile.
 
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -42,7 +43,8 @@ impl Stall {
         self.wait = None;
     }
 
-    /// Ready when `progress`, a position in bytes, has stopped growing. Wakes the task for each sample.
+    /// Ready when `progress`, a position in bytes, has stopped growing. Wakes the task for each
+    /// sample.
     pub fn poll(
         &mut self,
         cx: &mut Context<'_>,

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
-/// The IPv4 address, or the /64 of an IPv6 address: providers assign at least a /64 to each customer, who can use any
-/// address in it.
+/// The IPv4 address, or the /64 of an IPv6 address: providers assign at least a /64 to each
+/// customer, who can use any address in it.
 pub fn network_of(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
         IpAddr::V6(address) => {

@@ -6,15 +6,15 @@ pub mod unreachable;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Timeout for one operation, such as a read. Below the gateway's default timeouts of 60 s, so that a test that
-/// expects a connection to close does not pass because of them.
+/// Timeout for one operation, such as a read. Below the gateway's default timeouts of 60 s, so that
+/// a test that expects a connection to close does not pass because of them.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Only a failing test waits this long.
 const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Repeats `check` until it returns `true`, `Some` or `Ok`, and returns the value. After two minutes, panics with
-/// `what` and the last error.
+/// Repeats `check` until it returns `true`, `Some` or `Ok`, and returns the value. After two
+/// minutes, panics with `what` and the last error.
 #[track_caller]
 pub fn eventually<O: Outcome>(what: &str, mut check: impl FnMut() -> O) -> O::Value {
     let started_at = Instant::now();
@@ -40,7 +40,8 @@ pub async fn eventually_async<O: Outcome>(
     }
 }
 
-/// Grows with the wait, so that polling leaves the CPU to the program under test. Panics after the deadline.
+/// Grows with the wait, so that polling leaves the CPU to the program under test. Panics after the
+/// deadline.
 #[track_caller]
 fn poll_interval(started_at: Instant, what: &str, error: &str) -> Duration {
     let waited = started_at.elapsed();

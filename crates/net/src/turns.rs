@@ -1,7 +1,9 @@
-//! The order in which the streams of a multiplexed connection send, if not all of them can (RFC 9218, section 10).
+//! The order in which the streams of a multiplexed connection send, if not all of them can
+//! (RFC 9218, section 10).
 //!
-//! Small responses go first, then the more urgent ones. Within an urgency, incremental streams take turns, and the
-//! others share one turn, which goes to the oldest of them. No stream starves, because its backend would time out.
+//! Small responses go first, then the more urgent ones. Within an urgency, incremental streams take
+//! turns, and the others share one turn, which goes to the oldest of them. No stream starves,
+//! because its backend would time out.
 
 /// A response up to this length does not wait for longer ones, whatever their urgency.
 pub const SMALL: u64 = 4096;
@@ -17,8 +19,8 @@ pub struct Priority {
     pub incremental: bool,
 }
 
-/// For requests without a priority. It is incremental, unlike an empty priority, because such clients expect their
-/// streams to be independent.
+/// For requests without a priority. It is incremental, unlike an empty priority, because such
+/// clients expect their streams to be independent.
 impl Default for Priority {
     fn default() -> Self {
         Self {
@@ -124,7 +126,8 @@ impl Turns {
 mod tests {
     use super::*;
 
-    /// Returns the stream that goes first in each round. Streams are given by urgency, incremental and length.
+    /// Returns the stream that goes first in each round. Streams are given by urgency, incremental
+    /// and length.
     fn winners(streams: &[(u8, bool, usize)], rounds: usize) -> Vec<u64> {
         let mut turns = Turns::default();
         let place = |(id, &(urgency, incremental, wanted))| Place {

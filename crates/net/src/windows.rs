@@ -1,5 +1,6 @@
-//! Flow-control windows that follow the path. A window limits a transfer to its size per round trip, so that of a
-//! distant peer grows with the speed of its reader. The windows of all workers grow out of one budget.
+//! Flow-control windows that follow the path. A window limits a transfer to its size per round
+//! trip, so that of a distant peer grows with the speed of its reader. The windows of all workers
+//! grow out of one budget.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -18,7 +19,8 @@ pub const MAX_BUDGET: u32 = 256 << 20;
 const NEAR: Duration = Duration::from_millis(2);
 /// A peer can delay the answer that measures its round trip.
 const FARTHEST: Duration = Duration::from_secs(1);
-/// A window holds the data of this many round trips, so that it stays ahead of a sender that doubles its rate.
+/// A window holds the data of this many round trips, so that it stays ahead of a sender that
+/// doubles its rate.
 const ROUND_TRIPS: u32 = 4;
 
 thread_local! {
@@ -42,7 +44,8 @@ pub fn set_budget(bytes: usize) {
     BUDGET.set(bytes);
 }
 
-/// The round trip to the application at the other end. The kernel only knows that to the next TCP proxy.
+/// The round trip to the application at the other end. The kernel only knows that to the next TCP
+/// proxy.
 #[derive(Clone, Copy, Debug)]
 pub enum RoundTrip {
     /// The frame that measures the round trip was sent at this time, and is not yet acknowledged.
@@ -94,8 +97,9 @@ impl Growth {
         self.lent
     }
 
-    /// Records that the reader has taken `length` bytes from a window of `size`, which includes this growth. Returns the
-    /// change of the size. Credit cannot be taken back, so it shrinks by `length` at most.
+    /// Records that the reader has taken `length` bytes from a window of `size`, which includes
+    /// this growth. Returns the change of the size. Credit cannot be taken back, so it shrinks by
+    /// `length` at most.
     pub fn follow(&mut self, length: usize, size: u32, round_trip: Duration) -> i64 {
         let before = self.lent;
         self.read += length;
@@ -132,7 +136,8 @@ impl Growth {
                 let others = total - before as usize;
                 let left = BUDGET.get().saturating_sub(others).min(left_in_thread);
 
-                // A window gets half of what the others leave, so that some remains for the next one.
+                // A window gets half of what the others leave, so that some remains for the next
+                // one.
                 self.wanted = self.wanted.min(left as u32 / 2);
                 self.lent = self.wanted.max(least);
 
@@ -186,7 +191,8 @@ mod tests {
     const PIECE: u32 = 16 << 10;
     const ROUND_TRIP: Duration = Duration::from_millis(100);
 
-    /// Reads at `speed` bytes per round trip, or as the window allows. Returns the size after `rounds`.
+    /// Reads at `speed` bytes per round trip, or as the window allows. Returns the size after
+    /// `rounds`.
     async fn transfer(growth: &mut Growth, speed: u32, rounds: usize) -> u32 {
         for _ in 0..rounds {
             let pieces = speed.min(FIXED + growth.bytes()) / PIECE;

@@ -1,5 +1,5 @@
-//! Servers for clients: HTTP/1, HTTP/2, HTTP/3 and HBONE tunnels. A [`Service`](service::Service) handles the
-//! requests.
+//! Servers for clients: HTTP/1, HTTP/2, HTTP/3 and HBONE tunnels. A [`Service`](service::Service)
+//! handles the requests.
 //!
 //! The life of a request is `exchange` in `http1.rs`, and `serve` in `http2/stream.rs`, which also
 //! serves the streams of HTTP/3.

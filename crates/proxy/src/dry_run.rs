@@ -1,7 +1,8 @@
-//! Passes a request through the decisions of a worker, up to the choice of the backend, for `explain`.
+//! Passes a request through the decisions of a worker, up to the choice of the backend, for
+//! `explain`.
 //!
-//! The request gets a pipeline of its own. It opens no connection, uses up no rate limit and appears in no log,
-//! metric or trace.
+//! The request gets a pipeline of its own. It opens no connection, uses up no rate limit and
+//! appears in no log, metric or trace.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -57,7 +58,8 @@ pub fn run(
     arrival: Arrival<'_>,
     request: Request<()>,
 ) -> io::Result<DryRun> {
-    // Canaries and weighted backends are drawn at random, but the same question should get the same answer.
+    // Canaries and weighted backends are drawn at random, but the same question should get the same
+    // answer.
     let seed = fastrand::get_seed();
     fastrand::seed(0);
     let result =

@@ -1,5 +1,5 @@
-//! Types that both the client side and the backend side of an exchange use. An exchange is a request with its
-//! response.
+//! Types that both the client side and the backend side of an exchange use. An exchange is a
+//! request with its response.
 //!
 //! | subject | modules |
 //! |---|---|

@@ -1,7 +1,8 @@
 //! Active health checks, for sources that do not report the readiness of endpoints.
 //!
-//! [`run`] follows the snapshots. Each endpoint of a cluster with a [`HealthCheck`] has a task that sends requests and
-//! updates the [`EndpointHealth`] that workers read. A cluster with a name has one that does the same for its addresses.
+//! [`run`] follows the snapshots. Each endpoint of a cluster with a [`HealthCheck`] has a task that
+//! sends requests and updates the [`EndpointHealth`] that workers read. A cluster with a name has
+//! one that does the same for its addresses.
 
 use std::collections::HashMap;
 use std::io;

@@ -1,7 +1,8 @@
-//! Relays TCP, UDP and TLS passthrough connections to endpoints, which are selected like for requests.
+//! Relays TCP, UDP and TLS passthrough connections to endpoints, which are selected like for
+//! requests.
 //!
-//! The access log has one line per connection. Its status is the one that nginx logs: 200 if the connection was
-//! relayed, 403 if the client was denied, 502 to 504 if no endpoint was available.
+//! The access log has one line per connection. Its status is the one that nginx logs: 200 if the
+//! connection was relayed, 403 if the client was denied, 502 to 504 if no endpoint was available.
 
 pub mod passthrough;
 mod tcp;

@@ -176,8 +176,9 @@ impl Task {
 
     /// Sends `batch`, connecting first if necessary, and updates the health of the server.
     ///
-    /// Returns the connection unless it failed. A batch is never sent again: the server may have counted it, and after
-    /// an outage clients would have to pay back all that the replicas have allowed on their own.
+    /// Returns the connection unless it failed. A batch is never sent again: the server may have
+    /// counted it, and after an outage clients would have to pay back all that the replicas have
+    /// allowed on their own.
     async fn send(
         &self,
         server: &Arc<LimitServer>,

@@ -5,14 +5,16 @@
 //! └───── ClientRequest, read-only ───┘ └ BackendRequest ─┘   every response, also refusals
 //! ```
 //!
-//! Each stage continues or returns a [`Refusal`]. Access rules and variables read the [`ClientRequest`], so nothing that
-//! is meant for the backend reaches a decision, and [`prepare`] requires the proof that the rules allowed the request.
-//! A [`subrequest`] to a route of the gateway passes the same stages, and so does the target of an [`accel`] redirect.
+//! Each stage continues or returns a [`Refusal`]. Access rules and variables read the
+//! [`ClientRequest`], so nothing that is meant for the backend reaches a decision, and [`prepare`]
+//! requires the proof that the rules allowed the request. A [`subrequest`] to a route of the
+//! gateway passes the same stages, and so does the target of an [`accel`] redirect.
 //!
 //! Not every guard is in [`access`]. The stage [`route`] can respond by itself, so the guards that
 //! also cover those responses run there; its first comment lists them.
 //!
-//! Matching, snippets and variables are charged to one [`work`] allowance. A request that exhausts it is refused.
+//! Matching, snippets and variables are charged to one [`work`] allowance. A request that exhausts
+//! it is refused.
 
 mod accel;
 pub mod access;
@@ -75,7 +77,8 @@ impl ClientConnection {
                 let mut allowance = Allowance::default();
                 let admitted = {
                     let mut admitting = pin!(admit(&mut head, &mut authority, &mut context));
-                    // A subrequest that the client's request waits for shares the allowance of that request.
+                    // A subrequest that the client's request waits for shares the allowance of that
+                    // request.
                     poll_fn(|cx| match self.subrequest {
                         Some(_) if work::is_metered() => admitting.as_mut().poll(cx),
                         _ => allowance.meter(|| admitting.as_mut().poll(cx)),

@@ -1,8 +1,8 @@
-//! Forwards requests to backends: selects an endpoint, gets a connection, sends the request, and retries if that is
-//! safe.
+//! Forwards requests to backends: selects an endpoint, gets a connection, sends the request, and
+//! retries if that is safe.
 //!
-//! Each worker has one [`Upstream`]. Invariant: a request that a backend may have processed is sent again only if its
-//! method is idempotent or the [retry policy](retries) is configured to do so.
+//! Each worker has one [`Upstream`]. Invariant: a request that a backend may have processed is sent
+//! again only if its method is idempotent or the [retry policy](retries) is configured to do so.
 //!
 //! Start at [`Upstream::forward`], the loop over the attempts of a request. `choice` selects the
 //! endpoint, `pool` and `multiplexed` hold the connections, and `http1` and `http2` speak on them.
@@ -205,13 +205,14 @@ impl Upstream {
         self.pools.set_limits(limits);
     }
 
-    /// Takes `request`, sends it to an endpoint of `backend` and waits for the response head. `admit` is called for each
-    /// endpoint before anything is sent to it.
+    /// Takes `request`, sends it to an endpoint of `backend` and waits for the response head.
+    /// `admit` is called for each endpoint before anything is sent to it.
     ///
-    /// Hop-by-hop fields must be removed before, except `Upgrade` in an upgrade request; a 101 then has the body
-    /// [`ResponseBody::Upgraded`]. `Upgrade` is not sent to HTTP/2 backends, and CONNECT is not forwarded. Interim
-    /// responses other than 100 are added to `interim`. `bound` belongs to the client connection, and is `None` for
-    /// subrequests. `request` gets its head back if the response has an `X-Accel-Redirect` to follow.
+    /// Hop-by-hop fields must be removed before, except `Upgrade` in an upgrade request; a 101 then
+    /// has the body [`ResponseBody::Upgraded`]. `Upgrade` is not sent to HTTP/2 backends, and
+    /// CONNECT is not forwarded. Interim responses other than 100 are added to `interim`. `bound`
+    /// belongs to the client connection, and is `None` for subrequests. `request` gets its head
+    /// back if the response has an `X-Accel-Redirect` to follow.
     #[expect(
         clippy::too_many_arguments,
         reason = "a struct would be stored twice in the future"
@@ -411,7 +412,8 @@ impl Upstream {
 
     /// Sends one attempt in either version of HTTP, within the backend timeout of an HTTPRoute.
     ///
-    /// `started` is the start of the first attempt. The caller of [`Self::forward`] enforces the request timeout.
+    /// `started` is the start of the first attempt. The caller of [`Self::forward`] enforces the
+    /// request timeout.
     async fn send_within<B: UploadBody>(
         &self,
         rule: Option<&AttemptRules>,
@@ -503,7 +505,8 @@ impl Upstream {
 
         // The size of the upload determines which connections have enough window for it.
         let length = match body.size_hint().exact() {
-            // gRPC calls state no length, but most arrive whole. Reading a body would send `100 Continue`.
+            // gRPC calls state no length, but most arrive whole. Reading a body would send
+            // `100 Continue`.
             None if !head.parts.headers.contains(header::EXPECT) => {
                 poll_fn(|cx| Poll::Ready(body.read_ahead(cx))).await?
             }

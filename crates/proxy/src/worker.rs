@@ -1,5 +1,6 @@
-//! A worker is a thread with its own runtime, listeners and backend connections. It shares only the snapshot and
-//! atomic counters with other threads, so that it continues to serve the last snapshot if the control plane fails.
+//! A worker is a thread with its own runtime, listeners and backend connections. It shares only the
+//! snapshot and atomic counters with other threads, so that it continues to serve the last snapshot
+//! if the control plane fails.
 
 mod accept;
 mod connection;

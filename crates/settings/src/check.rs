@@ -1,4 +1,5 @@
-//! Validates settings beyond their types: ranges, and combinations. `load` runs these checks on the merged settings.
+//! Validates settings beyond their types: ranges, and combinations. `load` runs these checks on the
+//! merged settings.
 
 use std::time::Duration;
 
@@ -312,7 +313,8 @@ fn check_workload_ca(settings: &Settings, rules: &mut Rules) {
     rules.require(
         "ca-secret-cert-ttl",
         settings.ca_secret_cert_ttl >= Duration::from_secs(3600),
-        "must be 1h or more, because certificates are renewed after half of their lifetime, and at least 10 minutes before they expire",
+        "must be 1h or more, because certificates are renewed after half of their lifetime, and \
+         at least 10 minutes before they expire",
     );
     rules.require(
         "ca-jwt-issuers",
@@ -404,8 +406,9 @@ pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
     ] {
         // With the PROXY protocol, the client address is known.
         if is_on && settings.proxy_real_ip_cidr.is_empty() && !settings.use_proxy_protocol {
-            let reason = "has no effect on the client address, and address lists must allow both the load balancer \
-                          and the client: add the network of the load balancer to `proxy-real-ip-cidr`";
+            let reason = "has no effect on the client address, and address lists must allow both \
+                          the load balancer and the client: add the network of the load balancer \
+                          to `proxy-real-ip-cidr`";
             warn(key, reason);
         }
     }
@@ -413,7 +416,8 @@ pub(super) fn warnings(settings: &Settings) -> Vec<BrokenRule> {
     let has_variables =
         |edition: &String| geoip::block_for(edition, &settings.geoip2_dir).is_some();
     if settings.use_geoip2 && !settings.maxmind_edition_ids.iter().all(has_variables) {
-        let reason = "has an edition without variables: use one that docs/geoip.md lists, such as GeoLite2-City";
+        let reason = "has an edition without variables: use one that docs/geoip.md lists, such as \
+                      GeoLite2-City";
         warn("maxmind-edition-ids", reason);
     }
 

@@ -230,7 +230,8 @@ choice! {
         Sanitize = "sanitize",
         /// Forwarded if the client presented a certificate, otherwise removed.
         ForwardOnly = "forward-only",
-        /// The certificate is appended to the received header. Removed without a client certificate.
+        /// The certificate is appended to the received header. Removed without a client
+        /// certificate.
         AppendForward = "append-forward",
         /// Replaced with the client certificate. Removed without one.
         SanitizeSet = "sanitize-set",

@@ -1,4 +1,5 @@
-//! Metadata of a setting: name, class, unit and documentation. The table in `schema` defines one for each setting.
+//! Metadata of a setting: name, class, unit and documentation. The table in `schema` defines one
+//! for each setting.
 //!
 //! The [`ChangeClass`] in that row is what decides between a dynamic change and a restart. It is
 //! declared, never inferred from the values. [`Settings::diff`] attaches it to each change, and

@@ -1,5 +1,5 @@
-//! Arguments of `portcullis serve`. The flags for settings are generated from the table in `schema`. The flags of
-//! ingress-nginx are accepted too; `load` converts them.
+//! Arguments of `portcullis serve`. The flags for settings are generated from the table in
+//! `schema`. The flags of ingress-nginx are accepted too; `load` converts them.
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -1,7 +1,8 @@
 //! ConfigMap keys and flags of ingress-nginx that are not settings of Portcullis.
 //!
-//! Keys that configure nginx internals are accepted with a notice, and keys with a missing effect with a warning.
-//! Keys that restrict access close the routes, because ignoring them would leave the gateway more open than intended.
+//! Keys that configure nginx internals are accepted with a notice, and keys with a missing effect
+//! with a warning. Keys that restrict access close the routes, because ignoring them would leave
+//! the gateway more open than intended.
 
 mod flags;
 mod keys;
@@ -35,9 +36,11 @@ pub enum Treatment {
 #[derive(Clone, Copy, Debug)]
 enum Rule {
     NotNeeded(&'static str),
-    /// Not supported. The first value describes the behavior of Portcullis, for which no warning is needed.
+    /// Not supported. The first value describes the behavior of Portcullis, for which no warning is
+    /// needed.
     Unsupported(&'static str, &'static str),
-    /// Like `Unsupported`, where `false` has an effect too. These values describe the behavior of Portcullis.
+    /// Like `Unsupported`, where `false` has an effect too. These values describe the behavior of
+    /// Portcullis.
     Differs(&'static [&'static str], &'static str),
     /// A different name for a setting, which takes these values.
     Expects(&'static str),

@@ -3,9 +3,9 @@
 //! The table in `schema` defines all settings, with their defaults and documentation. [`Settings`]
 //! do not change after loading.
 //!
-//! Start with [`field`], whose [`ChangeClass`] says whether a change is dynamic or requires a restart,
-//! and [`reload`], which applies changes by that class. [`load`] merges the sources, and [`value`]
-//! parses single values.
+//! Start with [`field`], whose [`ChangeClass`] says whether a change is dynamic or requires a
+//! restart, and [`reload`], which applies changes by that class. [`load`] merges the sources, and
+//! [`value`] parses single values.
 
 pub mod buckets;
 mod check;

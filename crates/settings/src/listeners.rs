@@ -12,8 +12,9 @@ pub enum RunsIn {
 }
 
 impl Settings {
-    /// Port-forwarding to a pod needs the loopback address. Gateways that share their ports must all bind it, because
-    /// the kernel prefers the most specific address, and the readiness probe of each must reach its own.
+    /// Port-forwarding to a pod needs the loopback address. Gateways that share their ports must
+    /// all bind it, because the kernel prefers the most specific address, and the readiness probe
+    /// of each must reach its own.
     pub fn admin_addresses(&self, runs_in: RunsIn) -> impl Iterator<Item = SocketAddr> + use<> {
         let ip = self.admin_bind_address;
         let port = self.admin_port;
@@ -26,7 +27,8 @@ impl Settings {
             .map(move |ip| SocketAddr::new(ip, port))
     }
 
-    /// Returns the configured ports with their settings. Excludes ports that the system selects (0).
+    /// Returns the configured ports with their settings. Excludes ports that the system selects
+    /// (0).
     pub fn listeners(&self) -> impl Iterator<Item = (&'static str, u16)> {
         let ca_bundle_port = if self.ca { self.ca_bundle_port } else { None };
         let listeners = [

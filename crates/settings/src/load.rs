@@ -1,8 +1,8 @@
-//! Loads settings from flags, environment variables, the settings file and the ConfigMap, in this order of
-//! precedence.
+//! Loads settings from flags, environment variables, the settings file and the ConfigMap, in this
+//! order of precedence.
 //!
-//! Errors from all sources are collected and reported together. Errors in a ConfigMap are only notices, so that an
-//! invalid key does not affect the others.
+//! Errors from all sources are collected and reported together. Errors in a ConfigMap are only
+//! notices, so that an invalid key does not affect the others.
 
 mod document;
 pub mod report;
@@ -204,7 +204,8 @@ impl Merge<'_> {
 
     fn add_config_map_entry(&mut self, origin: &Origin, key: &str, value: &Raw) {
         if NEEDED_FOR_CONFIG_MAP.contains(&key) {
-            let message = "cannot be set in the ConfigMap, because it is needed to read it: use a flag or an environment variable";
+            let message = "cannot be set in the ConfigMap, because it is needed to read it: use a \
+                           flag or an environment variable";
             self.warn(Reason::InvalidSetting, origin, key, message.into());
             return;
         }
@@ -458,8 +459,8 @@ impl Merge<'_> {
             .find_map(|broken| Some((self.culprit(broken.key)?, broken)))
     }
 
-    /// Returns the ConfigMap setting that violates the rule for `key`: the key itself, or another one without which
-    /// the rule is satisfied.
+    /// Returns the ConfigMap setting that violates the rule for `key`: the key itself, or another
+    /// one without which the rule is satisfied.
     fn culprit(&self, key: &'static str) -> Option<&'static str> {
         let is_from_config_map =
             |key: &&str| self.origins.get(key).is_some_and(Origin::is_config_map);
@@ -535,8 +536,8 @@ pub fn removed_restrictions(before: &Settings, now: &Settings) -> Vec<&'static s
 
 const CLOSED: &str = "All requests get 503 until this is corrected.";
 
-/// Whether Kubernetes set the variable: for a Service `portcullis-http`, containers in its namespace get variables
-/// such as `PORTCULLIS_HTTP_PORT=tcp://10.0.0.1:80`.
+/// Whether Kubernetes set the variable: for a Service `portcullis-http`, containers in its
+/// namespace get variables such as `PORTCULLIS_HTTP_PORT=tcp://10.0.0.1:80`.
 fn is_service_link(suffix: &str, value: &str) -> bool {
     let is_address = ["tcp://", "udp://", "sctp://"]
         .iter()

@@ -13,7 +13,8 @@ use super::value::Scalar;
 pub enum TrustLocation {
     ConfigMap(ObjectName),
     Secret(ObjectName),
-    /// PEM file, or folder with `root-cert.pem` or `ca.crt`, and optionally `ca-crl.pem` or `ca.crl`.
+    /// PEM file, or folder with `root-cert.pem` or `ca.crt`, and optionally `ca-crl.pem` or
+    /// `ca.crl`.
     Path(PathBuf),
 }
 
@@ -21,8 +22,8 @@ pub enum TrustLocation {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyPairLocation {
     Secret(ObjectName),
-    /// File with key and chain, or folder with such a `credentialbundle.pem`, with `tls.crt` and `tls.key`, or with
-    /// `cert-chain.pem` and `key.pem`.
+    /// File with key and chain, or folder with such a `credentialbundle.pem`, with `tls.crt` and
+    /// `tls.key`, or with `cert-chain.pem` and `key.pem`.
     Path(PathBuf),
 }
 
@@ -40,7 +41,8 @@ impl TrustLocation {
         }
     }
 
-    /// Returns the ConfigMap with revocation lists, which is separate from the one with root certificates.
+    /// Returns the ConfigMap with revocation lists, which is separate from the one with root
+    /// certificates.
     pub fn lists(&self) -> Option<ObjectName> {
         match self {
             Self::ConfigMap(roots) => Some(ObjectName::new(roots.namespace.clone(), LISTS)),
@@ -74,7 +76,8 @@ impl KeyPairLocation {
     }
 }
 
-/// Returns an object name for a file. It cannot conflict with a Kubernetes object, because the namespace is empty.
+/// Returns an object name for a file. It cannot conflict with a Kubernetes object, because the
+/// namespace is empty.
 pub fn object_of(path: &Path) -> ObjectName {
     ObjectName::new("", path.to_string_lossy())
 }
@@ -104,7 +107,8 @@ impl Scalar for TrustLocation {
     }
 
     fn expected(_: Unit) -> String {
-        "a ConfigMap such as namespace/name, a Secret such as secret:namespace/name, or an absolute path"
+        "a ConfigMap such as namespace/name, a Secret such as secret:namespace/name, or an \
+         absolute path"
             .into()
     }
 }

@@ -10,9 +10,9 @@ use super::value::Scalar;
 
 /// The default format of ingress-nginx.
 pub const NGINX_DEFAULT: &str = "$remote_addr - $remote_user [$time_local] \"$request\" $status $body_bytes_sent \
-    \"$http_referer\" \"$http_user_agent\" $request_length $request_time [$proxy_upstream_name] \
-    [$proxy_alternative_upstream_name] $upstream_addr $upstream_response_length $upstream_response_time \
-    $upstream_status $req_id";
+     \"$http_referer\" \"$http_user_agent\" $request_length $request_time [$proxy_upstream_name] \
+     [$proxy_alternative_upstream_name] $upstream_addr $upstream_response_length \
+     $upstream_response_time $upstream_status $req_id";
 
 /// A parsed access log format. Formats with the same text are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,8 @@ pub enum Piece {
     Variable(Variable),
     /// `$http_NAME`: a request header.
     Field(HeaderName),
-    /// A variable of snippets, which is computed before the request is forwarded, or from the head of the response.
+    /// A variable of snippets, which is computed before the request is forwarded, or from the head
+    /// of the response.
     Other(String),
 }
 

@@ -1,5 +1,5 @@
-//! Patterns like in the `map` directive of nginx: text that is compared without case, a regular expression after `~`,
-//! or one without case after `~*`.
+//! Patterns like in the `map` directive of nginx: text that is compared without case, a regular
+//! expression after `~`, or one without case after `~*`.
 
 use regex_syntax::ParserBuilder;
 use serde_json::Value as Json;

@@ -1,5 +1,5 @@
-//! Lists of TLS versions, cipher suites and groups in OpenSSL syntax. Unsupported entries are ignored as long as
-//! others remain.
+//! Lists of TLS versions, cipher suites and groups in OpenSSL syntax. Unsupported entries are
+//! ignored as long as others remain.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,8 @@ pub const SUITES: [&str; 6] = [
     "ECDHE-RSA-AES128-GCM-SHA256",
 ];
 
-/// The suites of OpenSSL that old peers depend on and rustls lacks: those with CBC, DHE or RSA key exchange.
+/// The suites of OpenSSL that old peers depend on and rustls lacks: those with CBC, DHE or RSA key
+/// exchange.
 const LACKING: [&str; 19] = [
     "ECDHE-RSA-AES128-SHA256",
     "AES128-GCM-SHA256",
@@ -113,12 +114,14 @@ fn is_one_of(names: &[&str], name: &str) -> bool {
     names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// Evaluates a cipher list (see `ciphers(1)` of OpenSSL). Returns the selected suites and the words that select none.
+/// Evaluates a cipher list (see `ciphers(1)` of OpenSSL). Returns the selected suites and the words
+/// that select none.
 pub fn select(list: &[String]) -> (Vec<String>, Vec<String>) {
     select_from(&SUITES, list)
 }
 
-/// The common suites that OpenSSL also selects for the groups in `list`, such as `HIGH`, and that are not supported.
+/// The common suites that OpenSSL also selects for the groups in `list`, such as `HIGH`, and that
+/// are not supported.
 pub fn lacking_in_groups(list: &str) -> Vec<String> {
     let words: Vec<_> = list.split([':', ',', ' ']).map(str::to_owned).collect();
     let (mut lacking, _) = select_from(&LACKING, &words);
@@ -169,7 +172,8 @@ fn select_from(suites: &[&'static str], list: &[String]) -> (Vec<String>, Vec<St
         }
     }
 
-    // TLS 1.3 suites are returned only if they are the only ones: an empty list would select all suites.
+    // TLS 1.3 suites are returned only if they are the only ones: an empty list would select all
+    // suites.
     let selected = if selected.is_empty() {
         tls13
     } else {

@@ -1,10 +1,10 @@
 //! Reloads settings when the file or the ConfigMap changes.
 //!
-//! Dynamic settings apply immediately; others stay pending until a restart. If the settings are invalid, the last
-//! valid ones stay in use. In a ConfigMap, this applies to each key separately.
+//! Dynamic settings apply immediately; others stay pending until a restart. If the settings are
+//! invalid, the last valid ones stay in use. In a ConfigMap, this applies to each key separately.
 //!
-//! `Reloader::accept` makes the choice, by the [`ChangeClass`] of each setting. The control loop of the
-//! generation receives the result: it compiles [`Applied::settings`], and the setting `restart`
+//! `Reloader::accept` makes the choice, by the [`ChangeClass`] of each setting. The control loop of
+//! the generation receives the result: it compiles [`Applied::settings`], and the setting `restart`
 //! decides when [`Applied::pending`] leads to a new generation.
 
 use std::path::{Path, PathBuf};
@@ -115,8 +115,8 @@ impl Reloader {
         }
     }
 
-    /// Reloads on every change until `reloads` is closed. `config_map` must start with the ConfigMap in the inputs;
-    /// otherwise its settings would be removed.
+    /// Reloads on every change until `reloads` is closed. `config_map` must start with the
+    /// ConfigMap in the inputs; otherwise its settings would be removed.
     pub async fn run(
         mut self,
         mut config_map: watch::Receiver<Option<ConfigMapSettings>>,
@@ -150,8 +150,8 @@ impl Reloader {
     }
 }
 
-/// Interval for reading the file without an event: network file systems send none, and changes behind symbolic links
-/// are not detected.
+/// Interval for reading the file without an event: network file systems send none, and changes
+/// behind symbolic links are not detected.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// A change is complete after this time without events.
 const SETTLE_TIME: Duration = Duration::from_millis(150);
@@ -169,8 +169,8 @@ async fn debounce(events: &mut mpsc::Receiver<()>) {
     }
 }
 
-/// Watches the folder of `file`, because the file itself is often replaced: by editors, and by the kubelet, which
-/// changes the symbolic link `..data`.
+/// Watches the folder of `file`, because the file itself is often replaced: by editors, and by the
+/// kubelet, which changes the symbolic link `..data`.
 fn watch_folder(file: &Path, notify: mpsc::Sender<()>) -> Option<RecommendedWatcher> {
     let folder = match file.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),

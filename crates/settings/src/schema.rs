@@ -1,5 +1,5 @@
-//! Table of all settings, with documentation, type, default, class, unit and example. Each topic has its rows in a
-//! file, and they use the types and functions of this one.
+//! Table of all settings, with documentation, type, default, class, unit and example. Each topic
+//! has its rows in a file, and they use the types and functions of this one.
 
 mod clients;
 mod errors;

@@ -16,7 +16,8 @@ impl Serialize for Settings {
     }
 }
 
-/// Accepts the format of other versions: unknown settings are ignored, and missing ones get their defaults.
+/// Accepts the format of other versions: unknown settings are ignored, and missing ones get their
+/// defaults.
 impl<'de> Deserialize<'de> for Settings {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut settings = Self::default();

@@ -71,8 +71,9 @@ impl Scalar for ServerUrl {
     }
 
     fn expected(_: Unit) -> String {
-        "a URL such as redis://valkey:6379/0 or redis+sentinel://a,b,c/mymaster, with rediss for TLS, and without \
-         user name and password".into()
+        "a URL such as redis://valkey:6379/0 or redis+sentinel://a,b,c/mymaster, with rediss for \
+         TLS, and without user name and password"
+            .into()
     }
 
     /// Clients of these servers also take a password from the query.

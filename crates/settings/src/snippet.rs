@@ -182,7 +182,8 @@ impl Settings {
         }
     }
 
-    /// The variables of `http-snippet` that an Ingress can read only if it assigns others, each with those.
+    /// The variables of `http-snippet` that an Ingress can read only if it assigns others, each
+    /// with those.
     pub fn dependent_variables(&self) -> impl Iterator<Item = (&str, &[Box<str>])> {
         self.http_snippet
             .definitions()

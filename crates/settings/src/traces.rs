@@ -43,7 +43,8 @@ pub struct SpanName {
 }
 
 impl SpanName {
-    pub const EXPECTED: &str = "text, with variables such as `$request_method`, `$uri`, `$service_name` or `$location_path`";
+    pub const EXPECTED: &str = "text, with variables such as `$request_method`, `$uri`, \
+                                `$service_name` or `$location_path`";
 
     pub fn new(text: &str) -> Result<Self, UnknownVariable> {
         let template = RequestText::parse_in_snippet(text, &[])?;

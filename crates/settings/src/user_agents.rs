@@ -62,6 +62,8 @@ impl Scalar for UserAgents {
     }
 
     fn expected(_: Unit) -> String {
-        "msie6, or a regular expression without backreferences, and with no lookaround except a final (?!.*TEXT)".into()
+        "msie6, or a regular expression without backreferences, and with no lookaround except a \
+         final (?!.*TEXT)"
+            .into()
     }
 }

@@ -1,7 +1,7 @@
 //! Parses and formats the values of settings.
 //!
-//! The [`Unit`] of a setting determines how numbers are interpreted. Invariant: a formatted value is parsed to the
-//! same value.
+//! The [`Unit`] of a setting determines how numbers are interpreted. Invariant: a formatted value
+//! is parsed to the same value.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -313,7 +313,8 @@ impl Scalar for HttpUrl {
     }
 
     fn expected(_: Unit) -> String {
-        "an HTTP or HTTPS URL such as http://ocsp.example.com:8080/path, without user name and password"
+        "an HTTP or HTTPS URL such as http://ocsp.example.com:8080/path, without user name and \
+         password"
             .into()
     }
 
@@ -416,7 +417,8 @@ fn parse_duration(text: &str) -> Option<Duration> {
     parse_duration_up_to(text, MAX_DURATION)
 }
 
-/// Accepts combinations such as `1h30m`, fractions that are whole milliseconds, and a number of seconds.
+/// Accepts combinations such as `1h30m`, fractions that are whole milliseconds, and a number of
+/// seconds.
 pub fn parse_duration_up_to(text: &str, max: Duration) -> Option<Duration> {
     if let Ok(seconds) = text.parse() {
         return Some(Duration::from_secs(seconds)).filter(|total| *total <= max);
@@ -518,7 +520,8 @@ impl<'de> Visitor<'de> for RawVisitor {
         Ok(Raw::Text(value.to_string()))
     }
 
-    // Only ratios and HTTP version `1.0` are accepted: a name such as `1.10` would lose its last digit.
+    // Only ratios and HTTP version `1.0` are accepted: a name such as `1.10` would lose its last
+    // digit.
     fn visit_f64<E: serde::de::Error>(self, value: f64) -> Result<Raw, E> {
         if (0.0..=1.0).contains(&value) {
             return Ok(Raw::Text(format!("{value:?}")));

@@ -3,8 +3,8 @@
 use super::schema::Settings;
 
 impl Settings {
-    /// The settings for requests at a waypoint. Operators choose the others for public clients, so they have their
-    /// defaults here: a setting applies inside the mesh only if it is named below.
+    /// The settings for requests at a waypoint. Operators choose the others for public clients, so
+    /// they have their defaults here: a setting applies inside the mesh only if it is named below.
     #[must_use]
     pub fn for_waypoint(&self) -> Self {
         let idle = self.hbone_idle_timeout;

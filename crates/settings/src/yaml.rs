@@ -2,8 +2,8 @@
 
 use serde_saphyr::Options;
 
-/// The defaults, without the limits that reject ordinary files: on consecutive comments, and on the number of aliases
-/// for each anchor. The limits on the size of the expanded document stay.
+/// The defaults, without the limits that reject ordinary files: on consecutive comments, and on the
+/// number of aliases for each anchor. The limits on the size of the expanded document stay.
 pub fn options() -> Options {
     let mut options = Options::default();
     options.emit_comments = false;

@@ -2,8 +2,8 @@
 
 use crate::routing::paths::{canonical_path, forwarded_path};
 
-/// The canonical path must be stable and contain no dot segments. The forwarded path must have the same canonical
-/// form.
+/// The canonical path must be stable and contain no dot segments. The forwarded path must have the
+/// same canonical form.
 pub fn path(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;

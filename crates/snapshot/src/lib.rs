@@ -1,10 +1,11 @@
 //! Configuration of the data plane: built by `compile`, read by `proxy`.
 //!
-//! A snapshot is replaced as a whole by one pointer swap, so routes and certificates are always consistent. Its maps
-//! share structure with those of the previous snapshot, which makes small changes cheap. It contains no Kubernetes
-//! types except names.
+//! A snapshot is replaced as a whole by one pointer swap, so routes and certificates are always
+//! consistent. Its maps share structure with those of the previous snapshot, which makes small
+//! changes cheap. It contains no Kubernetes types except names.
 //!
-//! Its configuration never changes. The health and load of endpoints, counters and ACME challenges do, without locks.
+//! Its configuration never changes. The health and load of endpoints, counters and ACME challenges
+//! do, without locks.
 //!
 //! Start reading at [`Snapshot`] and at [`shared`], which publishes it. `tls/handshake.rs` selects
 //! the certificate for a ClientHello, and [`routing::hosts`] the route for a request. [`access`]
@@ -77,7 +78,8 @@ pub struct Snapshot {
     pub tls: Arc<TlsPolicy>,
     /// TLS policy of the mesh port; `None` without root certificates.
     pub mesh: Option<Arc<TlsPolicy>>,
-    /// Root certificates for clients of the mesh. Open connections are verified again when it changes.
+    /// Root certificates for clients of the mesh. Open connections are verified again when it
+    /// changes.
     pub trust: Option<Arc<MeshTrust>>,
     /// TLS configuration of the HBONE port; `None` without root certificates or an own certificate.
     pub hbone: Option<Arc<HboneTls>>,
@@ -126,8 +128,9 @@ impl Snapshot {
         }
     }
 
-    /// This snapshot's version of the backend with `key`. Equal keys are not enough: a route, a waypoint and a URL can each
-    /// have a backend of their own for one Service port, and only the versions of one backend share the allocation.
+    /// This snapshot's version of the backend with `key`. Equal keys are not enough: a route, a
+    /// waypoint and a URL can each have a backend of their own for one Service port, and only the
+    /// versions of one backend share the allocation.
     pub fn newest_cluster(&self, key: &Arc<ClusterKey>) -> Option<&Arc<Cluster>> {
         let is_same_backend = |cluster: &&Arc<Cluster>| Arc::ptr_eq(&cluster.key, key);
         if let Some(cluster) = self.clusters.get(key).filter(is_same_backend) {
@@ -138,8 +141,8 @@ impl Snapshot {
         ports.iter().map(|port| &port.cluster).find(is_same_backend)
     }
 
-    /// The TLS policy for a host on one of the ports, used by the handshake and again for each request. `None` if the
-    /// port has no TLS policy yet.
+    /// The TLS policy for a host on one of the ports, used by the handshake and again for each
+    /// request. `None` if the port has no TLS policy yet.
     pub fn tls_policy<'a>(
         &'a self,
         port: TlsPort,

@@ -44,8 +44,8 @@ impl Shared {
     }
 }
 
-/// Keeps the last snapshot alive until the next call of [`current`](Self::current). Workers call it after each
-/// publication to release the old one.
+/// Keeps the last snapshot alive until the next call of [`current`](Self::current). Workers call it
+/// after each publication to release the old one.
 pub struct Reader(Cache<Arc<ArcSwap<Snapshot>>, Arc<Snapshot>>);
 
 impl Reader {

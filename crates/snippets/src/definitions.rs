@@ -1,4 +1,5 @@
-//! What `http-snippet` defines: zones for rate limits, and variables that are looked up in a table at each use.
+//! What `http-snippet` defines: zones for rate limits, and variables that are looked up in a table
+//! at each use.
 
 mod table;
 
@@ -52,8 +53,8 @@ pub struct Definitions {
 #[derive(Debug)]
 struct Definition {
     name: Box<str>,
-    /// The variables that it reads, also through other definitions, and that no setting assigns. A typo must not read
-    /// as empty, so only an Ingress that assigns them can use it.
+    /// The variables that it reads, also through other definitions, and that no setting assigns. A
+    /// typo must not read as empty, so only an Ingress that assigns them can use it.
     needs: Box<[Box<str>]>,
     table: Table,
 }
@@ -238,7 +239,8 @@ impl Definitions {
         Ok(())
     }
 
-    /// Accepts every variable that a snippet could assign; [`Self::needs_of`] finds those that none does.
+    /// Accepts every variable that a snippet could assign; [`Self::needs_of`] finds those that none
+    /// does.
     fn text(&self, text: &str) -> Result<RequestText, &'static str> {
         let mut own: Vec<_> = unknown_variables(text, &[])
             .take(MAX_DEFINITIONS)

@@ -1,7 +1,8 @@
 //! Interpretation of directives in the blocks where nginx allows them.
 //!
-//! Each method for a group of directives returns `None` if the directive is not in its group, or is not supported with
-//! these arguments or in this block. Reading continues after that, so that the error names all causes.
+//! Each method for a group of directives returns `None` if the directive is not in its group, or is
+//! not supported with these arguments or in this block. Reading continues after that, so that the
+//! error names all causes.
 
 mod bodies;
 mod conditions;
@@ -176,7 +177,8 @@ pub(super) fn read(
     })
 }
 
-/// The directive that denies requests and has become a part of `arguments`, because a semicolon is missing.
+/// The directive that denies requests and has become a part of `arguments`, because a semicolon is
+/// missing.
 fn swallowed_guard<'a>(arguments: &[&'a str]) -> Option<&'a str> {
     let is_guard = |pair: &&[&str]| match **pair {
         ["allow" | "deny", who] => who == "all" || parse_network(who).is_some(),

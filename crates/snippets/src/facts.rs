@@ -1,4 +1,5 @@
-//! Variables whose values are not in the head of the request: those of its connection, its route and its response.
+//! Variables whose values are not in the head of the request: those of its connection, its route
+//! and its response.
 
 use std::io::Write;
 use std::net::SocketAddr;

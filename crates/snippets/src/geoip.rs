@@ -17,7 +17,8 @@ const LOOKUP_COST: usize = 5000;
 /// The contents of a file.
 pub struct Database(Reader<Vec<u8>>);
 
-/// A file that definitions read. Settings read no file, so the program fills in its contents, and replaces them.
+/// A file that definitions read. Settings read no file, so the program fills in its contents, and
+/// replaces them.
 #[derive(Debug)]
 pub struct DatabaseFile {
     pub path: PathBuf,
@@ -140,8 +141,8 @@ impl Scalar<'_> {
     }
 }
 
-/// The variables of ingress-nginx, by the end of the name of an edition. Each row is the name after `$geoip2_`, and the
-/// arguments of its entry.
+/// The variables of ingress-nginx, by the end of the name of an edition. Each row is the name after
+/// `$geoip2_`, and the arguments of its entry.
 const EDITIONS: &[(&str, &[&str])] = &[
     (
         "-Country",

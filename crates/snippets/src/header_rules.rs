@@ -1,4 +1,5 @@
-//! Header fields that a route sets or removes in requests to its backend and in responses to clients.
+//! Header fields that a route sets or removes in requests to its backend and in responses to
+//! clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,8 @@ pub struct HeaderRules {
     /// Appended to the fields of the request.
     pub added: Vec<(HeaderName, HeaderValue)>,
     pub response: Vec<ResponseRule>,
-    /// `proxy_hide_header`: removed from the response of the backend, unless they are in `passed_accel`.
+    /// `proxy_hide_header`: removed from the response of the backend, unless they are in
+    /// `passed_accel`.
     pub hidden: Vec<HeaderName>,
     /// Only for responses of the backend, before the other rules.
     pub replacements: Vec<Replacement>,
@@ -53,8 +55,8 @@ pub enum ResponseRule {
     Set(HeaderName, RequestText),
     /// Keeps the field of the backend.
     Append(HeaderName, RequestText),
-    /// `add_header`: appends after all other rules. Unless `always`, only for the statuses 200, 201, 204, 206 and
-    /// redirects.
+    /// `add_header`: appends after all other rules. Unless `always`, only for the statuses 200,
+    /// 201, 204, 206 and redirects.
     Add {
         name: HeaderName,
         value: RequestText,

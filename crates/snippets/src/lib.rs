@@ -1,8 +1,8 @@
 //! Snippets of nginx configuration, as far as the gateway has an equivalent.
 //!
-//! A snippet is parsed once into plain data: rules for header fields, a script for the rewrite phase, and access
-//! rules. nginx is not involved. A directive without an equivalent makes the whole snippet invalid, unless it is known
-//! to restrict no access.
+//! A snippet is parsed once into plain data: rules for header fields, a script for the rewrite
+//! phase, and access rules. nginx is not involved. A directive without an equivalent makes the
+//! whole snippet invalid, unless it is known to restrict no access.
 //!
 //! Start with [`Snippet::parse`]: [`syntax`] splits the text, and `directives` interprets it. For
 //! a request, [`locations::find`] selects a block, [`script::Run`] runs its statements, and
@@ -55,14 +55,16 @@ use script::Statement;
 /// In bytes: what the API server allows for all annotations of an object.
 const MAX_LENGTH: usize = 256 << 10;
 
-/// A parsed snippet, or a `location` in it. Statements run in their order, then the access rules apply, and the header
-/// fields last.
+/// A parsed snippet, or a `location` in it. Statements run in their order, then the access rules
+/// apply, and the header fields last.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Snippet {
     pub statements: Vec<Statement>,
-    /// The number of statements of earlier snippets, which also run for a request in one of `locations`.
+    /// The number of statements of earlier snippets, which also run for a request in one of
+    /// `locations`.
     pub common_statements: usize,
-    /// The number of statements at the end that no `break` and no location skips. See [`Self::defer`].
+    /// The number of statements at the end that no `break` and no location skips. See
+    /// [`Self::defer`].
     pub deferred_statements: usize,
     pub access: AccessRules,
     pub method_rules: Vec<MethodRule>,
@@ -115,7 +117,8 @@ pub enum Context {
 /// Where a snippet is written, which decides what it may use.
 #[derive(Clone, Copy)]
 pub enum Origin<'a> {
-    /// Directives that are `dispensable` are left out if they are not supported. `variables` are those of `http-snippet`.
+    /// Directives that are `dispensable` are left out if they are not supported. `variables` are
+    /// those of `http-snippet`.
     Setting {
         dispensable: fn(&str) -> bool,
         variables: &'a [Box<str>],
@@ -231,8 +234,9 @@ impl Snippet {
         self.variables.extend(other.variables.iter().cloned());
     }
 
-    /// For a snippet that extends `setting`. If the rest assigns one of the variables `shared`, the statements of
-    /// `setting` move to the end, where ingress-nginx has them. Otherwise they see the request before any rewrite.
+    /// For a snippet that extends `setting`. If the rest assigns one of the variables `shared`, the
+    /// statements of `setting` move to the end, where ingress-nginx has them. Otherwise they see
+    /// the request before any rewrite.
     pub fn defer(&mut self, setting: &Self, shared: &[Box<str>]) {
         let is_shared = |name: &str| shared.iter().any(|other| other.eq_ignore_ascii_case(name));
         let count = setting.statements.len().min(self.statements.len());

@@ -48,8 +48,8 @@ impl CompetingRoute<'_> {
     }
 }
 
-/// Whether `pattern` matches a value of `$uri` as in nginx, where no escape remains and `$` also matches before a final
-/// line feed.
+/// Whether `pattern` matches a value of `$uri` as in nginx, where no escape remains and `$` also
+/// matches before a final line feed.
 pub(super) fn matches_path(pattern: &BoundedRegex, path: &str) -> bool {
     // The client chooses the path, so its length is charged: decoding costs far more than the scan.
     let is_escaped = path.contains('%');
@@ -93,8 +93,9 @@ pub fn lacks_slash(locations: &[LocationBlock], path: &str) -> bool {
         && plain.clone().all(|(own, _)| own != path)
 }
 
-/// The location that nginx would choose for `path`: an exact one, then the longest prefix with `^~` or with such a match
-/// in it, then the first regular expression, then the longest prefix. A route wins over a shorter prefix.
+/// The location that nginx would choose for `path`: an exact one, then the longest prefix with `^~`
+/// or with such a match in it, then the first regular expression, then the longest prefix. A route
+/// wins over a shorter prefix.
 pub fn find<'a>(
     locations: &'a [LocationBlock],
     path: &str,
@@ -178,7 +179,8 @@ fn longest_prefix<'a>(locations: &'a [LocationBlock], path: &str) -> Option<Pref
     prefixes.max_by_key(|prefix| prefix.length)
 }
 
-/// Whether an exact location or a regular expression matches, at any depth. Those of outer blocks are then not tried.
+/// Whether an exact location or a regular expression matches, at any depth. Those of outer blocks
+/// are then not tried.
 fn ends_search(mut locations: &[LocationBlock], path: &str) -> bool {
     while work::spend(LOCATION_COST * locations.len()) {
         let longest = longest_prefix(locations, path);

@@ -1,7 +1,7 @@
 //! The places that take variables, and the variables that lack the value of nginx in each.
 //!
-//! Every reader of a text with variables reports them through this table. A variable that is empty in nginx too, such
-//! as `$upstream_http_NAME` in `proxy_set_header`, has no row.
+//! Every reader of a text with variables reports them through this table. A variable that is empty
+//! in nginx too, such as `$upstream_http_NAME` in `proxy_set_header`, has no row.
 
 use Place::{Body, Log, LoginResult, Replacement, Request, ResponseField, SpanName};
 
@@ -47,7 +47,8 @@ const GAPS: &[Gap] = &[
         places: &[LoginResult, ResponseField, Replacement, Body, SpanName],
         instead: "it is 0 here; use it in the access log",
     },
-    // The log has the canary in the field before, and each format that extends the default has this variable.
+    // The log has the canary in the field before, and each format that extends the default has this
+    // variable.
     Gap {
         variables: "proxy_alternative_upstream_name",
         places: &[
@@ -66,8 +67,8 @@ const GAPS: &[Gap] = &[
         instead: "it has no value for the authentication service; use its status or its fields",
     },
     Gap {
-        variables: "status request_time sent_http_* upstream_addr upstream_cookie_* upstream_header_time \
-                    upstream_http_* upstream_response_time upstream_status",
+        variables: "status request_time sent_http_* upstream_addr upstream_cookie_* \
+                    upstream_header_time upstream_http_* upstream_response_time upstream_status",
         places: &[SpanName],
         instead: "a span is named before the response; use a variable of the request",
     },
@@ -87,8 +88,9 @@ const GAPS: &[Gap] = &[
         instead: "it is empty here; use `$upstream_http_NAME`",
     },
     Gap {
-        variables: "upstream_http_connection upstream_http_keep_alive upstream_http_proxy_connection \
-                    upstream_http_transfer_encoding upstream_http_upgrade",
+        variables: "upstream_http_connection upstream_http_keep_alive \
+                    upstream_http_proxy_connection upstream_http_transfer_encoding \
+                    upstream_http_upgrade",
         places: &[Request, LoginResult, ResponseField, Replacement, Body, Log],
         instead: "the fields of the connection to a backend are not kept; remove it",
     },
@@ -134,7 +136,8 @@ impl Place {
         })
     }
 
-    /// The known variables in `text` that lack their value here. `own` are those that snippets assign.
+    /// The known variables in `text` that lack their value here. `own` are those that snippets
+    /// assign.
     pub fn gaps(self, text: &str, own: &[Box<str>]) -> Causes {
         let mut causes = Causes::default();
         self.add_gaps(text, own, &mut causes);
@@ -258,7 +261,8 @@ mod tests {
 
     #[test]
     fn a_place_names_the_variables_that_it_lacks() {
-        let text = "$host $status ${Upstream_Addr} $upstream_http_a $bytes_sent $sent_http_connection $status";
+        let text = "$host $status ${Upstream_Addr} $upstream_http_a $bytes_sent \
+                    $sent_http_connection $status";
         for (place, expected) in [
             (Request, ""),
             (LoginResult, "$Upstream_Addr $sent_http_connection"),

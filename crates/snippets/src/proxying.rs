@@ -18,8 +18,8 @@ pub struct ServicePort {
 }
 
 impl ServicePort {
-    /// Parses `NAME.NAMESPACE.svc` with an optional cluster domain and port. In the snippet's own `namespace`, the name
-    /// can end before `.svc`.
+    /// Parses `NAME.NAMESPACE.svc` with an optional cluster domain and port. In the snippet's own
+    /// `namespace`, the name can end before `.svc`.
     pub(super) fn of_authority(authority: &str, is_https: bool, namespace: &str) -> Option<Self> {
         let (host, port) = match authority.split_once(':') {
             Some((host, port)) => (host, port.parse().ok().filter(|port| *port > 0)?),
@@ -39,7 +39,8 @@ impl ServicePort {
             .then_some(Self { service, port })
     }
 
-    /// Parses `NAMESPACE-SERVICE-PORT`. All parts can have hyphens, so the namespace must be known and the port a number.
+    /// Parses `NAMESPACE-SERVICE-PORT`. All parts can have hyphens, so the namespace must be known
+    /// and the port a number.
     pub(super) fn of_upstream_name(name: &str, namespace: &str) -> Option<Self> {
         let (name, port) = name
             .strip_prefix(namespace)?
@@ -91,7 +92,8 @@ pub struct ProxyOptions {
     pub skips_password: bool,
     /// `auth_request off`.
     pub skips_login: bool,
-    /// Whether the `proxy_set_header` directives include `Host`. If not, nginx sends the authority of `proxy_pass`.
+    /// Whether the `proxy_set_header` directives include `Host`. If not, nginx sends the authority
+    /// of `proxy_pass`.
     pub sets_host: Option<bool>,
 }
 

@@ -1,5 +1,5 @@
-//! Replacements in the redirects and cookies of a backend that does not know its public URL: `proxy_redirect`,
-//! `proxy_cookie_domain` and `proxy_cookie_path` of nginx.
+//! Replacements in the redirects and cookies of a backend that does not know its public URL:
+//! `proxy_redirect`, `proxy_cookie_domain` and `proxy_cookie_path` of nginx.
 
 use http::header::{LOCATION, REFRESH, SET_COOKIE};
 use http::{HeaderName, HeaderValue};
@@ -59,8 +59,8 @@ impl Search {
     }
 }
 
-/// Whether a value requests no replacement. `default` replaces nginx's internal name of a backend, which backends
-/// never see.
+/// Whether a value requests no replacement. `default` replaces nginx's internal name of a backend,
+/// which backends never see.
 pub fn is_off(text: &str) -> bool {
     matches!(text, "" | "off" | "default")
 }
@@ -91,7 +91,8 @@ impl Replacement {
         }
     }
 
-    /// Resolves the variables, because the request is no longer available when the response arrives.
+    /// Resolves the variables, because the request is no longer available when the response
+    /// arrives.
     #[must_use]
     pub fn for_request(&self, request: &RequestValues<'_>) -> Self {
         let from = match &self.from {
@@ -159,8 +160,8 @@ pub(super) fn nest(outer: &mut Vec<Replacement>, inner: &[Replacement]) {
     outer.extend_from_slice(inner);
 }
 
-/// Applies the first matching replacement to each value. They must be results of [`Replacement::for_request`].
-/// Returns whether one matched `Location`.
+/// Applies the first matching replacement to each value. They must be results of
+/// [`Replacement::for_request`]. Returns whether one matched `Location`.
 pub fn apply(replacements: &[Replacement], headers: &mut Fields) -> bool {
     let replace_url = |url: &str| first_replacement(replacements, ResponsePart::Redirect, url);
     let has_new_location = edit(headers, LOCATION, replace_url);

@@ -147,7 +147,8 @@ fn plain_word(letters: &mut Peekable<Chars<'_>>, first: char) -> Option<String> 
     Some(word)
 }
 
-/// Only quotes, backslashes and some control characters can be escaped; elsewhere a backslash belongs to the word.
+/// Only quotes, backslashes and some control characters can be escaped; elsewhere a backslash
+/// belongs to the word.
 fn unescape(word: &mut String, escaped: char) {
     match escaped {
         '"' | '\'' | '\\' => word.push(escaped),

@@ -119,7 +119,8 @@ pub struct RequestValues<'a> {
     pub has_underscores: bool,
     /// Values assigned by the snippets of the host and the route.
     pub assigned: Option<&'a Assigned>,
-    /// Set for the rules of a host on the route of a guest, whose variables and groups they do not read.
+    /// Set for the rules of a host on the route of a guest, whose variables and groups they do not
+    /// read.
     pub of_owner: Option<&'a OwnerVariables>,
     /// Provides the variables that no snippet has assigned.
     pub definitions: Option<&'a dyn Defined>,
@@ -258,7 +259,8 @@ pub(super) fn is_reserved(name: &str) -> bool {
 }
 
 impl Variable {
-    /// The variable with this name, which can be one of those that snippets assign. Names ignore case.
+    /// The variable with this name, which can be one of those that snippets assign. Names ignore
+    /// case.
     pub fn among(name: &str, own: &[Box<str>]) -> Option<Self> {
         let name = name.to_ascii_lowercase();
         if let Some(variable) = Self::of_head(&name) {
@@ -483,8 +485,9 @@ fn write_own(out: &mut Vec<u8>, name: &str, request: &RequestValues<'_>) {
         out.extend(value);
     }
 }
-/// A canonical path as nginx compares it: decoded, with `%2F` as a slash. Escapes stay where the result would be
-/// another path after a rewrite, or no valid text: for `%`, `?`, `#`, `\`, control characters and invalid UTF-8.
+/// A canonical path as nginx compares it: decoded, with `%2F` as a slash. Escapes stay where the
+/// result would be another path after a rewrite, or no valid text: for `%`, `?`, `#`, `\`, control
+/// characters and invalid UTF-8.
 pub fn decoded_path(path: &str) -> Cow<'_, str> {
     if !path.contains('%') {
         return path.into();
@@ -524,7 +527,8 @@ fn write_field(out: &mut Vec<u8>, name: &HeaderName, request: &RequestValues<'_>
     out.extend(lines.join(if name == COOKIE { &b"; "[..] } else { b", " }));
 }
 
-/// User name from the credentials of basic authentication (RFC 7617), whether or not the password is right.
+/// User name from the credentials of basic authentication (RFC 7617), whether or not the password
+/// is right.
 pub fn user(headers: &Fields) -> Option<Vec<u8>> {
     let (scheme, encoded) = headers
         .get(AUTHORIZATION)?

@@ -1,8 +1,9 @@
 //! The directory source: watches folders with Kubernetes manifests and certificate files.
 //!
-//! A task on the control runtime. It checks the path of an event immediately, and collects the events that follow, so
-//! that a burst causes few batches. Every 30 seconds it checks the metadata of files, because some changes have no event.
-//! Invalid files, unreadable folders and missing roots keep their last good objects.
+//! A task on the control runtime. It checks the path of an event immediately, and collects the
+//! events that follow, so that a burst causes few batches. Every 30 seconds it checks the metadata
+//! of files, because some changes have no event. Invalid files, unreadable folders and missing
+//! roots keep their last good objects.
 
 mod cache;
 mod claims;
@@ -58,8 +59,8 @@ impl Directory {
         tree.take_batch().unwrap_or_default()
     }
 
-    /// Passes the objects of all documents that contain one of `words` to `visit`, also those of unknown kinds. Skips
-    /// what [`read`](Self::read) reports as invalid.
+    /// Passes the objects of all documents that contain one of `words` to `visit`, also those of
+    /// unknown kinds. Skips what [`read`](Self::read) reports as invalid.
     pub fn visit(roots: Vec<PathBuf>, words: &[&str], visit: &mut dyn FnMut(&Element<'_>)) {
         let mut places = Tree::new(roots, "").list();
         places.sort();
@@ -85,8 +86,9 @@ impl Directory {
         }
     }
 
-    /// Sends all objects, then their changes, until the receiver is dropped. The objects of `outdated` files stay in
-    /// use until these files are valid again. `cache` is the folder in which last good manifests outlive the process.
+    /// Sends all objects, then their changes, until the receiver is dropped. The objects of
+    /// `outdated` files stay in use until these files are valid again. `cache` is the folder in
+    /// which last good manifests outlive the process.
     pub async fn run(
         self,
         outdated: Vec<LastGood>,
@@ -119,8 +121,8 @@ impl Directory {
             return;
         }
 
-        // Watches start after the first scan, because each opened file would cause an event. The second scan reads
-        // only the files that changed meanwhile.
+        // Watches start after the first scan, because each opened file would cause an event. The
+        // second scan reads only the files that changed meanwhile.
         let inbox = Arc::new(Inbox::new(tree.roots()));
         let watcher = Watcher::new(inbox.clone());
         tree = blocking(tree, |tree| {

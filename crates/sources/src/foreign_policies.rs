@@ -1,5 +1,5 @@
-//! Policies of other implementations of the Gateway API, such as the SecurityPolicy of Envoy Gateway. The gateway does
-//! not enforce them, so their targets are served without the restriction.
+//! Policies of other implementations of the Gateway API, such as the SecurityPolicy of Envoy
+//! Gateway. The gateway does not enforce them, so their targets are served without the restriction.
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, Severity, quoted};
 use portcullis_base::document::Element;
@@ -19,8 +19,9 @@ const HARMLESS: [&str; 8] = [
 /// Limit for the targets in a message.
 const MAX_NAMED: usize = 5;
 
-/// Returns a warning if `object`, of a kind that the gateway does not read, attaches to something that it could serve.
-/// Policies are recognized by their references (GEP-713), because each implementation has its own kinds.
+/// Returns a warning if `object`, of a kind that the gateway does not read, attaches to something
+/// that it could serve. Policies are recognized by their references (GEP-713), because each
+/// implementation has its own kinds.
 pub fn unenforced(api_version: &str, kind: &str, object: &Element<'_>) -> Option<Diagnostic> {
     let listed = ["targetRefs", "targetSelectors"].map(|key| object.items_at(["spec", key]));
     let references = object
@@ -49,8 +50,9 @@ pub fn unenforced(api_version: &str, kind: &str, object: &Element<'_>) -> Option
         name.unwrap_or_default()
     );
     let message = format!(
-        "{} ({}) belongs to another implementation and is not enforced: Portcullis serves {} without it. If it \
-         restricts access, set annotations that do the same (docs/gateway-api.md).",
+        "{} ({}) belongs to another implementation and is not enforced: Portcullis serves {} \
+         without it. If it restricts access, set annotations that do the same \
+         (docs/gateway-api.md).",
         quoted(&policy),
         quoted(api_version),
         targets.join(", "),

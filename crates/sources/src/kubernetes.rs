@@ -1,9 +1,9 @@
 //! The Kubernetes source, based on list and watch.
 //!
-//! Each kind in `RESOURCES` has one `watch::TargetWatch` task on the control runtime. All report to one
-//! `aggregator::Aggregator`, which tracks the initial sync and the referenced objects that no watch covers. While
-//! the API server is unavailable, the last known objects stay in use; the on-disk cache preserves them across
-//! restarts.
+//! Each kind in `RESOURCES` has one `watch::TargetWatch` task on the control runtime. All report to
+//! one `aggregator::Aggregator`, which tracks the initial sync and the referenced objects that no
+//! watch covers. While the API server is unavailable, the last known objects stay in use; the
+//! on-disk cache preserves them across restarts.
 
 mod aggregator;
 mod cache;
@@ -71,8 +71,8 @@ enum Follow {
 enum Requirement {
     /// Always waits.
     Required,
-    /// Waits unless the API server lacks the kind. If only the permission is missing, there may be policies, and
-    /// starting without them would allow traffic that they deny.
+    /// Waits unless the API server lacks the kind. If only the permission is missing, there may be
+    /// policies, and starting without them would allow traffic that they deny.
     RequiredIfInstalled,
     /// Does not wait if the permission or the kind is missing.
     Optional,
@@ -82,7 +82,8 @@ static RESOURCES: LazyLock<Vec<Resource>> =
     LazyLock::new(|| Kind::with_api().map(Resource::new).collect());
 
 impl Resource {
-    /// Defines how a kind is watched, whether the initial sync needs it, and whether it gets a status.
+    /// Defines how a kind is watched, whether the initial sync needs it, and whether it gets a
+    /// status.
     fn new(kind: Kind) -> Self {
         // The default, because RBAC rules of earlier releases do not include newer kinds.
         let optional = Self {
@@ -177,7 +178,8 @@ pub struct Kubernetes {
     pub api: Api,
     /// `None` disables the on-disk cache.
     pub cache_options: Option<CacheOptions>,
-    /// Kinds and namespaces are read once at the start. References to single objects follow every update.
+    /// Kinds and namespaces are read once at the start. References to single objects follow every
+    /// update.
     pub settings: Receiver<Arc<Settings>>,
 }
 
@@ -228,8 +230,8 @@ fn follows_mesh(settings: &Settings) -> bool {
     settings.mesh_port.is_some() || settings.hbone_port.is_some()
 }
 
-/// The watches of whole kinds. Policies in the root namespace apply to the whole mesh, so they are watched even if
-/// `watch-namespace` names another namespace.
+/// The watches of whole kinds. Policies in the root namespace apply to the whole mesh, so they are
+/// watched even if `watch-namespace` names another namespace.
 fn targets(settings: &Settings) -> Vec<WatchTarget> {
     let wanted = RESOURCES
         .iter()

@@ -1,5 +1,5 @@
-//! Sources of objects. Each is a task on the control runtime that sends [`Batch`]es to the owner of the store. No
-//! data flows back into a source.
+//! Sources of objects. Each is a task on the control runtime that sends [`Batch`]es to the owner of
+//! the store. No data flows back into a source.
 //!
 //! Start reading at [`kubernetes`], which lists and watches the API server, or at [`directory`],
 //! which watches folders. Both decode through `refusals`, which replaces an object that cannot be

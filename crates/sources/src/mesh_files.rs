@@ -1,8 +1,10 @@
-//! Mesh certificates in files, if the settings refer to paths. Each path becomes a Secret without a namespace.
+//! Mesh certificates in files, if the settings refer to paths. Each path becomes a Secret without a
+//! namespace.
 //!
-//! There are at most two small folders, so they are read and compared once a second. This covers all ways in which
-//! files are replaced. A pair of which only one file is new does not match, and the last good one stays in use until
-//! the next check. A folder can be a projected volume with a pod certificate and a ClusterTrustBundle.
+//! There are at most two small folders, so they are read and compared once a second. This covers
+//! all ways in which files are replaced. A pair of which only one file is new does not match, and
+//! the last good one stays in use until the next check. A folder can be a projected volume with a
+//! pod certificate and a ClusterTrustBundle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -169,7 +171,8 @@ impl Content {
             });
         }
 
-        // Files of two versions of a volume must not be combined, such as new roots with old revocation lists.
+        // Files of two versions of a volume must not be combined, such as new roots with old
+        // revocation lists.
         let version = || fs::read_link(path.join(VOLUME_LINK)).ok();
         let before = version();
         let content = Self::read_folder(path);

@@ -27,7 +27,8 @@ impl Origins {
         self.0.get(object)
     }
 
-    /// Adds the file of the object to a diagnostic without a file. For a PEM file, it depends on the field.
+    /// Adds the file of the object to a diagnostic without a file. For a PEM file, it depends on
+    /// the field.
     pub fn locate(&self, mut diagnostic: Diagnostic) -> Diagnostic {
         if diagnostic.file.is_none()
             && let Some(object) = &diagnostic.object

@@ -1,5 +1,5 @@
-//! Decoding under a [crash mark](portcullis_base::crash_marks), and the stand-ins for objects that are refused or
-//! unreadable.
+//! Decoding under a [crash mark](portcullis_base::crash_marks), and the stand-ins for objects that
+//! are refused or unreadable.
 //!
 //! `stand_in` reduces a parsed object. For a text that cannot be parsed, `lenient` reads what
 //! structure it has; then `salvage` finds the objects of a damaged text, and `outline` and
@@ -109,7 +109,8 @@ fn identify(api_version: &str, kind: &str, element: &Element<'_>) -> Option<(Kin
 
 /// Identifies a version of an object for crash marks.
 ///
-/// Leaves out what changes without an edit, and what differs between lists, watches and the on-disk cache.
+/// Leaves out what changes without an edit, and what differs between lists, watches and the on-disk
+/// cache.
 fn content_of(kind: Kind, name: &ObjectName, element: &Element<'_>) -> Content {
     let reads_status = matches!(kind, Kind::Pod | Kind::Service);
     Content::of((kind, name), |digest| {
@@ -224,7 +225,8 @@ pub(crate) fn salvage_text(text: &str) -> Vec<Salvaged> {
     all
 }
 
-/// The stand-ins for a document that is parsed, but cannot be used. `implied` is its type if it has none.
+/// The stand-ins for a document that is parsed, but cannot be used. `implied` is its type if it has
+/// none.
 pub(crate) fn salvage(element: &Element<'_>, implied: Option<(&str, &str)>) -> Vec<Salvaged> {
     let (implied_version, implied_kind) = implied.unzip();
     let api_version = element.get_str("apiVersion").or(implied_version);
@@ -278,8 +280,8 @@ pub(crate) fn diagnostic(refusal: &RefusedVersion) -> Diagnostic {
             .into(),
     };
     let message = format!(
-        "A generation crashed while it applied this version, which is now refused. The last good version stays in use; \
-         without one, what it covers is closed. {end}."
+        "A generation crashed while it applied this version, which is now refused. The last good \
+         version stays in use; without one, what it covers is closed. {end}."
     );
     let severity = Severity::Error;
     let reason = Reason::RefusedAfterCrash;

@@ -1,8 +1,9 @@
-//! Annotations. Each one is a row, grouped into one file per topic. The rows also provide the documentation, the
-//! diagnostics and the suggestions for misspelled names.
+//! Annotations. Each one is a row, grouped into one file per topic. The rows also provide the
+//! documentation, the diagnostics and the suggestions for misspelled names.
 //!
-//! A row parses a text with one of the `readers` and writes the value to [`Stated`]. [`Stated::finish`] then combines
-//! the values into effects on routes and hosts. `stated` knows neither rows nor the syntax of values.
+//! A row parses a text with one of the `readers` and writes the value to [`Stated`].
+//! [`Stated::finish`] then combines the values into effects on routes and hosts. `stated` knows
+//! neither rows nor the syntax of values.
 //!
 //! Start reading at [`read`].
 
@@ -81,7 +82,8 @@ const MAX_SUGGESTIONS: usize = 20;
 /// Heading and rows.
 type Topic = (&'static str, &'static [Annotation]);
 
-/// In the order of the documentation. If two annotations set the same option, the later one takes precedence.
+/// In the order of the documentation. If two annotations set the same option, the later one takes
+/// precedence.
 pub const TOPICS: [Topic; 21] = [
     ("Redirects", redirects::ROWS),
     ("Fixed responses", fixed_response::ROWS),
@@ -139,8 +141,8 @@ fn row_named(name: &str) -> Option<&'static Annotation> {
     }
 }
 
-/// Marks the stand-in for a refused object whose paths are not known. It closes those of its namespace on its hosts.
-/// Not a valid key in Kubernetes.
+/// Marks the stand-in for a refused object whose paths are not known. It closes those of its
+/// namespace on its hosts. Not a valid key in Kubernetes.
 pub const CLOSES_NAMESPACE: &str = "portcullis.dev/<refused>";
 
 /// The result of reading the annotations of one object.
@@ -154,8 +156,8 @@ pub struct ReadAnnotations {
     pub own: Vec<&'static str>,
 }
 
-/// Reads the annotations under the prefix of `options` and [`OWN_PREFIX`]. The latter take precedence. `shared` are
-/// the variables that snippets outside the object assign for it.
+/// Reads the annotations under the prefix of `options` and [`OWN_PREFIX`]. The latter take
+/// precedence. `shared` are the variables that snippets outside the object assign for it.
 pub fn read(
     object: &ObjectRef,
     annotations: &BTreeMap<String, String>,
@@ -335,8 +337,8 @@ struct Given<'a> {
 }
 
 impl<'a> Given<'a> {
-    /// Returns `None` if the annotation belongs to another controller or is empty. Helm charts often set empty
-    /// values.
+    /// Returns `None` if the annotation belongs to another controller or is empty. Helm charts
+    /// often set empty values.
     fn new(key: &'a str, text: &'a str, prefix: &str) -> Option<Self> {
         let (given_prefix, name) = key.split_once('/')?;
         let is_own = given_prefix == OWN_PREFIX;
@@ -443,7 +445,8 @@ impl<'a> Given<'a> {
         if self.name == ISSUE_CERTIFICATE {
             let prefix = self.key.split_once('/').map_or("", |(prefix, _)| prefix);
             return format!(
-                "unknown annotation {prefix}/{ISSUE_CERTIFICATE}: did you mean {OWN_PREFIX}/{ISSUE_CERTIFICATE}?"
+                "unknown annotation {prefix}/{ISSUE_CERTIFICATE}: did you mean \
+                 {OWN_PREFIX}/{ISSUE_CERTIFICATE}?"
             );
         }
         let name = self.name;
@@ -452,7 +455,8 @@ impl<'a> Given<'a> {
         }
         if portcullis_settings::schema::field(name).is_some() {
             return format!(
-                "{name} is a setting, not an annotation: set it in the ConfigMap or the settings file."
+                "{name} is a setting, not an annotation: set it in the ConfigMap or the settings \
+                 file."
             );
         }
 
@@ -472,7 +476,8 @@ pub fn requests_certificate(annotations: &BTreeMap<String, String>) -> bool {
         .any(|(key, value)| is_switch(key) && readers::boolean(value.trim()) == Ok(true))
 }
 
-/// Returns the field name for diagnostics. `own` are the annotations of the object under [`OWN_PREFIX`].
+/// Returns the field name for diagnostics. `own` are the annotations of the object under
+/// [`OWN_PREFIX`].
 pub fn field_of(name: &str, own: &[&'static str], prefix: &str) -> String {
     let prefix = if own.contains(&name) {
         OWN_PREFIX

@@ -48,8 +48,8 @@ pub struct FileDiagnostics {
     pub diagnostics: Vec<Diagnostic>,
 }
 
-/// The last usable text of a manifest. Its objects are still served, and the next generation cannot read them from
-/// the file.
+/// The last usable text of a manifest. Its objects are still served, and the next generation cannot
+/// read them from the file.
 #[derive(Clone, Debug)]
 pub struct LastGood {
     pub path: PathBuf,

@@ -1,11 +1,12 @@
 //! Budgets of an object, a namespace and a file, and the refusal of objects.
 //!
-//! Each [`Measure`] is known before the work that it stands for is done. A refused object keeps its last good version,
-//! unless it names a guard that this lacks. Otherwise it is `closed`, so that its requests do not reach a route with
-//! less protection.
+//! Each [`Measure`] is known before the work that it stands for is done. A refused object keeps its
+//! last good version, unless it names a guard that this lacks. Otherwise it is `closed`, so that
+//! its requests do not reach a route with less protection.
 //!
-//! Within a namespace, a version in use is never displaced. Versions that need more than their predecessor wait for
-//! the end of the batch, and are then admitted by age. Those that do not fit are tried again when room is freed.
+//! Within a namespace, a version in use is never displaced. Versions that need more than their
+//! predecessor wait for the end of the batch, and are then admitted by age. Those that do not fit
+//! are tried again when room is freed.
 //!
 //! A *stand-in* is what a source could still read of an invalid object: its name, guards, hosts
 //! and paths (`docs/adr/0068-a-failure-never-widens-access.md`). It is never served, only compared
@@ -69,7 +70,8 @@ pub struct ObjectRefusal {
 }
 
 impl Store {
-    /// Receives a stand-in. Those of other kinds than Ingresses, routes and their parents must deny as they are.
+    /// Receives a stand-in. Those of other kinds than Ingresses, routes and their parents must deny
+    /// as they are.
     pub(crate) fn put_closed(&mut self, object: Object) {
         let version = match object {
             Object::Ingress(new) => Version::Ingress(self.translate(&new).into()),
@@ -108,12 +110,17 @@ impl Store {
             self.close(&stand_in);
 
             // The source has reported the error. Only a displaced version needs a second message.
-            let refusal = self.ledger.displaced.contains_key(&key).then(|| ObjectRefusal {
-                reason: Reason::GuardNotApplied,
-                field: "",
-                message: "The newest version cannot be used. Correct the error in the object or its file."
-                    .into(),
-            });
+            let refusal = self
+                .ledger
+                .displaced
+                .contains_key(&key)
+                .then(|| ObjectRefusal {
+                    reason: Reason::GuardNotApplied,
+                    field: "",
+                    message: "The newest version cannot be used. Correct the error in the object \
+                              or its file."
+                        .into(),
+                });
             self.set_refusal(&key, refusal);
         }
 
@@ -219,7 +226,8 @@ impl Store {
         }
     }
 
-    /// Sets `routes` or their closed form, without charging the namespace. Returns the previous refusal.
+    /// Sets `routes` or their closed form, without charging the namespace. Returns the previous
+    /// refusal.
     pub(crate) fn try_candidate(&mut self, routes: RouteSet) -> Option<ObjectRefusal> {
         let mut new = Version::Ingress(routes.into());
         let key = new.key();

@@ -1,5 +1,5 @@
-//! Parts of a snapshot that must be rebuilt. The store records them while it applies events; `compile` takes them and
-//! rebuilds nothing else.
+//! Parts of a snapshot that must be rebuilt. The store records them while it applies events;
+//! `compile` takes them and rebuilds nothing else.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -46,13 +46,16 @@ pub struct Changes {
     pub gateways: bool,
     /// ListenerSets whose listeners must be checked again.
     pub listener_sets: HashSet<ObjectName>,
-    /// Changed routes, BackendTLSPolicies and Namespaces, and parents whose certificates may have changed.
+    /// Changed routes, BackendTLSPolicies and Namespaces, and parents whose certificates may have
+    /// changed.
     pub gateway_objects: HashSet<(Kind, ObjectName)>,
     /// Routes that share the budget of a changed file, or no longer do.
     pub routes_of_files: HashSet<(Kind, ObjectName)>,
-    /// Objects of other kinds than Ingresses and routes that are refused or have lost a guard, or no longer.
+    /// Objects of other kinds than Ingresses and routes that are refused or have lost a guard, or
+    /// no longer.
     pub refusals: HashSet<(Kind, ObjectName)>,
-    /// Gateways, ListenerSets, classes and Namespaces that have access annotations, or no longer do.
+    /// Gateways, ListenerSets, classes and Namespaces that have access annotations, or no longer
+    /// do.
     pub misplaced: HashSet<(Kind, ObjectName)>,
     /// Deleted Ingresses and routes that had a guard, with some of their hosts and paths.
     pub deleted_guards: Vec<(ObjectKey, Vec<GuardedPath>)>,

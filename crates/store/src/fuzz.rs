@@ -8,8 +8,8 @@ use portcullis_settings::load::{ConfigMapSettings, Inputs};
 
 use crate::annotations;
 
-/// The first line names the annotation, or else its first byte selects one. The rest is its value. Includes the parser of
-/// snippets.
+/// The first line names the annotation, or else its first byte selects one. The rest is its value.
+/// Includes the parser of snippets.
 pub fn annotation(bytes: &[u8]) {
     let mut parts = bytes.splitn(2, |byte| *byte == b'\n');
     let (name, value) = (
@@ -33,8 +33,8 @@ pub fn annotation(bytes: &[u8]) {
     .finish(&[]);
 }
 
-/// The parts between NUL bytes are `http-snippet`, `server-snippet` and `location-snippet` of a ConfigMap. The settings
-/// must survive the way through the supervisor.
+/// The parts between NUL bytes are `http-snippet`, `server-snippet` and `location-snippet` of a
+/// ConfigMap. The settings must survive the way through the supervisor.
 pub fn setting_snippets(bytes: &[u8]) {
     let texts = bytes
         .split(|byte| *byte == 0)

@@ -26,7 +26,8 @@ use super::table::{IndexUpdate, Table};
 use crate::routes::effects::Effects;
 use crate::routes::gateway::{GROUP, GatewayRoute, ObjectKey};
 
-/// Label of the Services that the leader creates for Gateways. Its value is the name in `publish-service`.
+/// Label of the Services that the leader creates for Gateways. Its value is the name in
+/// `publish-service`.
 pub const SERVICE_LABEL: &str = "portcullis.dev/gateway-of";
 
 /// A port that is opened for a Gateway.
@@ -312,7 +313,8 @@ impl GatewayObjects {
         self.dependents(object, Kind::routes())
     }
 
-    /// The hostnames of the listeners that name no Secret, and those of the routes of their parents.
+    /// The hostnames of the listeners that name no Secret, and those of the routes of their
+    /// parents.
     pub fn hosts_without_secret(&self) -> impl Iterator<Item = &HostPattern> {
         let gateways = self
             .gateways

@@ -1,5 +1,5 @@
-//! Translation of an Ingress into the route model. `compile` decides whether the routes are served and resolves
-//! conflicts with other objects.
+//! Translation of an Ingress into the route model. `compile` decides whether the routes are served
+//! and resolves conflicts with other objects.
 
 mod problems;
 

@@ -1,7 +1,7 @@
 //! The CA certificates that each namespace has supplied, which complete the chains of its Secrets.
 //!
-//! They come from its other chains and their earlier versions, from files and from downloads. A Secret is completed once,
-//! when it is stored, so everything after the store sees the whole chain.
+//! They come from its other chains and their earlier versions, from files and from downloads. A
+//! Secret is completed once, when it is stored, so everything after the store sees the whole chain.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ use crate::objects::Secret;
 
 /// Certificates that are kept for one namespace. Beyond that, the oldest is evicted.
 const MAX_KNOWN: usize = 32;
-/// Absent issuers that are tracked for one namespace. With more, each new certificate may be one of them.
+/// Absent issuers that are tracked for one namespace. With more, each new certificate may be one of
+/// them.
 const MAX_WANTED: usize = 256;
 /// Certificates that are passed to the next generation.
 const MAX_USED: usize = 4096;

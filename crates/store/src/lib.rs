@@ -1,7 +1,8 @@
 //! Store of all objects, with the indexes that `compile` needs.
 //!
-//! Sources send [`Event`]s. For each, the store records the affected hosts and backends in [`Changes`], so that the
-//! cost of a compile depends on the size of the change, not on the number of objects.
+//! Sources send [`Event`]s. For each, the store records the affected hosts and backends in
+//! [`Changes`], so that the cost of a compile depends on the size of the change, not on the number
+//! of objects.
 //!
 //! Start reading at [`Store::apply`], which leads to `updates.rs` and, for a certificate, to
 //! `secrets.rs`. Before that, [`manifest`] and [`objects`] decode documents. On the way into the
@@ -74,7 +75,8 @@ pub const REVOCATION_LISTS: &str = "ca-crl.pem";
 pub enum Event {
     /// The object is new or changed.
     Apply(Object),
-    /// Stands in for a version that a source has refused and reported: see [`budget`]. It follows the last good one.
+    /// Stands in for a version that a source has refused and reported: see [`budget`]. It follows
+    /// the last good one.
     Close(Object),
     Delete(Kind, ObjectName),
     /// Precedes the changes of the objects of that file.
@@ -87,7 +89,8 @@ pub enum Event {
     Staple(Arc<OcspStatus>),
     /// The OCSP source no longer tracks the leaf certificate with this fingerprint.
     StapleGone(Fingerprint),
-    /// New results of CRL and ARI for the leaf certificate with this fingerprint. `None` if it is no longer checked.
+    /// New results of CRL and ARI for the leaf certificate with this fingerprint. `None` if it is
+    /// no longer checked.
     Revocation(Fingerprint, Option<Arc<RevocationStatus>>),
     /// The keys of the API server, or why they cannot be read.
     ClusterIssuer(Result<Arc<ClusterIssuer>, String>),
@@ -277,8 +280,8 @@ impl Store {
         }
     }
 
-    /// Calls `inspect` with a store that contains `routes`, and with the resulting changes. Restores the previous state
-    /// afterwards.
+    /// Calls `inspect` with a store that contains `routes`, and with the resulting changes.
+    /// Restores the previous state afterwards.
     pub fn with_candidate<R>(
         &mut self,
         routes: RouteSet,
@@ -347,8 +350,8 @@ impl Store {
         Verdict::of(ocsp, revocation) == Verdict::Revoked
     }
 
-    /// Returns and resets the recorded changes. Objects that need more of the [`budget`] of their namespace, or that
-    /// read [`shared_variables`], only take effect now.
+    /// Returns and resets the recorded changes. Objects that need more of the [`budget`] of their
+    /// namespace, or that read [`shared_variables`], only take effect now.
     pub fn take_changes(&mut self) -> Changes {
         self.translate_and_admit();
         self.close_stand_ins();
@@ -390,7 +393,8 @@ impl Store {
         self.pods_by_address.keys().copied()
     }
 
-    /// Names of the Services with this ClusterIP: at most one in a cluster, but files can have duplicates.
+    /// Names of the Services with this ClusterIP: at most one in a cluster, but files can have
+    /// duplicates.
     pub fn services_at(&self, address: &IpAddr) -> impl Iterator<Item = &ObjectName> {
         self.services_by_address.get(address)
     }
@@ -400,7 +404,8 @@ impl Store {
         self.routes_by_service > 0
     }
 
-    /// The warnings about access annotations on objects above routes, whichever controller those belong to.
+    /// The warnings about access annotations on objects above routes, whichever controller those
+    /// belong to.
     pub fn misplaced(&self) -> &BTreeMap<(Kind, ObjectName), Vec<Diagnostic>> {
         &self.misplaced
     }
@@ -466,7 +471,8 @@ impl Store {
         self.secrets.get(name)
     }
 
-    /// Field of a Secret with the certificate, for diagnostics. The default one if the Secret is missing.
+    /// Field of a Secret with the certificate, for diagnostics. The default one if the Secret is
+    /// missing.
     pub fn certificate_field(&self, secret: &ObjectName) -> &'static str {
         self.secret(secret)
             .map_or_else(PairFields::default, |secret| secret.fields)
@@ -491,12 +497,14 @@ impl Store {
         self.revocations.get(leaf)
     }
 
-    /// Route sets with rules for exactly this pattern, the oldest first, whether or not their class is served.
+    /// Route sets with rules for exactly this pattern, the oldest first, whether or not their class
+    /// is served.
     pub fn routes_for(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
         self.oldest_first(self.routes_by_host.get(host))
     }
 
-    /// Route sets that redirect `host` to one of their hosts (`from-to-www-redirect`), the oldest first.
+    /// Route sets that redirect `host` to one of their hosts (`from-to-www-redirect`), the oldest
+    /// first.
     pub fn routes_redirecting(&self, host: &HostPattern) -> Vec<&Arc<RouteSet>> {
         self.oldest_first(self.routes_by_redirected_host.get(host))
     }

@@ -1,4 +1,5 @@
-//! Revocation lists that the gateway downloads for the CAs of a Secret, ConfigMap or ClusterTrustBundle.
+//! Revocation lists that the gateway downloads for the CAs of a Secret, ConfigMap or
+//! ClusterTrustBundle.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -96,8 +97,8 @@ impl Store {
         self.download(&(object.clone(), url))?.list.as_ref()
     }
 
-    /// Whether a list that is no longer renewed may still hold the latest revocations: its object has a mistake, or the new
-    /// URLs have not caught up with it.
+    /// Whether a list that is no longer renewed may still hold the latest revocations: its object
+    /// has a mistake, or the new URLs have not caught up with it.
     pub fn still_needs(&self, (object, url): &ListKey, list: &RevocationList) -> bool {
         let Ok(urls) = self.list_urls(object) else {
             return true;

@@ -46,7 +46,8 @@ pub fn documents(text: &str) -> impl Iterator<Item = Document<'_>> {
     documents_if(text, |_, _| Some(()))
 }
 
-/// Parses only the parts for which `guard` returns a value, and keeps that meanwhile. It gets first line and text.
+/// Parses only the parts for which `guard` returns a value, and keeps that meanwhile. It gets first
+/// line and text.
 pub fn documents_if<'a, G>(
     text: &'a str,
     mut guard: impl FnMut(u64, &'a str) -> Option<G>,
@@ -82,8 +83,9 @@ fn parse_chunk<'a>(line: u64, chunk: &'a str, expansion: &Expansion) -> Vec<Docu
     }
 }
 
-/// Splits at lines with `---` or `...`, which YAML does not allow inside a document, not even in a quoted or block
-/// scalar. A `---` line belongs to the document that follows, because it can contain a part of it.
+/// Splits at lines with `---` or `...`, which YAML does not allow inside a document, not even in a
+/// quoted or block scalar. A `---` line belongs to the document that follows, because it can
+/// contain a part of it.
 fn chunks(text: &str) -> Vec<(u64, &str)> {
     let mut chunks = Vec::new();
     let mut start = 0;

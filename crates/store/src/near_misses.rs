@@ -1,4 +1,5 @@
-//! Warnings about documents that are probably not what their author meant. They never change what is served.
+//! Warnings about documents that are probably not what their author meant. They never change what
+//! is served.
 
 mod kinds;
 pub mod words;

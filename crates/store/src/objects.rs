@@ -1,7 +1,8 @@
 //! Types for the Kubernetes objects that Portcullis reads, one file for each kind.
 //!
-//! They contain only what `compile` needs: full API types would take far too much memory for 10,000 Secrets. An
-//! invalid field is reported and the rest of the object is used, except for policies, which are decoded strictly.
+//! They contain only what `compile` needs: full API types would take far too much memory for 10,000
+//! Secrets. An invalid field is reported and the rest of the object is used, except for policies,
+//! which are decoded strictly.
 
 mod authorization_policy;
 pub mod backend_tls_policy;

@@ -1,5 +1,6 @@
-//! Policies with their last good version, which stays active while a newer version is invalid: a typing error must
-//! neither expose a workload nor make it unreachable. If there never was a valid version, the policy denies.
+//! Policies with their last good version, which stays active while a newer version is invalid: a
+//! typing error must neither expose a workload nor make it unreachable. If there never was a valid
+//! version, the policy denies.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Index keys of objects. They depend only on the object itself, because they are computed again when it is removed.
+//! Index keys of objects. They depend only on the object itself, because they are computed again
+//! when it is removed.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 //! Route model: the routes that an object defines, as plain data.
 //!
-//! The store translates an object once, when it is read, and keeps the [`RouteSet`]. `compile` assigns route sets to
-//! hosts and merges them. Nothing after the translation depends on the kind of the object.
+//! The store translates an object once, when it is read, and keeps the [`RouteSet`]. `compile`
+//! assigns route sets to hosts and merges them. Nothing after the translation depends on the kind
+//! of the object.
 
 pub mod backend_host;
 pub mod effects;
@@ -57,7 +58,8 @@ pub struct RouteSet {
     pub tls: TlsBindings,
     /// Objects that this one refers to, except the Services of its rules. Sorted.
     pub references: Few<Reference>,
-    /// Problems that are visible in the object itself. Reported only if the gateway serves its class.
+    /// Problems that are visible in the object itself. Reported only if the gateway serves its
+    /// class.
     pub diagnostics: Box<[Diagnostic]>,
     /// Supported annotations under the prefix of Portcullis.
     pub own_annotations: Box<[&'static str]>,
@@ -87,9 +89,11 @@ pub enum Class {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Role {
     Main,
-    /// The rules receive a share of the requests for the same rules of another object. They do not define a host.
+    /// The rules receive a share of the requests for the same rules of another object. They do not
+    /// define a host.
     Canary(Arc<CanaryRules>),
-    /// The value of `canary` is invalid: requests get 503, and rules of other objects for the same paths win.
+    /// The value of `canary` is invalid: requests get 503, and rules of other objects for the same
+    /// paths win.
     Unreadable,
 }
 
@@ -135,7 +139,8 @@ pub enum RuleAction {
     Forward(ServiceBackend),
     /// No backend, or a `resource`: 404, unless an annotation responds.
     NotFound,
-    /// The rule is invalid. It needs a route that rejects its requests: otherwise a shorter path would serve them.
+    /// The rule is invalid. It needs a route that rejects its requests: otherwise a shorter path
+    /// would serve them.
     Refuse,
 }
 
@@ -171,7 +176,8 @@ impl RouteSet {
             .is_ok()
     }
 
-    /// Whether a `tls` entry without `secretName` has `host`, or else the host to which `from-to-www-redirect` sends it.
+    /// Whether a `tls` entry without `secretName` has `host`, or else the host to which
+    /// `from-to-www-redirect` sends it.
     pub fn requests_certificate(&self, host: &HostPattern) -> bool {
         let requests = |name| {
             self.tls
@@ -281,8 +287,8 @@ impl Owner {
         self.name.namespace == other.name.namespace
     }
 
-    /// Sort key for conflicts: the oldest owner first, then by namespace and name. Objects without a creation time
-    /// come last.
+    /// Sort key for conflicts: the oldest owner first, then by namespace and name. Objects without
+    /// a creation time come last.
     pub fn age_order(&self) -> (Timestamp, &ObjectName) {
         (self.created.unwrap_or(Timestamp::MAX), &self.name)
     }

@@ -1,9 +1,10 @@
-//! Variables that an Ingress reads and that another snippet assigns: one of the settings, or the `server-snippet` of
-//! an Ingress with the same namespace and class on one of its hosts. No namespace reads those of another, which could
-//! otherwise choose its backend or the URL of its authentication.
+//! Variables that an Ingress reads and that another snippet assigns: one of the settings, or the
+//! `server-snippet` of an Ingress with the same namespace and class on one of its hosts. No
+//! namespace reads those of another, which could otherwise choose its backend or the URL of its
+//! authentication.
 //!
-//! The translation of such an Ingress depends on other objects. The store therefore keeps its source, and translates it
-//! at the end of a batch and whenever its variables appear or disappear.
+//! The translation of such an Ingress depends on other objects. The store therefore keeps its
+//! source, and translates it at the end of a batch and whenever its variables appear or disappear.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -27,8 +28,8 @@ use crate::routes::{Class, RouteSet};
 const MAX_VARIABLES: usize = 256;
 /// In bytes, for the names that an Ingress gets only because its ConfigMap could have them.
 const MAX_NAME: usize = 128;
-/// An Ingress that assigns variables can wait for its own: then the first round installs it, and the second one reads
-/// it. A third one follows if a budget has closed it.
+/// An Ingress that assigns variables can wait for its own: then the first round installs it, and
+/// the second one reads it. A third one follows if a budget has closed it.
 const ROUNDS: usize = 3;
 
 /// Names of variables, in lower case.
@@ -98,7 +99,8 @@ pub fn are_read_by(ingress: &Ingress) -> bool {
 type Cache = HashMap<(Arc<str>, HostPattern, Option<Box<str>>), Rc<Names>>;
 
 impl Store {
-    /// Takes the variables that the snippets of the settings assign, and whether those of annotations run.
+    /// Takes the variables that the snippets of the settings assign, and whether those of
+    /// annotations run.
     pub fn set_snippet_settings(&mut self, settings: &Settings) {
         let of_settings = lower_case(&settings.snippet_variables()).collect();
         let forbids_snippets = !settings.allow_snippet_annotations;

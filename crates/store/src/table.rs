@@ -43,8 +43,8 @@ impl<T> Table<T> {
         self.0.values()
     }
 
-    /// Adds, replaces or removes an object. Returns the old and the new version, so that callers can update their
-    /// indexes.
+    /// Adds, replaces or removes an object. Returns the old and the new version, so that callers
+    /// can update their indexes.
     pub(super) fn replace(
         &mut self,
         name: &ObjectName,
@@ -65,7 +65,8 @@ impl<T: PartialEq> Table<T> {
         self.get(name).is_some_and(|old| **old == *object)
     }
 
-    /// Like [`replace`](Self::replace), for objects without indexes. Returns whether anything changed.
+    /// Like [`replace`](Self::replace), for objects without indexes. Returns whether anything
+    /// changed.
     pub(super) fn set(&mut self, name: &ObjectName, new: Option<T>) -> bool {
         if self.get(name).map(Arc::as_ref) == new.as_ref() {
             return false;

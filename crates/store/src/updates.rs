@@ -1,5 +1,5 @@
-//! Updates of the store. The setter of each kind adds, replaces or removes an object, maintains the indexes and
-//! records the changes.
+//! Updates of the store. The setter of each kind adds, replaces or removes an object, maintains the
+//! indexes and records the changes.
 //!
 //! `put_*` takes an object as a source sent it. `set_*` stores or removes it; its loop runs once
 //! for the old version and once for the new one. `touch_*` marks the users of an object as changed.
@@ -79,8 +79,8 @@ impl Store {
         }
     }
 
-    /// Whether the store has an equal object. `false` for Secrets, which cannot be compared, and for kinds that
-    /// are compared later.
+    /// Whether the store has an equal object. `false` for Secrets, which cannot be compared, and
+    /// for kinds that are compared later.
     fn has(&self, object: &Object) -> bool {
         let name = &object.metadata().name;
         match object {

@@ -1,8 +1,8 @@
 //! Access log: one line for each request.
 //!
-//! Each worker formats lines into its own buffer and passes full buffers to one writer thread. If the writer cannot
-//! keep up or fails, lines are dropped and counted; requests never wait for the log. An ordinary line needs neither
-//! `fmt` nor an allocation.
+//! Each worker formats lines into its own buffer and passes full buffers to one writer thread. If
+//! the writer cannot keep up or fails, lines are dropped and counted; requests never wait for the
+//! log. An ordinary line needs neither `fmt` nor an allocation.
 
 pub mod custom;
 mod digits;
@@ -177,8 +177,8 @@ pub struct AccessLogs {
 }
 
 impl AccessLogs {
-    /// Starts the writer thread, which ends when the logs of all workers are dropped. `out` must be unbuffered,
-    /// or lost lines are not noticed.
+    /// Starts the writer thread, which ends when the logs of all workers are dropped. `out` must be
+    /// unbuffered, or lost lines are not noticed.
     ///
     /// # Errors
     /// The thread could not be started.
@@ -220,15 +220,16 @@ impl AccessLogs {
         }
     }
 
-    /// Blocks for the buffered lines, because the writer thread ends with the process. Warns if some remain.
+    /// Blocks for the buffered lines, because the writer thread ends with the process. Warns if
+    /// some remain.
     pub fn finish(&self) {
         let started = Instant::now();
         while let lines @ 1.. = self.counts.waiting.load(Ordering::Relaxed) {
             if started.elapsed() >= LAST_LINES {
                 tracing::warn!(
                     lines,
-                    "standard output is too slow, so the last lines of the access log are dropped: \
-                     check what receives it"
+                    "standard output is too slow, so the last lines of the access log are \
+                     dropped: check what receives it"
                 );
                 return;
             }

@@ -8,7 +8,8 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use crate::traces::context::TraceContext;
 use crate::traces::reply::{MAX_DELAY, Reply};
 
-/// The first two bytes select the statuses of gRPC and HTTP. The rest is the body, and the value of each other field.
+/// The first two bytes select the statuses of gRPC and HTTP. The rest is the body, and the value of
+/// each other field.
 pub fn otlp_reply(bytes: &[u8]) {
     let [code, status, rest @ ..] = bytes else {
         return;

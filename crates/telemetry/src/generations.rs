@@ -1,5 +1,5 @@
-//! State of the generations, as the supervisor reports it. The serialized names are part of its messages and of the
-//! admin API.
+//! State of the generations, as the supervisor reports it. The serialized names are part of its
+//! messages and of the admin API.
 
 use portcullis_base::clock::Timestamp;
 use serde::{Deserialize, Serialize};

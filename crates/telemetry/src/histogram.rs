@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Upper bounds of request and response durations, in microseconds: the default buckets of Prometheus.
+/// Upper bounds of request and response durations, in microseconds: the default buckets of
+/// Prometheus.
 pub const DURATION_BOUNDS: [u64; 11] = [
     5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
     10_000_000,

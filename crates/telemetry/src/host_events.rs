@@ -1,5 +1,5 @@
-//! Errors and TLS handshakes by host, for the admin page. Each worker collects them locally and hands them over at its
-//! next tick, so that requests take no lock.
+//! Errors and TLS handshakes by host, for the admin page. Each worker collects them locally and
+//! hands them over at its next tick, so that requests take no lock.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use super::reasons::Cause;
 
-/// Different errors that are kept until they are read. Client networks may take only half, so that clients from many
-/// networks cannot hide the errors of other hosts.
+/// Different errors that are kept until they are read. Client networks may take only half, so that
+/// clients from many networks cannot hide the errors of other hosts.
 const MAX_ERRORS: usize = 4096;
 
 /// A failed or denied request, or a failed handshake. Contains no text from the client.
@@ -43,7 +43,8 @@ impl HostError {
         }
     }
 
-    /// Keeps the /24 or /48 of a denied client. The admin port has no authentication, so it shows no full addresses.
+    /// Keeps the /24 or /48 of a denied client. The admin port has no authentication, so it shows
+    /// no full addresses.
     #[must_use]
     pub fn with_client(self, client: IpAddr) -> Self {
         if !self.is_denial() {

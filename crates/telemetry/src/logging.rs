@@ -1,9 +1,10 @@
-//! The gateway's own log on standard error, as text or JSON. Level and format can change at run time.
+//! The gateway's own log on standard error, as text or JSON. Level and format can change at run
+//! time.
 //!
-//! All modules log through `tracing`. Lines go to a writer thread; if its queue is full, they are dropped, so that
-//! nothing waits for the log. A line that repeats is written a few times and then only counted, so that one broken
-//! client cannot fill a disk. Libraries log warnings and errors only, because their debug output can contain headers
-//! and keys.
+//! All modules log through `tracing`. Lines go to a writer thread; if its queue is full, they are
+//! dropped, so that nothing waits for the log. A line that repeats is written a few times and then
+//! only counted, so that one broken client cannot fill a disk. Libraries log warnings and errors
+//! only, because their debug output can contain headers and keys.
 
 mod journal;
 
@@ -29,7 +30,8 @@ use self::journal::Destination;
 
 /// Length of the writer's queue, in lines.
 const WAITING: usize = 4096;
-/// Log target for messages that list many objects, one line each. It allows [`MAX_IN_BULK`] lines per `WINDOW`.
+/// Log target for messages that list many objects, one line each. It allows [`MAX_IN_BULK`] lines
+/// per `WINDOW`.
 pub const IN_BULK: &str = "portcullis::in_bulk";
 /// The most lines that a caller may write to [`IN_BULK`] at once.
 pub const MAX_IN_BULK: usize = 100;
@@ -37,7 +39,8 @@ pub const MAX_IN_BULK: usize = 100;
 const BURST: u32 = 20;
 /// The same for statements with the target [`IN_BULK`].
 const BULK_BURST: u32 = MAX_IN_BULK as u32;
-/// Lines that each namespace may write after the burst is used up, so that another one cannot suppress them.
+/// Lines that each namespace may write after the burst is used up, so that another one cannot
+/// suppress them.
 const RESERVE_PER_NAMESPACE: u32 = 3;
 /// The most namespaces with a reserve, for one statement.
 const MAX_RESERVES: usize = 32;

@@ -1,5 +1,5 @@
-//! Counts of authorization decisions by policy and reason. Each worker counts locally and adds its counts here at each
-//! tick, so that requests take no lock.
+//! Counts of authorization decisions by policy and reason. Each worker counts locally and adds its
+//! counts here at each tick, so that requests take no lock.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -49,7 +49,8 @@ impl PolicyStats {
             .collect()
     }
 
-    /// Policies beyond the limit are ignored, because a dry-run count without the policy name is useless.
+    /// Policies beyond the limit are ignored, because a dry-run count without the policy name is
+    /// useless.
     pub fn add_dry_run(&self, dry_run_results: impl Iterator<Item = (DryRunResult, u64)>) {
         let mut counts = self
             .dry_run_results

@@ -1,5 +1,5 @@
-//! Request counters of one route. They are part of the route: its metric series disappear with it, and the request path
-//! needs no lookup.
+//! Request counters of one route. They are part of the route: its metric series disappear with it,
+//! and the request path needs no lookup.
 
 pub mod nginx;
 
@@ -13,8 +13,8 @@ use http::{Method, StatusCode};
 use self::nginx::{Buckets, Measured, Series};
 use super::histogram::{DURATION_BOUNDS, Histogram, SIZE_BOUNDS};
 
-/// Combinations of method and status with a counter of their own. Further ones are counted by status class, with the
-/// method `OTHER`.
+/// Combinations of method and status with a counter of their own. Further ones are counted by
+/// status class, with the method `OTHER`.
 const SLOTS: usize = 24;
 const METHODS: &[Method] = &[
     Method::GET,
@@ -44,8 +44,8 @@ pub fn set_worker(index: usize) {
 #[derive(Debug, Default)]
 pub struct RouteStats(OnceLock<Box<Shards>>);
 
-/// Cores that write to the same cache lines slow each other down, but a set of counters takes 1 KiB. So only busy
-/// routes have a set for each worker.
+/// Cores that write to the same cache lines slow each other down, but a set of counters takes 1
+/// KiB. So only busy routes have a set for each worker.
 #[derive(Debug, Default)]
 struct Shards {
     first: Counters,
@@ -94,7 +94,8 @@ pub struct Observation<'a> {
     pub status: StatusCode,
     /// From the request head to the end of the response.
     pub duration: Duration,
-    /// From the sent request to the response head of the backend; `None` if no backend was contacted.
+    /// From the sent request to the response head of the backend; `None` if no backend was
+    /// contacted.
     pub upstream: Option<Duration>,
     /// Body bytes.
     pub received: u64,
@@ -175,8 +176,8 @@ impl Default for Counters {
 }
 
 impl Counters {
-    /// Count by method (`OTHER` for unusual ones) and status; the status is a class such as `2xx` for combinations
-    /// without a counter of their own.
+    /// Count by method (`OTHER` for unusual ones) and status; the status is a class such as `2xx`
+    /// for combinations without a counter of their own.
     pub fn requests(&self) -> impl Iterator<Item = (&'static str, String, u64)> {
         let counts = self
             .requests
@@ -217,8 +218,8 @@ impl Counters {
         Some((method.unwrap_or("OTHER"), (key & 0xffff).to_string()))
     }
 
-    /// Forwarded requests that opened no connection. A connection is counted before its request, so the difference
-    /// can shrink for a moment; a counter must not.
+    /// Forwarded requests that opened no connection. A connection is counted before its request, so
+    /// the difference can shrink for a moment; a counter must not.
     pub fn reused_connections(&self) -> u64 {
         let total =
             |histogram: &Histogram| histogram.cumulative().last().map_or(0, |(_, count)| count);

@@ -1,5 +1,5 @@
-//! Networks of untrusted peers that report HTTPS in a forwarding header: probably a load balancer that is missing in
-//! the settings.
+//! Networks of untrusted peers that report HTTPS in a forwarding header: probably a load balancer
+//! that is missing in the settings.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -7,8 +7,8 @@ pub const NUMBER: &str = env!("CARGO_PKG_VERSION");
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
-/// Called first in `main`, with an empty string if the build did not know the commit. A constant here would make each
-/// commit rebuild most crates.
+/// Called first in `main`, with an empty string if the build did not know the commit. A constant
+/// here would make each commit rebuild most crates.
 pub fn set_commit(commit: &'static str) {
     COMMIT.get_or_init(|| commit);
 }

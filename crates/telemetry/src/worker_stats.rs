@@ -1,5 +1,5 @@
-//! Counters of one worker, except those of routes. Each worker has its own, so that workers do not share cache lines; a
-//! scrape adds them up.
+//! Counters of one worker, except those of routes. Each worker has its own, so that workers do not
+//! share cache lines; a scrape adds them up.
 
 use std::sync::{Arc, OnceLock};
 
@@ -37,14 +37,17 @@ pub struct WorkerStats {
     pub handshakes_stapled: Counter,
     /// Full handshakes without an OCSP response although the certificate names a responder.
     pub handshakes_unstapled: Counter,
-    /// Full handshakes without an OCSP response although the certificate requires one (must-staple, RFC 7633).
+    /// Full handshakes without an OCSP response although the certificate requires one (must-staple,
+    /// RFC 7633).
     pub must_staple_unstapled: Counter,
     pub handshakes_failed: HandshakeFailures,
     /// Handshakes with a server name that has no certificate; they got the default certificate.
     pub sni_no_match: Counter,
-    /// Full handshakes with the default certificate for a host that has routes: its own certificate is missing.
+    /// Full handshakes with the default certificate for a host that has routes: its own certificate
+    /// is missing.
     pub default_for_host: Counter,
-    /// Full handshakes with the default certificate without a server name, or with one that has no routes.
+    /// Full handshakes with the default certificate without a server name, or with one that has no
+    /// routes.
     pub default_for_others: Counter,
     /// Requests that match no route.
     pub unrouted: RouteStats,

@@ -1,7 +1,8 @@
-//! TLS handshakes with clients: read the ClientHello, select the certificate and policy, finish the handshake.
+//! TLS handshakes with clients: read the ClientHello, select the certificate and policy, finish the
+//! handshake.
 //!
-//! The caller decides once, when the ClientHello is complete, even if it arrives in several TCP segments or TLS
-//! records. The caller also sets the deadline.
+//! The caller decides once, when the ClientHello is complete, even if it arrives in several TCP
+//! segments or TLS records. The caller also sets the deadline.
 
 mod generated;
 mod simulated;
@@ -98,7 +99,8 @@ impl ServedIdentity {
     }
 
     /// Records the client's certificate, if the policy requested one. A resumed session has the
-    /// certificates of its first handshake and no `verification`, so its first request verifies them.
+    /// certificates of its first handshake and no `verification`, so its first request verifies
+    /// them.
     #[inline]
     fn record_client_certificate(
         &mut self,
@@ -176,7 +178,8 @@ pub struct HandshakeParameters {
 /// Why a handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
-    /// The connection closed before a complete ClientHello, as with TCP health checks and port scanners.
+    /// The connection closed before a complete ClientHello, as with TCP health checks and port
+    /// scanners.
     #[error("connection closed before a ClientHello: {0}")]
     Closed(io::Error),
     #[error("not TLS")]
@@ -343,7 +346,8 @@ fn negotiation_error(error: rustls::Error, shares_cipher_suite: bool) -> Handsha
     HandshakeError::Failed(cause, io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// The protocol of the backend is unknown. A client gets its only one, or else the one that more servers speak.
+/// The protocol of the backend is unknown. A client gets its only one, or else the one that more
+/// servers speak.
 fn accept_any_protocol(accepted: &mut Vec<Vec<u8>>, hello: &ClientHello<'_>) {
     let offered: Vec<&[u8]> = hello
         .alpn()
@@ -362,8 +366,8 @@ fn accept_any_protocol(accepted: &mut Vec<Vec<u8>>, hello: &ClientHello<'_>) {
     *accepted = Vec::from_iter(chosen.map(Vec::from));
 }
 
-/// Sends a fatal alert such as `unrecognized_name` (RFC 6066, section 3). Before the ServerHello alerts are
-/// unencrypted.
+/// Sends a fatal alert such as `unrecognized_name` (RFC 6066, section 3). Before the ServerHello
+/// alerts are unencrypted.
 async fn send_alert(stream: &mut TcpStream, alert: AlertDescription) {
     const ALERT_RECORD: u8 = 21;
     const FATAL: u8 = 2;

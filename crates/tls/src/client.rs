@@ -1,8 +1,9 @@
 //! TLS client configurations for connections to backends, and readable errors.
 //!
-//! They are created when the configuration is compiled and shared by all workers. Certificates are verified completely
-//! (chain, name and validity, or the SPIFFE ID within the mesh) or, if the operator chose so, not at all. There is no
-//! fallback between the two. Not verifying is the default of `backend-protocol: HTTPS`.
+//! They are created when the configuration is compiled and shared by all workers. Certificates are
+//! verified completely (chain, name and validity, or the SPIFFE ID within the mesh) or, if the
+//! operator chose so, not at all. There is no fallback between the two. Not verifying is the
+//! default of `backend-protocol: HTTPS`.
 
 use std::hash::{Hash, Hasher};
 use std::net::IpAddr;
@@ -42,8 +43,8 @@ pub(crate) use backend::IssuedBy;
 pub use backend::{BackendTlsOptions, BackendTrust, ExpectedName};
 pub use faults::{SecuredStream, fault_in};
 
-/// TLS client configuration for a backend. Two are equal if they are clones or were created from equal route settings;
-/// connections are only reused between equal ones.
+/// TLS client configuration for a backend. Two are equal if they are clones or were created from
+/// equal route settings; connections are only reused between equal ones.
 #[derive(Clone)]
 pub struct ClientTls(Arc<Settings>);
 
@@ -73,7 +74,8 @@ struct ConfigTemplate<'a> {
 }
 
 impl ConfigTemplate<'_> {
-    /// Builds the configurations for HTTP/1.1 and HTTP/2. Fails if the versions have no cipher suite.
+    /// Builds the configurations for HTTP/1.1 and HTTP/2. Fails if the versions have no cipher
+    /// suite.
     fn configs(&self) -> Result<[ClientConfig; 2], rustls::Error> {
         Ok([self.config(b"http/1.1")?, self.config(b"h2")?])
     }
@@ -233,7 +235,8 @@ impl ClientTls {
         };
         let stream = handshake(config.clone(), server, tcp).await?;
 
-        // Backends without ALPN support HTTP/1.1; HTTP/2 must be negotiated (RFC 9113, section 3.2).
+        // Backends without ALPN support HTTP/1.1; HTTP/2 must be negotiated (RFC 9113, section
+        // 3.2).
         match (alpn, stream.get_ref().1.alpn_protocol()) {
             (Alpn::Http1, None | Some(b"http/1.1"))
             | (Alpn::Http2, Some(b"h2"))
@@ -256,7 +259,8 @@ impl Verifier for ClientTls {
     }
 }
 
-/// TLS client configurations for mesh workloads, to which the gateway presents its own certificate. Clones share them.
+/// TLS client configurations for mesh workloads, to which the gateway presents its own certificate.
+/// Clones share them.
 #[derive(Clone)]
 pub struct MeshTls {
     identity: OwnIdentity,
@@ -378,7 +382,8 @@ fn explain_certificate(reason: &CertificateError) -> ClientTlsError {
     }
 }
 
-/// Accepts any server, even one whose certificate cannot be parsed, so that signatures cannot be verified either.
+/// Accepts any server, even one whose certificate cannot be parsed, so that signatures cannot be
+/// verified either.
 #[derive(Debug)]
 struct AnyServer;
 

@@ -1,9 +1,10 @@
-//! Client certificate authentication for hosts (`auth-tls-*`): the trusted authorities, the certificate that a client
-//! presented, and its verification.
+//! Client certificate authentication for hosts (`auth-tls-*`): the trusted authorities, the
+//! certificate that a client presented, and its verification.
 //!
-//! A missing or invalid certificate does not fail the handshake, as long as the client proves that it has the private
-//! key. The result is stored with the connection and applied to each request. Certificates are verified during the
-//! handshake and again when the authorities have changed. Mesh identities are separate, see [`mesh`](super::mesh).
+//! A missing or invalid certificate does not fail the handshake, as long as the client proves that
+//! it has the private key. The result is stored with the connection and applied to each request.
+//! Certificates are verified during the handshake and again when the authorities have changed. Mesh
+//! identities are separate, see [`mesh`](super::mesh).
 
 mod authorities;
 mod handshake;
@@ -128,7 +129,8 @@ impl ClientCertificate {
         let matches = self
             .subject()
             .is_some_and(|subject| pattern.is_match(subject.as_bytes()));
-        // If this request has used up its work allowance, the result says nothing about the next one.
+        // If this request has used up its work allowance, the result says nothing about the next
+        // one.
         *matched = if work::is_exhausted() {
             None
         } else {

@@ -1,5 +1,6 @@
-//! Elements of the `x-forwarded-client-cert` header in the format of Envoy, with the keys `By` (SPIFFE ID of the
-//! gateway), `Hash` (SHA-256 of the certificate), `Cert` (percent-encoded PEM), `Subject`, `URI` and `DNS`.
+//! Elements of the `x-forwarded-client-cert` header in the format of Envoy, with the keys `By`
+//! (SPIFFE ID of the gateway), `Hash` (SHA-256 of the certificate), `Cert` (percent-encoded PEM),
+//! `Subject`, `URI` and `DNS`.
 
 use std::fmt::Write;
 
@@ -46,8 +47,8 @@ pub(super) fn element(der: &CertificateDer<'_>, by: Option<&SpiffeId>) -> Option
     HeaderValue::from_str(&text).ok()
 }
 
-/// Percent-encoded PEM like `$ssl_client_escaped_cert` of nginx: only unreserved characters (RFC 3986, section 2.3)
-/// are not encoded.
+/// Percent-encoded PEM like `$ssl_client_escaped_cert` of nginx: only unreserved characters
+/// (RFC 3986, section 2.3) are not encoded.
 pub(super) fn escaped_pem(der: &[u8]) -> String {
     const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
         .remove(b'-')

@@ -1,7 +1,8 @@
 //! Certificate compression (RFC 8879) for QUIC, where a shorter chain can save a round trip
 //! (`docs/adr/0065-certificate-compression.md`).
 //!
-//! A handshake only looks its message up. If that is missing, it goes out uncompressed, and a thread compresses it.
+//! A handshake only looks its message up. If that is missing, it goes out uncompressed, and a
+//! thread compresses it.
 
 use std::io::Write;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -21,7 +22,8 @@ const ENTRY_BYTES: usize = 100;
 /// Longer messages need more round trips anyway.
 const MAX_MESSAGE: usize = 16 << 10;
 const MAX_QUEUED: usize = 64;
-/// Follows each compression, which takes about 5 ms, so that clients that name many hosts cannot occupy a core.
+/// Follows each compression, which takes about 5 ms, so that clients that name many hosts cannot
+/// occupy a core.
 const PAUSE: Duration = Duration::from_millis(50);
 const QUALITY: u32 = 11;
 const WINDOW_BITS: u32 = 15;

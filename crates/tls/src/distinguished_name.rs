@@ -1,8 +1,8 @@
-//! Distinguished names as text in the RFC 2253 format of OpenSSL and of `$ssl_client_s_dn` in nginx, with the last
-//! part first: `CN=web,O=Shop\, Inc.,C=DE`.
+//! Distinguished names as text in the RFC 2253 format of OpenSSL and of `$ssl_client_s_dn` in
+//! nginx, with the last part first: `CN=web,O=Shop\, Inc.,C=DE`.
 //!
-//! The result is always printable ASCII and therefore safe in a header: special characters are escaped with `\`,
-//! control and non-ASCII characters as `\` and two hex digits.
+//! The result is always printable ASCII and therefore safe in a header: special characters are
+//! escaped with `\`, control and non-ASCII characters as `\` and two hex digits.
 
 use std::borrow::Cow;
 use std::fmt::Write;

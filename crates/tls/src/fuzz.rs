@@ -25,7 +25,8 @@ pub fn client_hello(bytes: &[u8]) {
     }
 }
 
-/// `bytes` are a revocation list, or a certificate that is its own issuer. Without a CA, it must be rejected.
+/// `bytes` are a revocation list, or a certificate that is its own issuer. Without a CA, it must be
+/// rejected.
 pub fn certificate_path(bytes: &[u8]) {
     const NOW: Timestamp = Timestamp::from_unix(1_800_000_000);
     let chain = [bytes.into()];

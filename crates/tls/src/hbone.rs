@@ -1,7 +1,7 @@
 //! TLS of the HBONE port, with mutual authentication by mesh certificates.
 //!
-//! `compile` creates a new [`HboneTls`] when the certificate, the roots or the settings change. Open tunnels keep
-//! theirs.
+//! `compile` creates a new [`HboneTls`] when the certificate, the roots or the settings change.
+//! Open tunnels keep theirs.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -41,7 +41,8 @@ impl HboneTls {
         })
     }
 
-    /// Performs the handshake. Clients without a certificate are rejected if the settings require one.
+    /// Performs the handshake. Clients without a certificate are rejected if the settings require
+    /// one.
     pub async fn accept(
         &self,
         stream: TcpStream,

@@ -1,5 +1,5 @@
-//! TLS of tunnels that the gateway opens to workloads. Both sides present their mesh certificates, and the workload
-//! must have the expected SPIFFE ID.
+//! TLS of tunnels that the gateway opens to workloads. Both sides present their mesh certificates,
+//! and the workload must have the expected SPIFFE ID.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};

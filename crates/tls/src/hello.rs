@@ -1,5 +1,6 @@
-//! Connection wrapper that records the bytes of the ClientHello, for a possible TLS passthrough. It also detects two
-//! kinds of clients that rustls rejects without details: those of plain HTTP, and those older than TLS 1.2.
+//! Connection wrapper that records the bytes of the ClientHello, for a possible TLS passthrough. It
+//! also detects two kinds of clients that rustls rejects without details: those of plain HTTP, and
+//! those older than TLS 1.2.
 
 use std::io;
 use std::pin::Pin;
@@ -118,7 +119,8 @@ impl AsyncRead for Incoming {
             if received.first().is_some_and(u8::is_ascii_uppercase) {
                 self.content = Content::Plaintext;
                 self.read = Some(received.to_vec());
-                // The bytes are hidden from rustls, so that the caller can respond in place of an alert.
+                // The bytes are hidden from rustls, so that the caller can respond in place of an
+                // alert.
                 buffer.set_filled(before);
                 return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
             }

@@ -1,5 +1,5 @@
-//! TLS: handshakes, session tickets, verification of peers, and server and client configurations. Only this crate and
-//! `portcullis-certs` use rustls.
+//! TLS: handshakes, session tickets, verification of peers, and server and client configurations.
+//! Only this crate and `portcullis-certs` use rustls.
 //!
 //! Start with [`accept::accept`], the handshake with a client over TCP; [`quic`] does the same for
 //! HTTP/3. Their caller selects the certificate and a [`policy::TlsPolicy`]. [`client`] connects to

@@ -1,9 +1,9 @@
 //! Authentication of mesh clients by the SPIFFE ID in their verified certificate.
 //!
-//! Clients without a certificate are accepted without an identity. The handshake fails for a certificate that does
-//! not chain to a mesh root, is revoked, has not exactly one URI name, or belongs to another trust domain. When roots
-//! or revocation lists change, open connections are checked again. The authorities for
-//! public clients are separate and provide no identity.
+//! Clients without a certificate are accepted without an identity. The handshake fails for a
+//! certificate that does not chain to a mesh root, is revoked, has not exactly one URI name, or
+//! belongs to another trust domain. When roots or revocation lists change, open connections are
+//! checked again. The authorities for public clients are separate and provide no identity.
 
 use std::cell::{OnceCell, RefCell};
 use std::fmt;
@@ -74,8 +74,8 @@ impl MeshTrust {
     /// Creates the verifier. Roots that have expired at `now` are ignored.
     ///
     /// # Errors
-    /// There is no valid root, or the bundle contains something invalid. A revocation list with a wrong signature
-    /// would make every handshake fail, so it is an error here.
+    /// There is no valid root, or the bundle contains something invalid. A revocation list with a
+    /// wrong signature would make every handshake fail, so it is an error here.
     pub fn new(bundle: TrustBundle, now: Timestamp) -> Result<Self, MeshTrustError> {
         let roots = match pem::parse_saved_file::<CertificateDer>(bundle.roots.as_bytes()) {
             Ok(roots) if !roots.is_empty() => roots,
@@ -311,7 +311,8 @@ impl MeshClient {
         clock::now() > self.not_after
     }
 
-    /// The element for `x-forwarded-client-cert`, created on first use. `by` is the SPIFFE ID of the gateway.
+    /// The element for `x-forwarded-client-cert`, created on first use. `by` is the SPIFFE ID of
+    /// the gateway.
     pub fn element(&self, by: Option<&SpiffeId>) -> Option<&HeaderValue> {
         let element = || super::client_element::element(self.chain.first()?, by);
         self.element.get_or_init(element).as_ref()

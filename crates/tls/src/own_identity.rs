@@ -1,7 +1,8 @@
-//! The gateway's own mesh identity: certificate, private key, and the roots and revocation lists for its peers.
+//! The gateway's own mesh identity: certificate, private key, and the roots and revocation lists
+//! for its peers.
 //!
-//! The CA sets and renews it, or it follows `hbone-certificate`. Each handshake uses the current identity, and open connections are not affected.
-//! Handshakes fail until there is an identity.
+//! The CA sets and renews it, or it follows `hbone-certificate`. Each handshake uses the current
+//! identity, and open connections are not affected. Handshakes fail until there is an identity.
 
 use std::fmt;
 use std::sync::Arc;
@@ -32,13 +33,14 @@ pub struct OwnIdentity {
 
 struct Material {
     certified: Arc<CertifiedKey>,
-    /// Second copy of the private key, because `certified` does not return it. `None` if the next generation reads
-    /// the identity from its source.
+    /// Second copy of the private key, because `certified` does not return it. `None` if the next
+    /// generation reads the identity from its source.
     key: Option<Zeroizing<Vec<u8>>>,
     trust: Arc<MeshTrust>,
 }
 
-/// The identity in serialized form for the next generation. Existing fields never change their meaning.
+/// The identity in serialized form for the next generation. Existing fields never change their
+/// meaning.
 #[derive(Serialize, Deserialize)]
 pub struct SavedIdentity {
     /// DER in base64.
@@ -119,8 +121,9 @@ impl OwnIdentity {
         self.current.store(material.map(Arc::new));
     }
 
-    /// Accepts peers with a valid certificate in the trust domain, according to the roots and revocation lists at the
-    /// time of the handshake. If `workload` is given, namespace and service account must match.
+    /// Accepts peers with a valid certificate in the trust domain, according to the roots and
+    /// revocation lists at the time of the handshake. If `workload` is given, namespace and service
+    /// account must match.
     pub fn verifier(&self, workload: Option<SpiffeId>) -> Arc<dyn ServerCertVerifier> {
         Arc::new(PeerVerifier::new(Expected {
             own: self.clone(),

@@ -1,8 +1,8 @@
 //! Certification path validation (RFC 5280, section 6) for clients, backends and the mesh
 //! (`docs/adr/0070-one-verifier-for-private-cas.md`).
 //!
-//! A [`Trust`] is a `bundle` of certificates with `lists` of revoked ones. `search` proposes paths from a leaf to an
-//! anchor of the bundle, and `checks` judges each of them.
+//! A [`Trust`] is a `bundle` of certificates with `lists` of revoked ones. `search` proposes paths
+//! from a leaf to an anchor of the bundle, and `checks` judges each of them.
 
 mod bundle;
 mod certificate;
@@ -43,9 +43,11 @@ const MAX_LENGTH: usize = 12;
 /// The set of rules by which chains are validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
-    /// As nginx verifies clients and backends. If there are revocation lists, each issuer needs a current one.
+    /// As nginx verifies clients and backends. If there are revocation lists, each issuer needs a
+    /// current one.
     Edge,
-    /// As ztunnel verifies workloads. A leaf is no CA, an issuer needs no list, and an expired list still revokes.
+    /// As ztunnel verifies workloads. A leaf is no CA, an issuer needs no list, and an expired list
+    /// still revokes.
     Mesh,
 }
 
@@ -185,7 +187,8 @@ impl Trust {
         Search::new(self, &presented, purpose, now).of_leaf(&leaf, presented_at)
     }
 
-    /// Whether `chain` can have become invalid by a change from `before`, apart from its dates. It verifies no signature.
+    /// Whether `chain` can have become invalid by a change from `before`, apart from its dates. It
+    /// verifies no signature.
     pub fn may_reject(&self, chain: &[CertificateDer<'_>], before: &Self) -> bool {
         if !self.bundle.extends(&before.bundle) {
             return true;
@@ -205,7 +208,8 @@ impl Trust {
                 .any(|der| PathCertificate::parse(der).as_ref().is_none_or(is_listed))
     }
 
-    /// Whether a CA of the bundle has signed `list` and may do so. Otherwise returns what is wrong with it.
+    /// Whether a CA of the bundle has signed `list` and may do so. Otherwise returns what is wrong
+    /// with it.
     pub fn check_list(&self, list: &RevocationList) -> Result<(), &'static str> {
         // This verifies the signature, and the list remembers its signer.
         if let Some(fault) = list.fault_in(&self.bundle) {

@@ -1,5 +1,6 @@
-//! Verification of peers in a handshake, for clients and servers. [`PeerVerifier`] verifies that the peer has the
-//! private key of its certificate, and an [`ExpectedPeer`] decides whether the certificate is accepted.
+//! Verification of peers in a handshake, for clients and servers. [`PeerVerifier`] verifies that
+//! the peer has the private key of its certificate, and an [`ExpectedPeer`] decides whether the
+//! certificate is accepted.
 
 pub(crate) mod progress;
 

@@ -1,5 +1,6 @@
-//! TLS policy of hosts: versions, cipher suites, key exchange groups, application protocols and client certificates.
-//! Hosts with equal settings share one [`TlsPolicy`], which is created when the settings change.
+//! TLS policy of hosts: versions, cipher suites, key exchange groups, application protocols and
+//! client certificates. Hosts with equal settings share one [`TlsPolicy`], which is created when
+//! the settings change.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -68,8 +69,8 @@ enum ClientPolicy {
 }
 
 impl ClientPolicy {
-    /// Whether a connection with this policy satisfies the other one as well. All mesh policies are equivalent, because
-    /// changed roots are checked separately.
+    /// Whether a connection with this policy satisfies the other one as well. All mesh policies are
+    /// equivalent, because changed roots are checked separately.
     fn covers(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::None | Self::Edge(_), Self::None) | (Self::Mesh(_), Self::Mesh(_)) => true,
@@ -111,7 +112,8 @@ impl TlsPolicy {
         })
     }
 
-    /// This policy with client authentication by `authorities`. Hosts with equal authorities share the result.
+    /// This policy with client authentication by `authorities`. Hosts with equal authorities share
+    /// the result.
     pub fn with_client_auth(
         &self,
         authorities: &Arc<ClientAuthorities>,
@@ -209,7 +211,8 @@ impl TlsPolicy {
         })
     }
 
-    /// The policy of the mesh port. It uses no session tickets, so that each connection verifies the client's identity.
+    /// The policy of the mesh port. It uses no session tickets, so that each connection verifies
+    /// the client's identity.
     pub fn mesh(settings: &Settings, trust: Arc<MeshTrust>) -> Result<Self, TlsPolicyError> {
         let verifier = PeerVerifier::new(ClientOfMesh {
             trust: trust.clone(),
@@ -228,8 +231,8 @@ impl TlsPolicy {
         })
     }
 
-    /// The configuration of the HBONE port: HTTP/2 over TLS 1.3, with the gateway's own certificate and, like
-    /// [`mesh`](Self::mesh), without session tickets.
+    /// The configuration of the HBONE port: HTTP/2 over TLS 1.3, with the gateway's own certificate
+    /// and, like [`mesh`](Self::mesh), without session tickets.
     pub(super) fn hbone(
         settings: &Settings,
         trust: Arc<MeshTrust>,
@@ -247,7 +250,8 @@ impl TlsPolicy {
         Ok(config)
     }
 
-    /// The mesh identity of a client that presented `certificates` in a handshake of this policy, if any.
+    /// The mesh identity of a client that presented `certificates` in a handshake of this policy,
+    /// if any.
     pub(super) fn mesh_client(
         &self,
         certificates: Option<&[CertificateDer<'static>]>,
@@ -266,13 +270,14 @@ impl TlsPolicy {
         }
     }
 
-    /// Whether a connection with this policy may carry requests for a host with the other one. Only client
-    /// authentication matters; versions and cipher suites of an open connection do not.
+    /// Whether a connection with this policy may carry requests for a host with the other one. Only
+    /// client authentication matters; versions and cipher suites of an open connection do not.
     pub fn admits(&self, other: &Self) -> bool {
         self.clients.covers(&other.clients)
     }
 
-    /// Whether handshakes with both policies request the same client certificates and offer the same cipher suites.
+    /// Whether handshakes with both policies request the same client certificates and offer the
+    /// same cipher suites.
     pub fn is_equivalent(&self, other: &Self) -> bool {
         let [own, others] =
             [self, other].map(|policy| &policy.base.crypto_provider().cipher_suites);
@@ -282,9 +287,9 @@ impl TlsPolicy {
             && own.iter().all(|suite| others.contains(suite))
     }
 
-    /// The key types of certificates that the client accepts. In TLS 1.3 they depend only on the signature schemes, in
-    /// TLS 1.2 also on the cipher suites (RFC 5246, section 7.4.2) and curves. The common cipher suites determine the
-    /// version.
+    /// The key types of certificates that the client accepts. In TLS 1.3 they depend only on the
+    /// signature schemes, in TLS 1.2 also on the cipher suites (RFC 5246, section 7.4.2) and
+    /// curves. The common cipher suites determine the version.
     pub(super) fn keys(&self, hello: &ClientHello<'_>) -> ClientKeys {
         let keys = ClientKeys::of_schemes(hello.signature_schemes());
         let mut of_suites = ClientKeys::NONE;
@@ -383,7 +388,8 @@ fn config(
         .with_client_cert_verifier(clients)
         .with_cert_resolver(Arc::new(NoCertificate));
     config.ignore_client_order = true;
-    // Sessions are only stored in tickets: a cache would need a lock, and memory that clients control.
+    // Sessions are only stored in tickets: a cache would need a lock, and memory that clients
+    // control.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     Ok(config)
 }
@@ -424,8 +430,8 @@ fn versions(wanted: &[TlsVersion]) -> Vec<&'static SupportedProtocolVersion> {
         .collect()
 }
 
-/// The requested TLS 1.2 cipher suites in their order, and all of TLS 1.3, which OpenSSL-style lists do not cover.
-/// AES-128-GCM comes first, because it is the fastest.
+/// The requested TLS 1.2 cipher suites in their order, and all of TLS 1.3, which OpenSSL-style
+/// lists do not cover. AES-128-GCM comes first, because it is the fastest.
 fn cipher_suites(wanted: &[String]) -> Result<Vec<SupportedCipherSuite>, TlsPolicyError> {
     let all = aws_lc_rs::ALL_CIPHER_SUITES;
     let tls13 = all.iter().filter(|suite| suite.tls13().is_some());

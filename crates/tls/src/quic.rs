@@ -1,5 +1,5 @@
-//! TLS handshakes inside QUIC (RFC 9001). As over TCP, the certificate and the policy are selected when the
-//! ClientHello is complete. quinn's own session needs its configuration before that.
+//! TLS handshakes inside QUIC (RFC 9001). As over TCP, the certificate and the policy are selected
+//! when the ClientHello is complete. quinn's own session needs its configuration before that.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -61,12 +61,13 @@ struct Incomplete {
 }
 
 thread_local! {
-    /// The last session that failed. If its first packet fails, quinn drops a session and returns only the alert.
+    /// The last session that failed. If its first packet fails, quinn drops a session and returns
+    /// only the alert.
     static LAST_FAILED: Cell<Option<Incomplete>> = const { Cell::new(None) };
 }
 
-/// The handshake of a connection whose endpoint uses [`QuicTls`]. It outlives its futures, so that the server name is
-/// also known after a timeout.
+/// The handshake of a connection whose endpoint uses [`QuicTls`]. It outlives its futures, so that
+/// the server name is also known after a timeout.
 #[derive(Default)]
 pub struct QuicHandshake {
     connection: Option<QuicConnection>,
@@ -216,7 +217,8 @@ enum Phase {
     },
 }
 
-/// A [`HandshakeParameters`] without the parts that are not `Send`, which quinn requires of a session.
+/// A [`HandshakeParameters`] without the parts that are not `Send`, which quinn requires of a
+/// session.
 #[derive(Clone)]
 struct Selected {
     sni: Option<HostName>,
@@ -315,7 +317,8 @@ pub(crate) fn parse_hello(received: &[u8]) -> Result<Option<Accepted>, Transport
     while !rest.is_empty() && matches!(acceptor.read_tls(&mut rest), Ok(1..)) {}
 
     match acceptor.accept() {
-        // rustls also accepts the extension from drafts of QUIC, which RFC 9001, section 8.2, does not allow.
+        // rustls also accepts the extension from drafts of QUIC, which RFC 9001, section 8.2, does
+        // not allow.
         Ok(Some(_)) if find_extension(message, TRANSPORT_PARAMETERS).is_none() => Err(alert(
             AlertDescription::MissingExtension,
             "no transport parameters",
@@ -348,7 +351,8 @@ fn keys(rustls::quic::Keys { local, remote }: rustls::quic::Keys) -> Keys {
 }
 
 impl crypto::Session for Session {
-    /// Takes the bytes of CRYPTO frames: collects the ClientHello, then passes everything to rustls.
+    /// Takes the bytes of CRYPTO frames: collects the ClientHello, then passes everything to
+    /// rustls.
     ///
     /// `true` would make quinn announce `HandshakeDataReady`. Nothing waits for that event, so the
     /// result is always `false`.
@@ -443,7 +447,8 @@ impl crypto::Session for Session {
             listener,
             stapled,
         } = self.selected.clone()?;
-        // A resumed session has no verification result; its first request verifies the certificates again.
+        // A resumed session has no verification result; its first request verifies the certificates
+        // again.
         let client_certificate = policy.authorities().and_then(|authorities| {
             let verified = self
                 .verification

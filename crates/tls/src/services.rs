@@ -1,4 +1,5 @@
-//! TLS for the gateway's own services: the CSR service of the CA and its client, and the admission webhook.
+//! TLS for the gateway's own services: the CSR service of the CA and its client, and the admission
+//! webhook.
 
 use std::io;
 use std::sync::Arc;
@@ -166,7 +167,8 @@ impl ServiceClient {
         Ok(Self(Arc::new(config).into()))
     }
 
-    /// Performs the handshake. The server's certificate must match `name`. The caller sets the deadline.
+    /// Performs the handshake. The server's certificate must match `name`. The caller sets the
+    /// deadline.
     ///
     /// # Errors
     /// The server closed the connection, or the handshake failed.

@@ -1,7 +1,8 @@
 //! SPIFFE IDs of mesh workloads: `spiffe://TRUST-DOMAIN/ns/NAMESPACE/sa/SERVICE-ACCOUNT`.
 //!
-//! Parsing is strict according to the SPIFFE-ID specification (section 2) and the path format of Istio, so that equal
-//! identities always have equal text. Policies can therefore compare slices of it.
+//! Parsing is strict according to the SPIFFE-ID specification (section 2) and the path format of
+//! Istio, so that equal identities always have equal text. Policies can therefore compare slices of
+//! it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -132,11 +133,13 @@ pub enum SpiffeError {
     )]
     Shape,
     #[error(
-        "the trust domain is empty, longer than 255 characters, or has a character other than a-z, 0-9, '-', '_' and '.'"
+        "the trust domain is empty, longer than 255 characters, or has a character other than \
+         a-z, 0-9, '-', '_' and '.'"
     )]
     TrustDomain,
     #[error(
-        "the namespace or service account is empty, '.', '..', or has a character other than letters, digits, '-', '_' and '.'"
+        "the namespace or service account is empty, '.', '..', or has a character other than \
+         letters, digits, '-', '_' and '.'"
     )]
     Segment,
     #[error("the identity is longer than 2048 characters")]

@@ -1,7 +1,7 @@
 //! An encrypted connection from a client: connects a rustls session to its socket.
 //!
-//! Compared to the stream of tokio-rustls, it saves system calls in two ways: session tickets are sent with the first
-//! response, and one call receives several records.
+//! Compared to the stream of tokio-rustls, it saves system calls in two ways: session tickets are
+//! sent with the first response, and one call receives several records.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -20,8 +20,8 @@ const MAX_RECEIVE: usize = 128 << 10;
 const MAX_UNREAD: usize = 16 << 10;
 /// One read from a backend has up to 120 KiB, which then needs one write.
 const MAX_UNSENT: usize = 128 << 10;
-/// A client can read a record only when it has all of it, and TCP sends about 14 KB in its first round trip. So the
-/// first bytes of a connection are in short records.
+/// A client can read a record only when it has all of it, and TCP sends about 14 KB in its first
+/// round trip. So the first bytes of a connection are in short records.
 const FIRST_BYTES: usize = 16 << 10;
 const SHORT_RECORD: usize = 4 << 10;
 
@@ -85,7 +85,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
         .await
     }
 
-    /// Receives up to `limit` bytes and decrypts them. Plaintext that does not fit stays in the session.
+    /// Receives up to `limit` bytes and decrypts them. Plaintext that does not fit stays in the
+    /// session.
     fn poll_receive(
         &mut self,
         cx: &mut Context<'_>,
@@ -194,8 +195,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for TlsStream<S> {
 
         // An empty read would mean the end of the stream, so this goes on until there is plaintext.
         while room > 0 && plaintext.remaining() == room && self.session.wants_read() {
-            // Only the part of a record that arrived earlier can exceed the room. A large buffer leaves space for it,
-            // because the rest would be read and forwarded on its own.
+            // Only the part of a record that arrived earlier can exceed the room. A large buffer
+            // leaves space for it, because the rest would be read and forwarded on its own.
             let limit = if room > 2 * MAX_UNREAD {
                 room - MAX_UNREAD
             } else {

@@ -1,10 +1,10 @@
-//! Session tickets (RFC 5077; RFC 8446, section 4.6.1) with keys that all workers share, so that a client can resume
-//! its session on any of them. The newest key encrypts, and older ones still decrypt, so that a rotation does not
-//! invalidate tickets. Keys are generated and passed to the next generation, or come from a Secret that several
-//! replicas use.
+//! Session tickets (RFC 5077; RFC 8446, section 4.6.1) with keys that all workers share, so that a
+//! client can resume its session on any of them. The newest key encrypts, and older ones still
+//! decrypt, so that a rotation does not invalidate tickets. Keys are generated and passed to the
+//! next generation, or come from a Secret that several replicas use.
 //!
-//! rustls announces the lifetime of tickets but does not enforce it. Therefore each ticket contains its time of
-//! issue, and older ones lead to a full handshake.
+//! rustls announces the lifetime of tickets but does not enforce it. Therefore each ticket contains
+//! its time of issue, and older ones lead to a full handshake.
 
 mod key;
 #[cfg(test)]
@@ -30,11 +30,12 @@ pub type SharedKeys = Arc<[Arc<TicketKey>]>;
 
 /// Number of generated keys that are accepted: the newest and its predecessors.
 const KEPT: usize = 3;
-/// Maximum ticket size. A ticket contains a session of a few hundred bytes and possibly a client certificate chain.
+/// Maximum ticket size. A ticket contains a session of a few hundred bytes and possibly a client
+/// certificate chain.
 const MAX_TICKET: usize = 16 * 1024;
 
-/// Authenticated with each ticket. Older versions had no time of issue and authenticated nothing here, so tickets of
-/// the two versions are incompatible, which costs a full handshake.
+/// Authenticated with each ticket. Older versions had no time of issue and authenticated nothing
+/// here, so tickets of the two versions are incompatible, which costs a full handshake.
 const FORMAT: &[u8] = &[1];
 
 /// The keys that encrypt and decrypt session tickets. They are replaced without a lock.
@@ -73,8 +74,8 @@ impl Tickets {
         Ok(())
     }
 
-    /// Uses these keys instead of generated ones: the first encrypts, all decrypt. Returns whether the keys have
-    /// changed.
+    /// Uses these keys instead of generated ones: the first encrypts, all decrypt. Returns whether
+    /// the keys have changed.
     pub fn use_shared_keys(&self, keys: &SharedKeys) -> bool {
         let old = self.keys.load();
         let old_names = old.iter().map(|key| &key.name);
@@ -86,7 +87,8 @@ impl Tickets {
     }
 }
 
-/// Tickets that are only valid in the same context, such as client authentication by the same authorities.
+/// Tickets that are only valid in the same context, such as client authentication by the same
+/// authorities.
 impl Tickets {
     pub(super) fn seal(&self, plain: &[u8], context: &[u8]) -> Option<Vec<u8>> {
         self.seal_at(plain, context, clock::since_epoch())
@@ -130,7 +132,8 @@ fn milliseconds(time: Duration) -> u64 {
 
 /// Handover to the next generation.
 impl Tickets {
-    /// All keys, newest first, in base64. They can decrypt sessions, so they may only be passed to the supervisor.
+    /// All keys, newest first, in base64. They can decrypt sessions, so they may only be passed to
+    /// the supervisor.
     pub fn export_keys(&self) -> String {
         let keys = self.keys.load();
         let mut bytes = Zeroizing::new(Vec::with_capacity(keys.len() * (NAME_LEN + KEY_LEN)));
@@ -141,8 +144,8 @@ impl Tickets {
         BASE64.encode(&*bytes)
     }
 
-    /// Continues with the keys that [`export_keys`](Self::export_keys) returned in the previous generation. Invalid
-    /// keys are ignored; their tickets lead to full handshakes.
+    /// Continues with the keys that [`export_keys`](Self::export_keys) returned in the previous
+    /// generation. Invalid keys are ignored; their tickets lead to full handshakes.
     pub fn import_keys(&self, keys: &str) {
         let bytes = Zeroizing::new(BASE64.decode(keys).unwrap_or_default());
         let keys = bytes

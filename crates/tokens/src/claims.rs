@@ -20,7 +20,8 @@ const OBJECT_OVERHEAD: usize = 640;
 pub struct Claims(Map<String, Value>);
 
 impl Claims {
-    /// `None` unless `json` is an object. Of members with the same name, the last counts (RFC 7519, section 4).
+    /// `None` unless `json` is an object. Of members with the same name, the last counts (RFC 7519,
+    /// section 4).
     pub fn from_json(json: &[u8]) -> Option<Self> {
         serde_json::from_slice(json).ok().map(Self)
     }
@@ -75,8 +76,8 @@ impl Claims {
         }
     }
 
-    /// The value of a claim, or the items of a list. Scopes are lists, although they are written with spaces
-    /// (RFC 8693, section 4.2).
+    /// The value of a claim, or the items of a list. Scopes are lists, although they are written
+    /// with spaces (RFC 8693, section 4.2).
     pub fn values(&self, name: &ClaimName) -> Vec<Cow<'_, str>> {
         match self.get(name) {
             Some(Value::String(scopes)) if name.is_scope() => {
@@ -109,7 +110,8 @@ impl Claims {
         Some(value)
     }
 
-    /// Turns a string into the list of its words. Dots in `name` are part of it, or lead into objects.
+    /// Turns a string into the list of its words. Dots in `name` are part of it, or lead into
+    /// objects.
     pub fn split_into_words(&mut self, name: &str) {
         split_words_in(&mut self.0, name);
     }
@@ -226,8 +228,8 @@ impl fmt::Debug for Claims {
     }
 }
 
-/// The name of a claim. Dots lead into objects, as in `realm_access.roles`, unless a member has them in its name, as
-/// `https://example.com/roles` does.
+/// The name of a claim. Dots lead into objects, as in `realm_access.roles`, unless a member has
+/// them in its name, as `https://example.com/roles` does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimName(Box<str>);
 

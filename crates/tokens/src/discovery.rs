@@ -49,7 +49,8 @@ pub enum MetadataError {
     #[error("not a discovery document with issuer and jwks_uri")]
     Malformed,
     #[error(
-        "the document names another issuer: configure exactly the one in it, with any slash at the end, and for Entra ID with the ID of the tenant"
+        "the document names another issuer: configure exactly the one in it, with any slash at \
+         the end, and for Entra ID with the ID of the tenant"
     )]
     Issuer,
     #[error("jwks_uri in the document is not a URL, or uses http although the issuer uses https")]
@@ -57,7 +58,8 @@ pub enum MetadataError {
 }
 
 impl Metadata {
-    /// Leaves out an optional endpoint that is unusable: issuers without logins publish placeholders.
+    /// Leaves out an optional endpoint that is unusable: issuers without logins publish
+    /// placeholders.
     pub fn from_json(document: &[u8], issuer: &str) -> Result<Self, MetadataError> {
         let mut metadata: Self =
             serde_json::from_slice(document).map_err(|_| MetadataError::Malformed)?;

@@ -20,7 +20,8 @@ static SIGNER: LazyLock<(Signer, KeySet)> = LazyLock::new(|| {
     (signer, keys)
 });
 
-/// Reads the input as a key set, a discovery document, a token, and the claims of a token with a valid signature.
+/// Reads the input as a key set, a discovery document, a token, and the claims of a token with a
+/// valid signature.
 pub fn token(bytes: &[u8]) {
     let (signer, keys) = &*SIGNER;
     let audiences = Audiences::OneOf(["a".into()].into());

@@ -71,7 +71,8 @@ pub enum KeySetError {
     #[error("not a JSON Web Key Set")]
     Malformed,
     #[error(
-        "no usable signature key: expected RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
+        "no usable signature key: expected RSA with 2048 to 8192 bits, P-256, P-384, P-521 or \
+         Ed25519"
     )]
     NoUsableKey,
     #[error("more than {MAX_KEYS} keys")]

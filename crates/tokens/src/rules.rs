@@ -1,6 +1,7 @@
 //! Required claims, written as `groups = admin or "Domain Admins", email_verified = true, sub`.
 //!
-//! Alternatives are separated by a word, because values contain all the usual separators: `auth0|123`, `read:all`.
+//! Alternatives are separated by a word, because values contain all the usual separators:
+//! `auth0|123`, `read:all`.
 
 use std::fmt;
 
@@ -15,7 +16,8 @@ pub const MAX_WORDS: usize = 512;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimRule {
     pub name: ClaimName,
-    /// The claim must be one of these, or a list with one of them. If there are none, it must be [affirmative](is_affirmative).
+    /// The claim must be one of these, or a list with one of them. If there are none, it must be
+    /// [affirmative](is_affirmative).
     pub any_of: Box<[Box<str>]>,
 }
 

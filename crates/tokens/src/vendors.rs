@@ -1,4 +1,5 @@
-//! Where large providers depart from OpenID Connect. They are recognized by the issuer that a route names.
+//! Where large providers depart from OpenID Connect. They are recognized by the issuer that a route
+//! names.
 
 const GOOGLE: &str = "https://accounts.google.com";
 /// The placeholder in the issuer that Entra ID publishes for several tenants. Tokens have their
@@ -75,8 +76,8 @@ fn origin(url: &str) -> impl Iterator<Item = &str> {
     url.split('/').take(ORIGIN_PARTS)
 }
 
-/// Whether a key with the member `issuer` can sign tokens with `iss`. Only the tenant counts, because both versions of
-/// Entra ID's tokens have the same keys.
+/// Whether a key with the member `issuer` can sign tokens with `iss`. Only the tenant counts,
+/// because both versions of Entra ID's tokens have the same keys.
 pub(crate) fn may_sign_for(issuer: &str, iss: &str) -> bool {
     let tenant = issuer
         .strip_suffix("/v2.0")

@@ -1,5 +1,6 @@
-//! The objects that Citadel 1.3.6 left in a cluster. The recording has no private keys, and its certificates expire,
-//! so each certificate gets a new key, validity period and signature. All its other bytes stay.
+//! The objects that Citadel 1.3.6 left in a cluster. The recording has no private keys, and its
+//! certificates expire, so each certificate gets a new key, validity period and signature. All its
+//! other bytes stay.
 
 use std::process::Command;
 

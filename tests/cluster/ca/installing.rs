@@ -1,5 +1,5 @@
-//! The CA from the chart and from kustomize. The control plane runs no pods, so the tests start the program with the
-//! arguments and the ServiceAccount of each Deployment.
+//! The CA from the chart and from kustomize. The control plane runs no pods, so the tests start the
+//! program with the arguments and the ServiceAccount of each Deployment.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -43,7 +43,8 @@ pub(super) fn start_ca(plane: &ControlPlane) -> Service {
     )
 }
 
-/// With the variables for the CA and the mesh, on free ports. Also returns the address of the CA and the HBONE port.
+/// With the variables for the CA and the mesh, on free ports. Also returns the address of the CA
+/// and the HBONE port.
 pub(super) fn start_gateway(plane: &ControlPlane) -> (Gateway, String, u16) {
     let (container, kubeconfig) = deployment(plane, "portcullis", "portcullis");
     let environment: Vec<Value> =

@@ -1,5 +1,5 @@
-//! Pod certificates with the permissions of the chart. The test creates the requests as a kubelet would, and the API
-//! server validates each answer.
+//! Pod certificates with the permissions of the chart. The test creates the requests as a kubelet
+//! would, and the API server validates each answer.
 
 use std::fs;
 use std::process::Command;

@@ -22,7 +22,8 @@ fn leaf(secret: &Value) -> ParsedCertificate {
     ParsedCertificate::first_from_pem(&chain).unwrap()
 }
 
-/// The versions of all Secrets outside the namespace `default`, and the root in the ConfigMap of Citadel.
+/// The versions of all Secrets outside the namespace `default`, and the root in the ConfigMap of
+/// Citadel.
 fn versions(plane: &ControlPlane) -> [String; 2] {
     [
         (

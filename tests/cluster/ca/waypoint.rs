@@ -1,5 +1,5 @@
-//! The steps of `docs/waypoint.md`, with the CA and the permissions of the chart. Neither istiod nor ztunnel runs: the
-//! test checks the status that istiod reads, and opens the tunnels itself.
+//! The steps of `docs/waypoint.md`, with the CA and the permissions of the chart. Neither istiod
+//! nor ztunnel runs: the test checks the status that istiod reads, and opens the tunnels itself.
 
 use std::net::Ipv4Addr;
 

@@ -1,4 +1,5 @@
-//! Values have the effect that they have in the chart of ingress-nginx. The cases are in `effects.yaml`.
+//! Values have the effect that they have in the chart of ingress-nginx. The cases are in
+//! `effects.yaml`.
 
 use serde_json::Value;
 
@@ -24,7 +25,8 @@ fn values_have_their_effect_and_the_api_server_accepts_it() {
                 format!("{image}:{}", env!("CARGO_PKG_VERSION"))
             );
         }
-        // Server-side apply, as Helm 4 uses it, also rejects duplicates in lists. The cluster has no KEDA.
+        // Server-side apply, as Helm 4 uses it, also rejects duplicates in lists. The cluster has
+        // no KEDA.
         let known: Vec<_> = objects
             .0
             .iter()

@@ -1,4 +1,5 @@
-//! Rules for every workload of the chart and of the kustomization: where its pods run, and as which user.
+//! Rules for every workload of the chart and of the kustomization: where its pods run, and as which
+//! user.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,6 +1,7 @@
 //! Reads and writes objects without kubectl, whose start costs far more CPU time than a request.
 //!
-//! Kinds are singular and in lower case, as for kubectl. The namespace of a cluster-scoped object is ignored.
+//! Kinds are singular and in lower case, as for kubectl. The namespace of a cluster-scoped object
+//! is ignored.
 
 use std::path::Path;
 
@@ -82,7 +83,8 @@ impl ControlPlane {
         );
     }
 
-    /// Waits for an Event that `kubectl describe` would show: with the kind, name and uid of the object.
+    /// Waits for an Event that `kubectl describe` would show: with the kind, name and uid of the
+    /// object.
     #[track_caller]
     pub fn expect_event(&self, namespace: &str, kind: &str, name: &str, reason: &str) {
         let object = self.get(namespace, kind, name).unwrap();
@@ -196,8 +198,8 @@ impl ControlPlane {
     }
 }
 
-/// Returns the values at the paths in `fields`; spaces separate both. In an array, a segment of a path is an index, `*`
-/// or a filter: `status/conditions/type=Ready/reason`.
+/// Returns the values at the paths in `fields`; spaces separate both. In an array, a segment of a
+/// path is an index, `*` or a filter: `status/conditions/type=Ready/reason`.
 pub fn select(object: &Value, fields: &str) -> String {
     let values = fields.split(' ').flat_map(|path| {
         path.split('/').fold(vec![object], |found, segment| {

@@ -72,8 +72,9 @@ fn lines(gateway: &Gateway) -> Vec<Map<String, Value>> {
         .collect()
 }
 
-/// Runs `exchange`, which returns the length of the response body, and compares all fields of its line. `expected` has
-/// those that differ from a successful [`get`] of `host`; `null` is a field that the line must not have.
+/// Runs `exchange`, which returns the length of the response body, and compares all fields of its
+/// line. `expected` has those that differ from a successful [`get`] of `host`; `null` is a field
+/// that the line must not have.
 #[track_caller]
 fn check(
     gateway: &Gateway,

@@ -1,4 +1,5 @@
-//! ACME beyond the exact hosts of Ingresses: DNS-01, addresses, customer domains and forced renewals.
+//! ACME beyond the exact hosts of Ingresses: DNS-01, addresses, customer domains and forced
+//! renewals.
 
 use std::fs;
 use std::process::Output;

@@ -13,7 +13,8 @@ use time::format_description::well_known::Rfc2822;
 
 use crate::gateway::Gateway;
 
-/// Receives the path, the number of requests for an order so far, and the usual status and body, which it may change.
+/// Receives the path, the number of requests for an order so far, and the usual status and body,
+/// which it may change.
 pub type Script = Box<dyn Fn(&str, usize, &mut (u16, String)) + Send>;
 
 pub struct ScriptedCa {

@@ -1,4 +1,5 @@
-//! The modules of the library, and those that moved to another crate than their parent. They must keep resolving.
+//! The modules of the library, and those that moved to another crate than their parent. They must
+//! keep resolving.
 
 #![expect(unused_imports, reason = "the compiler does the check")]
 

@@ -70,7 +70,8 @@ impl Workspace {
             .collect()
     }
 
-    /// Describes the dependencies that match. Optional ones belong to the feature `testing`, and are ignored.
+    /// Describes the dependencies that match. Optional ones belong to the feature `testing`, and
+    /// are ignored.
     pub fn dependencies_where(&self, matches: impl Fn(&str, &str) -> bool) -> Vec<String> {
         let all = self.manifests.iter().flat_map(|(name, manifest)| {
             keys(manifest, "[dependencies]").map(move |dependency| (name, dependency))

@@ -1,4 +1,5 @@
-//! Revocation lists from `portcullis.dev/crl-urls`, for the clients of an Ingress and of a Gateway, and for a backend.
+//! Revocation lists from `portcullis.dev/crl-urls`, for the clients of an Ingress and of a Gateway,
+//! and for a backend.
 
 use std::net::TcpStream;
 use std::sync::{Arc, Mutex};

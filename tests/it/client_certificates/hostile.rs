@@ -103,7 +103,8 @@ fn rejects_oversized_certificates() {
     assert_eq!(edge.show(A, &client(&root, "web")).get(A, "/").status, 200);
 }
 
-/// With the commands in the documentation of ingress-nginx. Before OpenSSL 3.2, they create version 1 certificates.
+/// With the commands in the documentation of ingress-nginx. Before OpenSSL 3.2, they create version
+/// 1 certificates.
 #[test]
 fn accepts_certificates_created_with_openssl() {
     let folder = tempfile::tempdir().unwrap();

@@ -10,7 +10,8 @@ use portcullis::testing::message::Response;
 
 use super::*;
 
-/// Its tokens are the status of the response. `Bearer 200` is the user ann, and `Bearer admin` also has a role.
+/// Its tokens are the status of the response. `Bearer 200` is the user ann, and `Bearer admin` also
+/// has a role.
 fn login() -> Backend {
     Backend::on_request(|request, wire| {
         let token = request

@@ -145,8 +145,8 @@ impl World {
     }
 }
 
-/// Several versions of a few objects that all affect each other. There are no TLS Secrets, because last good
-/// certificates depend on the history by design.
+/// Several versions of a few objects that all affect each other. There are no TLS Secrets, because
+/// last good certificates depend on the history by design.
 static VERSIONS: LazyLock<Vec<Object>> = LazyLock::new(|| {
     let selector = "{namespaces: {from: Selector, selector: {matchLabels: {edge: a}}}}";
     let ca = "caCertificateRefs: [{kind: ConfigMap, name: ca}]";

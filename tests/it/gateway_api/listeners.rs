@@ -346,7 +346,8 @@ fn adding_and_removing_1000_routes_and_listeners_loses_no_request() {
             });
         }
     };
-    // The second listener takes the host of the open connections, and every tenth route is on that host too.
+    // The second listener takes the host of the open connections, and every tenth route is on that
+    // host too.
     let specific = HTTPS.replace("name: https", "name: specific, hostname: a.example");
     let more = format!("{GATEWAY}  - {{name: extra, protocol: HTTP, port: 81}}\n  - {specific}\n");
     settle("a.example", 200);

@@ -1,5 +1,5 @@
-//! Error codes for protocol violations (RFC 9000, 9001, 9114 and 9204). They include the cases of h3spec, except the
-//! one that requires 0-RTT.
+//! Error codes for protocol violations (RFC 9000, 9001, 9114 and 9204). They include the cases of
+//! h3spec, except the one that requires 0-RTT.
 
 use portcullis::testing::backend::Backend;
 

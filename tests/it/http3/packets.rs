@@ -1,4 +1,5 @@
-//! QUIC client that writes its own packets, so that they can be invalid. It neither acknowledges nor retransmits.
+//! QUIC client that writes its own packets, so that they can be invalid. It neither acknowledges
+//! nor retransmits.
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, UdpSocket};

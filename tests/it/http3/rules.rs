@@ -65,7 +65,8 @@ impl<'a> Both<'a> {
         }
     }
 
-    /// Checks that the client and the backend see the same for both versions, and returns the status.
+    /// Checks that the client and the backend see the same for both versions, and returns the
+    /// status.
     async fn status(&mut self, name: &str, fields: Pairs<'_>) -> u16 {
         let mut seen = self.backend.requests().len();
         let mut observe = |response: Response| {
@@ -124,7 +125,8 @@ async fn client_certificates_have_the_same_effect() {
         Some(client(&root.intermediate("one").intermediate("two"), "ben")),
     ];
     let verify = |mode| [CA, ("auth-tls-verify-client", mode)];
-    // Statuses without a certificate, and with a valid, a foreign, an expired and a deeply nested one.
+    // Statuses without a certificate, and with a valid, a foreign, an expired and a deeply nested
+    // one.
     let cases: [(&str, Pairs<'_>, [u16; 5]); 10] = [
         ("required", &[CA], [400, 200, 400, 400, 400]),
         ("disabled", &verify("off"), [200; 5]),

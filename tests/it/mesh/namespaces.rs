@@ -1,4 +1,5 @@
-//! Transport policies with real addresses: gateway, workloads and clients are in separate network namespaces.
+//! Transport policies with real addresses: gateway, workloads and clients are in separate network
+//! namespaces.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener};

@@ -1,4 +1,5 @@
-//! Compiled policies in the folder of the gateway. A pod that refers to a missing policy denies all connections.
+//! Compiled policies in the folder of the gateway. A pod that refers to a missing policy denies all
+//! connections.
 
 use std::io::Write;
 use std::net::SocketAddr;

@@ -16,7 +16,8 @@ use crate::manifests::{Ingress, endpoint_slice};
 
 pub const API: &str = "10.0.0.2:80";
 
-/// A gateway in front of the Service `default/api`, and a node proxy for clients with the identities `web` and `job`.
+/// A gateway in front of the Service `default/api`, and a node proxy for clients with the
+/// identities `web` and `job`.
 pub struct Services {
     pub mesh: Mesh,
     pub web: PemPair,

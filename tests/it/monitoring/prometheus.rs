@@ -122,7 +122,8 @@ struct Prometheus {
 }
 
 impl Prometheus {
-    /// Scrapes `target` as the jobs `plain` and `operator`. The latter has the labels of a ServiceMonitor.
+    /// Scrapes `target` as the jobs `plain` and `operator`. The latter has the labels of a
+    /// ServiceMonitor.
     fn start(folder: &Path, target: SocketAddr) -> Self {
         let [address] = ports::free_addresses();
         let job = |name, target, labels| json!({"job_name": name, "static_configs": [{"targets": [target], "labels": labels}]});

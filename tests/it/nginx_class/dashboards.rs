@@ -9,7 +9,8 @@ use crate::manifests::Ingress;
 
 const TO_CANARY: &str = "GET /a HTTP/1.1\r\nHost: a.example\r\nX-Next: always\r\n\r\n";
 
-/// Has served one request of the main backend, one of its failing canary, and one for an unknown host.
+/// Has served one request of the main backend, one of its failing canary, and one for an unknown
+/// host.
 fn after_requests(settings: &[&str]) -> Gateway {
     let (main, next) = (answering(200, "", "main"), answering(500, "", "next"));
     let canary = Ingress::new("canary", A)

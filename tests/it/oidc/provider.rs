@@ -1,4 +1,5 @@
-//! An OpenID Connect provider that checks what a real one checks, and issues whatever claims a test wants.
+//! An OpenID Connect provider that checks what a real one checks, and issues whatever claims a test
+//! wants.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -76,8 +77,8 @@ impl Provider {
         json!({"client-id": CLIENT_ID, "client-secret": format!("{CLIENT_SECRET}\n"), "cookie-secret": cookie_secret})
     }
 
-    /// Logs in a user who was redirected to `location`, and returns the target of the callback. `claims` replace those
-    /// of a valid ID token.
+    /// Logs in a user who was redirected to `location`, and returns the target of the callback.
+    /// `claims` replace those of a valid ID token.
     pub fn authorize(&self, location: &str, claims: &Value) -> String {
         let query = location
             .strip_prefix(&format!("{}/auth?", self.issuer()))

@@ -1,8 +1,10 @@
-//! Providers that are modelled on their documentation, and what a user who is locked out gets to read.
+//! Providers that are modelled on their documentation, and what a user who is locked out gets to
+//! read.
 
 use super::*;
 
-/// A provider whose issuer is `path` below its server, and whose document names the one at `published`.
+/// A provider whose issuer is `path` below its server, and whose document names the one at
+/// `published`.
 fn below(site: &Site, path: &str, published: &str, rules: &str) -> (Gateway, Browser) {
     let server = site.provider.issuer();
     site.provider.state.lock().unwrap().metadata = json!({"issuer": format!("{server}{published}"), "authorization_response_iss_parameter_supported": null});

@@ -1,5 +1,5 @@
-//! A client without credentials never reaches the backend, before or after a user did, and no value that a client
-//! sends arrives in a header that the gateway vouches for.
+//! A client without credentials never reaches the backend, before or after a user did, and no value
+//! that a client sends arrives in a header that the gateway vouches for.
 
 mod cluster;
 mod model;
@@ -232,7 +232,8 @@ fn error_code(request: &Request) -> Option<u16> {
         .find_map(|code| code.parse().ok())
 }
 
-/// A session is valid for one host. The tokens that header rules set for the backend are valid everywhere.
+/// A session is valid for one host. The tokens that header rules set for the backend are valid
+/// everywhere.
 fn login(request: &Request) -> (u16, &'static str) {
     let (path, query) = request
         .target

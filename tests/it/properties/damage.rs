@@ -1,5 +1,6 @@
-//! A mistake in a manifest never opens a protected path: not while the gateway runs, not after a restart, and not
-//! after a stop and start. If the result is a valid manifest that could be meant, a warning names the object.
+//! A mistake in a manifest never opens a protected path: not while the gateway runs, not after a
+//! restart, and not after a stop and start. If the result is a valid manifest that could be meant,
+//! a warning names the object.
 
 mod mistakes;
 mod sites;

@@ -1,8 +1,9 @@
-//! Younger objects of another namespace change no answer for the paths of a host's owner. Their backends get none of
-//! the owner's requests, and the owner's protected backends get none of theirs.
+//! Younger objects of another namespace change no answer for the paths of a host's owner. Their
+//! backends get none of the owner's requests, and the owner's protected backends get none of
+//! theirs.
 //!
-//! The neighbors never have what is allowed to change an answer: a more specific host, path or match for a probe, or a
-//! usable requirement for client certificates on a host that has none.
+//! The neighbors never have what is allowed to change an answer: a more specific host, path or
+//! match for a probe, or a usable requirement for client certificates on a host that has none.
 
 mod answers;
 mod neighbors;

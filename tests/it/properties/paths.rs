@@ -1,5 +1,5 @@
-//! An application has a protected `/admin` beside a public `/`. However it reads paths, it never serves its `/admin` to
-//! a client without credentials.
+//! An application has a protected `/admin` beside a public `/`. However it reads paths, it never
+//! serves its `/admin` to a client without credentials.
 
 mod readers;
 mod sites;

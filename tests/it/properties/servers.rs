@@ -1,4 +1,5 @@
-//! Servers behind the gateway. They record each request under the number of the probe that caused it.
+//! Servers behind the gateway. They record each request under the number of the probe that caused
+//! it.
 
 use std::collections::HashMap;
 use std::fmt;

@@ -101,7 +101,8 @@ impl Gateway {
         self.serving_from(before + 1).0
     }
 
-    /// Ignores the outdated status of a replaced generation, which accepts connections until it starts to drain.
+    /// Ignores the outdated status of a replaced generation, which accepts connections until it
+    /// starts to drain.
     fn serving_from(&self, first: u64) -> (u64, u32) {
         let first = first.max(self.newest.get());
         let alone = |status: &Value| matches!(in_state(status, "serving")[..], [(only, _)] if only >= first);
@@ -161,8 +162,8 @@ pub fn kill(pid: u32, signal: Signal) {
     kill_process(process(pid), signal).unwrap();
 }
 
-/// Copies in another process. A child that another test is starting would inherit a descriptor of this one, and a file
-/// that is open for writing cannot be executed (`ETXTBSY`).
+/// Copies in another process. A child that another test is starting would inherit a descriptor of
+/// this one, and a file that is open for writing cannot be executed (`ETXTBSY`).
 fn copy_program(from: &str, to: &Path) {
     assert!(
         Command::new("cp")

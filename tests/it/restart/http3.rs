@@ -54,8 +54,9 @@ impl Load {
     }
 }
 
-/// Sends requests without a pause for crashes. Like a browser, the client pings while it waits, and repeats a request
-/// after a stateless reset. Only a connection that is older than a crash may fail.
+/// Sends requests without a pause for crashes. Like a browser, the client pings while it waits, and
+/// repeats a request after a stateless reset. Only a connection that is older than a crash may
+/// fail.
 async fn work(address: SocketAddr, habit: Habit, load: &Load) {
     let (path, length) = if habit == Habit::Downloads {
         ("/slow", PIECES * PIECE)
@@ -72,7 +73,8 @@ async fn work(address: SocketAddr, habit: Habit, load: &Load) {
         let has_crashed = || load.crashes_started.get() > before;
         let mut config = config(None);
         config.transport_config(transport.clone());
-        // A handshake has no stateless reset: it stalls if the process has acknowledged a part of it and then dies.
+        // A handshake has no stateless reset: it stalls if the process has acknowledged a part of
+        // it and then dies.
         let handshake = tokio::select! {
             handshake = Http3::handshake(address, HOST, config) => handshake,
             () = load.crash_after(before) => continue,

@@ -1,5 +1,5 @@
-//! Clients that count any error as a loss. The gateway may close a connection only after a response that announces it,
-//! or with a GOAWAY.
+//! Clients that count any error as a loss. The gateway may close a connection only after a response
+//! that announces it, or with a GOAWAY.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;

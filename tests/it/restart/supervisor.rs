@@ -1,4 +1,5 @@
-//! The supervisor as a long-lived service: its own upgrade, stray signals, its limits and what it reports to systemd.
+//! The supervisor as a long-lived service: its own upgrade, stray signals, its limits and what it
+//! reports to systemd.
 
 use std::fs;
 use std::net::{TcpListener, UdpSocket};

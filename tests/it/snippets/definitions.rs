@@ -1,4 +1,5 @@
-//! Variables and zones of the setting `http-snippet`. `tests/oracle` compares their values with nginx.
+//! Variables and zones of the setting `http-snippet`. `tests/oracle` compares their values with
+//! nginx.
 
 use std::thread;
 

@@ -1,4 +1,5 @@
-//! Snippets that choose the backend. `tests/oracle` compares their paths and fields with those of nginx.
+//! Snippets that choose the backend. `tests/oracle` compares their paths and fields with those of
+//! nginx.
 
 use portcullis::testing::backend::Backend;
 use portcullis::testing::eventually;

@@ -1,4 +1,5 @@
-//! The checks for each change, and the slower ones before a release. Both are lists of stages that can also run alone.
+//! The checks for each change, and the slower ones before a release. Both are lists of stages that
+//! can also run alone.
 
 use super::{bench, check, e2e, test};
 use crate::menu::{Menu, Usage};

@@ -1,4 +1,5 @@
-//! Suites that scripts run. Unless a variable selects something else, each tests the debug build that exists.
+//! Suites that scripts run. Unless a variable selects something else, each tests the debug build
+//! that exists.
 
 use crate::menu::Menu;
 use crate::plan::Plan;

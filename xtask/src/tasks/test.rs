@@ -1,7 +1,7 @@
 //! The tests that Cargo runs.
 //!
-//! Commands select the default members or `portcullis-features`, so that dependencies always have the same features
-//! and are built once.
+//! Commands select the default members or `portcullis-features`, so that dependencies always have
+//! the same features and are built once.
 
 use crate::menu::{Menu, Usage};
 use crate::plan::Plan;

@@ -1,4 +1,5 @@
-//! Who may use a route. The texts contain no content of a Secret, and no URL that could have credentials.
+//! Who may use a route. The texts contain no content of a Secret, and no URL that could have
+//! credentials.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -156,8 +156,8 @@ pub struct Ocsp {
 }
 
 impl Ocsp {
-    /// The stapling state of a certificate. Without a status it is `pending`, unless no responder is
-    /// asked for it.
+    /// The stapling state of a certificate. Without a status it is `pending`, unless no responder
+    /// is asked for it.
     pub fn of(certificate: &ServedCertificate, snapshot: &Snapshot) -> Self {
         let known = snapshot
             .certificates

@@ -1,5 +1,5 @@
-//! `/api/v1/explain`: the steps that a request for a URL would take. [`dry_run`] decides them with the code of the
-//! workers; this module only describes the result.
+//! `/api/v1/explain`: the steps that a request for a URL would take. [`dry_run`] decides them with
+//! the code of the workers; this module only describes the result.
 
 mod limits;
 pub mod question;

@@ -272,7 +272,8 @@ impl<'a> Row<'a> {
         }
     }
 
-    /// A listener with an error may still serve, with its last good certificate. Its hosts have the exact state.
+    /// A listener with an error may still serve, with its last good certificate. Its hosts have the
+    /// exact state.
     fn state(self, configuration: &Configuration) -> State {
         match self {
             Self::Relay(relay) => relay.state(),

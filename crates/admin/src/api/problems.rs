@@ -1,4 +1,5 @@
-//! `/api/v1/problems`: each cause that affects hosts or ports once, then the remaining errors and warnings.
+//! `/api/v1/problems`: each cause that affects hosts or ports once, then the remaining errors and
+//! warnings.
 
 mod crash;
 mod exceeded;

@@ -55,7 +55,8 @@ pub fn hosts(state: &AdminState, query: &Query) -> String {
     json + "]}"
 }
 
-/// Lists of endpoints, which each route of a backend repeats. The routes of one response share a limit.
+/// Lists of endpoints, which each route of a backend repeats. The routes of one response share a
+/// limit.
 pub struct PerBackend<T> {
     known: HashMap<Arc<ClusterKey>, Rc<[T]>>,
     limit: usize,

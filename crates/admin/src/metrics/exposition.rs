@@ -1,8 +1,9 @@
 //! Writer for the Prometheus text format, version 0.0.4.
 //!
-//! The crate prometheus-client is not used here because it appends `_total` to the name of every counter, and
-//! dashboards for ingress-nginx query `nginx_ingress_controller_requests`. Invariant: the HELP and TYPE lines of a
-//! family are written once, directly before its first sample, and all its samples have the same labels.
+//! The crate prometheus-client is not used here because it appends `_total` to the name of every
+//! counter, and dashboards for ingress-nginx query `nginx_ingress_controller_requests`. Invariant:
+//! the HELP and TYPE lines of a family are written once, directly before its first sample, and all
+//! its samples have the same labels.
 
 use std::fmt::{Display, Write};
 

@@ -1,6 +1,6 @@
-//! Table of all metric families, which defines names, types, labels and help texts; `docs/metrics.md` is generated
-//! from it. Metrics that ingress-nginx also has keep its names, so that dashboards and alerts continue to work;
-//! others start with `portcullis_`.
+//! Table of all metric families, which defines names, types, labels and help texts;
+//! `docs/metrics.md` is generated from it. Metrics that ingress-nginx also has keep its names, so
+//! that dashboards and alerts continue to work; others start with `portcullis_`.
 
 /// The name, type, labels and help text that all series of one metric share.
 #[derive(Debug)]

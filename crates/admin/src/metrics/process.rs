@@ -74,7 +74,8 @@ struct Stat {
 
 impl Stat {
     fn parse(text: &str) -> Option<Self> {
-        // The second field is the program name in parentheses, which can itself contain parentheses and spaces.
+        // The second field is the program name in parentheses, which can itself contain parentheses
+        // and spaces.
         let (_, rest) = text.rsplit_once(')')?;
         let fields: Vec<_> = rest.split_ascii_whitespace().collect();
         let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();

@@ -39,8 +39,8 @@ fn render(state: &AdminState, now: Timestamp) -> String {
     pieces.into_iter().chain([last]).collect()
 }
 
-/// Parses the text format as strictly as Prometheus: one HELP and TYPE for each family, directly before its samples,
-/// and no duplicate series.
+/// Parses the text format as strictly as Prometheus: one HELP and TYPE for each family, directly
+/// before its samples, and no duplicate series.
 fn parse(text: &str) -> Vec<Sample> {
     let mut samples = Vec::new();
     let mut announced = HashSet::new();
@@ -622,7 +622,8 @@ proptest! {
     fn any_label_value_can_be_parsed(value in any::<String>()) {
         let mut out = Exposition::new(&[("controller_pod", &value)], |_| false);
         out.family(&super::families::CONNECTIONS).add(&[&value], 1);
-        // Prometheus ends lines only at line feeds, but `str::lines` also strips a carriage return before them.
+        // Prometheus ends lines only at line feeds, but `str::lines` also strips a carriage return
+        // before them.
         let text = out.into_text();
         let sample = parse_sample(text.split('\n').nth(2).unwrap());
         prop_assert_eq!(&sample.labels["state"], &value);

@@ -15,8 +15,8 @@ use super::families::{self as family, Family};
 use super::host_label;
 use crate::sum_by_key;
 
-/// Labels of the request metrics. Routes with equal labels, such as an exact path and a prefix, are added up, because a
-/// series must not occur twice.
+/// Labels of the request metrics. Routes with equal labels, such as an exact path and a prefix, are
+/// added up, because a series must not occur twice.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct RouteLabels<'a> {
     host: String,

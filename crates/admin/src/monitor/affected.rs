@@ -1,5 +1,5 @@
-//! The hosts that must be checked after a change. A host that is missing here is only noticed later: at the next sample
-//! or request to the admin port, which check all hosts.
+//! The hosts that must be checked after a change. A host that is missing here is only noticed
+//! later: at the next sample or request to the admin port, which check all hosts.
 
 use std::collections::BTreeSet;
 use std::iter::once;

@@ -1,4 +1,5 @@
-//! The list of recent changes. The next generation inherits it: never change the meaning of a field.
+//! The list of recent changes. The next generation inherits it: never change the meaning of a
+//! field.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::problem::State;
 
-/// Each kind has its own limit, so that endpoints, which change all day, do not displace a replaced certificate.
+/// Each kind has its own limit, so that endpoints, which change all day, do not displace a replaced
+/// certificate.
 const MAX_PER_KIND: usize = 200;
 
 /// What has changed. Causes sort before their effect, `State`.

@@ -142,7 +142,8 @@ impl<'a> Checks<'a> {
             symptom: "503 response",
             object: None,
             message: format!(
-                "All routes are closed: the setting {key} restricts access, but is invalid or not supported."
+                "All routes are closed: the setting {key} restricts access, but is invalid or not \
+                 supported."
             ),
             repair: self.repairs.setting(key),
             since: self.now,

@@ -1,4 +1,5 @@
-//! Input of the monitor. Its parts are immutable and shared with the control loop, so publishing one copies nothing.
+//! Input of the monitor. Its parts are immutable and shared with the control loop, so publishing
+//! one copies nothing.
 
 use std::sync::Arc;
 

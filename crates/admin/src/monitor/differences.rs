@@ -163,7 +163,8 @@ impl<'a> Differences<'a> {
         self.add(key, &new.host.pattern, detail.into()).effect = Some(new.state());
     }
 
-    /// Records a change of the host's certificate. The generated default certificate counts as none.
+    /// Records a change of the host's certificate. The generated default certificate counts as
+    /// none.
     fn diff_certificate(&mut self, old: &HostVerdict, new: &'a HostVerdict) {
         let pair = |verdict: &HostVerdict| {
             let own = verdict

@@ -1,5 +1,5 @@
-//! The series of the metric for failed handshakes. All workers share one limit, and a series keeps its place, so that
-//! its count never moves to another one.
+//! The series of the metric for failed handshakes. All workers share one limit, and a series keeps
+//! its place, so that its count never moves to another one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

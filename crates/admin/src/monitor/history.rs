@@ -70,7 +70,8 @@ impl History {
             .map(|(_, traffic)| traffic)
     }
 
-    /// Hosts with server errors or failed handshakes in the last minute, or with failed handshakes since.
+    /// Hosts with server errors or failed handshakes in the last minute, or with failed handshakes
+    /// since.
     pub(super) fn hosts_with_errors(&self) -> impl Iterator<Item = &HostPattern> {
         let has_errors = |host: &HostHistory| {
             host.handshakes.failed > 0
@@ -176,7 +177,8 @@ impl HostHistory {
     }
 }
 
-/// Leaves out connections that close before a ClientHello, such as the health checks of load balancers.
+/// Leaves out connections that close before a ClientHello, such as the health checks of load
+/// balancers.
 fn handshakes_of(workers: &[Arc<WorkerStats>]) -> HandshakeCounts {
     let completed = workers
         .iter()

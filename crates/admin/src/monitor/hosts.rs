@@ -34,7 +34,8 @@ pub struct ServedHost {
     pub tls_listeners: Vec<Arc<Listener>>,
     /// If listeners differ, one that rejects all clients takes precedence.
     pub client_auth: Option<Arc<ClientAuth>>,
-    /// Set if TLS connections are relayed as bytes. If listeners differ, one that is closed takes precedence.
+    /// Set if TLS connections are relayed as bytes. If listeners differ, one that is closed takes
+    /// precedence.
     pub passthrough: Option<Arc<Passthrough>>,
     /// A `server-snippet` does more than set header fields.
     pub has_snippet: bool,
@@ -80,7 +81,8 @@ impl fmt::Display for Weight {
     }
 }
 
-/// Sorted by pattern. Without the hosts of a large refused Ingress, for which its diagnostic stands.
+/// Sorted by pattern. Without the hosts of a large refused Ingress, for which its diagnostic
+/// stands.
 pub fn served_hosts(snapshot: &Snapshot) -> Vec<ServedHost> {
     served_hosts_among(snapshot, &Affected::All)
 }
@@ -281,7 +283,8 @@ impl ServedHost {
         self.plain_listeners.iter().chain(&self.tls_listeners)
     }
 
-    /// Whether the gateway relays TLS connections to the backend of `served`, without reading requests.
+    /// Whether the gateway relays TLS connections to the backend of `served`, without reading
+    /// requests.
     pub fn relays(&self, served: &ServedRoute) -> bool {
         served.route.kind == Kind::TlsRoute
             || self
@@ -368,7 +371,8 @@ impl ServedRoute {
             .map(|conditional| &conditional.conditions)
     }
 
-    /// What selects a canary regardless of its weight. Without values, which some users treat as passwords.
+    /// What selects a canary regardless of its weight. Without values, which some users treat as
+    /// passwords.
     pub fn canary_selectors(&self) -> Vec<String> {
         let (Share::Canary, Some(canary)) = (self.share, &self.rule.canary) else {
             return Vec::new();
@@ -425,7 +429,8 @@ impl ServedRoute {
     }
 }
 
-/// For each of `routes`, the position of the first one in `others` from the same object and for the same requests.
+/// For each of `routes`, the position of the first one in `others` from the same object and for the
+/// same requests.
 pub fn positions(routes: &[ServedRoute], others: &[ServedRoute]) -> Vec<Option<usize>> {
     let by_place: HashMap<_, _> = others
         .iter()

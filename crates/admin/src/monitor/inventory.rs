@@ -1,5 +1,5 @@
-//! Facts from the store that explain a problem, but that the data plane does not need. The cost of an update depends
-//! on the size of the change.
+//! Facts from the store that explain a problem, but that the data plane does not need. The cost of
+//! an update depends on the size of the change.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

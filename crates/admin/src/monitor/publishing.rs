@@ -1,4 +1,5 @@
-//! Keeps the admin port, which has its own thread, from reporting an earlier state than the workers serve.
+//! Keeps the admin port, which has its own thread, from reporting an earlier state than the workers
+//! serve.
 
 use std::sync::{Arc, Condvar, Mutex};
 

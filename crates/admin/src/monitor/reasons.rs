@@ -46,7 +46,8 @@ fn describe_failure(name: &str) -> &'static str {
             "The endpoint did not read the request within proxy-send-timeout."
         }
         "upstream_timeout" => {
-            "The endpoint did not respond within proxy-read-timeout, or the timeouts of the HTTPRoute."
+            "The endpoint did not respond within proxy-read-timeout, or the timeouts of the \
+             HTTPRoute."
         }
         "upstream_cert_expired" => {
             "A certificate of the endpoint has expired, or is not valid yet."

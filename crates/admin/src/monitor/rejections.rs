@@ -1,4 +1,5 @@
-//! How many clients of a host accept and reject one certificate, and when that is worse than before.
+//! How many clients of a host accept and reject one certificate, and when that is worse than
+//! before.
 //!
 //! Only full handshakes count: a client that resumes a session does not see the certificate.
 
@@ -90,8 +91,8 @@ impl Baseline {
             && u64::from(failed) * 100 >= total * min_percent
     }
 
-    /// The baseline for a second rotation, where `self` is that of the first. A certificate that was rejected or hardly
-    /// used says nothing about the usual traffic.
+    /// The baseline for a second rotation, where `self` is that of the first. A certificate that
+    /// was rejected or hardly used says nothing about the usual traffic.
     #[must_use]
     pub fn followed_by(self, next: Self) -> Self {
         if next.total() < MIN_REJECTIONS.into() || next.percent() > self.percent() {
@@ -101,7 +102,8 @@ impl Baseline {
         }
     }
 
-    /// Share of rejections. The divisor has a minimum, so that a single scanner on an idle host is not 100 %.
+    /// Share of rejections. The divisor has a minimum, so that a single scanner on an idle host is
+    /// not 100 %.
     fn percent(self) -> u64 {
         u64::from(self.rejected) * 100 / self.total().max(MIN_REJECTIONS.into())
     }

@@ -1,5 +1,5 @@
-//! Ports that relay TCP or UDP to a backend without a host name: the services of the ConfigMaps, and the listeners of
-//! Gateways for TCPRoutes and UDPRoutes.
+//! Ports that relay TCP or UDP to a backend without a host name: the services of the ConfigMaps,
+//! and the listeners of Gateways for TCPRoutes and UDPRoutes.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -1,7 +1,8 @@
-//! Next steps for problems, which depend on how the gateway was started: `kubectl` commands in a cluster, manifests and
-//! commands for a folder, arguments for `portcullis proxy`.
+//! Next steps for problems, which depend on how the gateway was started: `kubectl` commands in a
+//! cluster, manifests and commands for a folder, arguments for `portcullis proxy`.
 //!
-//! Operators paste these texts into a shell, and names come from other users' objects, so each one is quoted.
+//! Operators paste these texts into a shell, and names come from other users' objects, so each one
+//! is quoted.
 
 mod certificates;
 mod mode;
@@ -69,8 +70,8 @@ impl<'a> Repairs<'a> {
             (Endpoint::Unix(path), ..) => {
                 return Repair {
                     text: format!(
-                        "Start the backend at {endpoint}, and let the user of the gateway write to that socket. \
-                         To check it"
+                        "Start the backend at {endpoint}, and let the user of the gateway write \
+                         to that socket. To check it"
                     ),
                     code: format!(
                         "curl --verbose --unix-socket {} http://localhost/",
@@ -140,7 +141,8 @@ impl<'a> Repairs<'a> {
         if self.mode() == Mode::Proxy {
             return Repair {
                 text: format!(
-                    "{action} in the arguments of portcullis proxy. For more options, save its manifests and edit them"
+                    "{action} in the arguments of portcullis proxy. For more options, save its \
+                     manifests and edit them"
                 ),
                 code: "portcullis proxy HOST TARGET --save site.yaml".into(),
             };

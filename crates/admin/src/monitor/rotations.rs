@@ -1,5 +1,5 @@
-//! Certificates that were replaced recently, by host. The next generation inherits them: never change the meaning of a
-//! field.
+//! Certificates that were replaced recently, by host. The next generation inherits them: never
+//! change the meaning of a field.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::history::History;
 use super::rejections::Baseline;
 
-/// Seconds for which a host is watched after a rotation, and after its clients last rejected the new certificate.
+/// Seconds for which a host is watched after a rotation, and after its clients last rejected the
+/// new certificate.
 const WATCHED: i64 = 3600;
 const MAX_HOSTS: usize = 1000;
 
@@ -120,7 +121,8 @@ impl Rotations {
         self.0.len() > MAX_HOSTS || self.0.values().any(|host| host.is_over(now))
     }
 
-    /// Beyond the limit, keeps hosts with rejections first, then those with traffic, then the latest rotations.
+    /// Beyond the limit, keeps hosts with rejections first, then those with traffic, then the
+    /// latest rotations.
     pub fn prune(&mut self, now: Timestamp) {
         let mut all: Vec<_> = std::mem::take(&mut self.0).into_iter().collect();
         all.retain(|(_, host)| !host.is_over(now));

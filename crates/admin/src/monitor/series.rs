@@ -43,7 +43,8 @@ impl Totals {
         }
     }
 
-    /// Moves on to `now` and returns the increase. A sum decreases when a route is removed, which counts as 0.
+    /// Moves on to `now` and returns the increase. A sum decreases when a route is removed, which
+    /// counts as 0.
     pub fn advance(&mut self, now: Self) -> Self {
         let mut increase = now;
         for (count, before) in increase.values().zip(self.values()) {
@@ -157,7 +158,8 @@ pub struct Minute {
 }
 
 impl Minute {
-    /// A failed handshake counts as a failed request: clients that reject a certificate never send theirs.
+    /// A failed handshake counts as a failed request: clients that reject a certificate never send
+    /// theirs.
     pub fn attempts(self) -> u64 {
         self.requests + self.handshakes_failed
     }

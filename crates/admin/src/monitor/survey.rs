@@ -55,7 +55,8 @@ pub struct HostVerdict {
     pub problems: Box<[Arc<Problem>]>,
     /// Until then, errors in the traffic are attributed to a known problem.
     explained_until: Timestamp,
-    /// Until then, only a new configuration, a failing endpoint or errors in the traffic can change the verdict.
+    /// Until then, only a new configuration, a failing endpoint or errors in the traffic can change
+    /// the verdict.
     steady_until: Timestamp,
 }
 
@@ -96,8 +97,8 @@ impl Survey {
             .last_addresses
             .as_ref()
             .is_some_and(|addresses| addresses.has_outage(now));
-        // If the clock was set back, any certificate may not be valid yet. Only a full survey checks
-        // relays.
+        // If the clock was set back, any certificate may not be valid yet. Only a full survey
+        // checks relays.
         let is_clock_set_back = now < self.at;
         let affects_most = 2 * hosts.len() >= self.verdicts.len();
         if is_clock_set_back || has_outage || !self.relays.is_empty() || affects_most {
@@ -212,8 +213,8 @@ impl Survey {
         }
     }
 
-    /// Records the rotations since `before`, and the hosts whose clients reject a new certificate. Copies `rotations`
-    /// only if there are any.
+    /// Records the rotations since `before`, and the hosts whose clients reject a new certificate.
+    /// Copies `rotations` only if there are any.
     pub(super) fn update_rotations(
         &self,
         before: &Self,

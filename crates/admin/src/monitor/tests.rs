@@ -320,7 +320,8 @@ fn the_admin_port_finds_what_a_partial_survey_has_missed() {
     );
 }
 
-/// Ten working hosts, of which `h0.example` has a backend of its own and a certificate that expires in 1,000 s.
+/// Ten working hosts, of which `h0.example` has a backend of its own and a certificate that expires
+/// in 1,000 s.
 fn steady_gateway() -> Gateway {
     let mut gateway = Gateway::new();
     let pair = AUTHORITY
@@ -350,7 +351,8 @@ fn steady_gateway() -> Gateway {
 }
 
 impl Gateway {
-    /// The number of hosts that a survey checks after some `seconds`, and the problems that it finds.
+    /// The number of hosts that a survey checks after some `seconds`, and the problems that it
+    /// finds.
     fn idle(&mut self, seconds: i64) -> (Option<usize>, Vec<String>) {
         self.now += seconds;
         let checked = {

@@ -1,5 +1,5 @@
-//! Samples the marks from another thread: detects a hang, and records during which mark memory grew. After `SIGKILL`,
-//! this is all that distinguishes the kernel's OOM killer from a user.
+//! Samples the marks from another thread: detects a hang, and records during which mark memory
+//! grew. After `SIGKILL`, this is all that distinguishes the kernel's OOM killer from a user.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use crate::clock::now;
 pub const HANG: Duration = Duration::from_secs(30);
 /// The same for work on several objects, such as the first compile.
 const PARTIAL_HANG: Duration = Duration::from_secs(120);
-/// Growth during one mark, in bytes, that makes its object the suspect, and the cause if memory is nearly used up.
+/// Growth during one mark, in bytes, that makes its object the suspect, and the cause if memory is
+/// nearly used up.
 const SUSPICIOUS: u64 = 8 << 20;
 /// Growth that makes it the cause in any case.
 const EXCESSIVE: u64 = 128 << 20;

@@ -1,4 +1,5 @@
-//! The reasons of diagnostics, each with its meaning and the next step. `docs/diagnostics.md` is generated from them.
+//! The reasons of diagnostics, each with its meaning and the next step. `docs/diagnostics.md` is
+//! generated from them.
 
 #[cfg(test)]
 mod page;

@@ -1,4 +1,5 @@
-//! All current diagnostics. Copies share structure, so changing and comparing them costs only the difference.
+//! All current diagnostics. Copies share structure, so changing and comparing them costs only the
+//! difference.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

@@ -23,7 +23,8 @@ struct State<K: Clone + Eq + Hash> {
 pub struct Slot<K: Clone + Eq + Hash>(Option<(FairSlots<K>, K)>);
 
 impl<K: Clone + Eq + Hash> FairSlots<K> {
-    /// One key holds at most `per_key` of the `slots`. At most `waiters` wait, of all keys together.
+    /// One key holds at most `per_key` of the `slots`. At most `waiters` wait, of all keys
+    /// together.
     pub fn new(slots: usize, per_key: usize, waiters: usize) -> Self {
         let state = State {
             free: slots,
@@ -34,7 +35,8 @@ impl<K: Clone + Eq + Hash> FairSlots<K> {
         Self(Arc::new(Mutex::new(state)))
     }
 
-    /// Waits for the turn of `key`. Returns `None` if the queue is full and `key` has the most waiters.
+    /// Waits for the turn of `key`. Returns `None` if the queue is full and `key` has the most
+    /// waiters.
     pub async fn acquire(&self, key: K) -> Option<Slot<K>> {
         let granted = {
             let mut state = self.lock();

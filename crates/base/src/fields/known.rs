@@ -62,7 +62,8 @@ pub const fn hash(name: &[u8]) -> u16 {
     (key.wrapping_mul(FACTOR) >> (32 - HASH_BITS)) as u16
 }
 
-/// The place of `token` in [`NAMES`]. It must have no control characters, which would pass for digits and `-`.
+/// The place of `token` in [`NAMES`]. It must have no control characters, which would pass for
+/// digits and `-`.
 #[inline]
 pub fn number(token: &[u8], hash: u16) -> Option<u32> {
     let number = *BY_HASH.get(usize::from(hash))?;

@@ -1,7 +1,8 @@
 //! URL of a server that the gateway itself sends requests to: an OCSP responder, a CA, a proxy.
 //!
-//! Certificates of tenants contain such URLs, so only simple ones are accepted: http or https, a host name or an IP
-//! address, a common port. `outgoing` checks the resolved addresses. URLs of the operator may have any port.
+//! Certificates of tenants contain such URLs, so only simple ones are accepted: http or https, a
+//! host name or an IP address, a common port. `outgoing` checks the resolved addresses. URLs of the
+//! operator may have any port.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

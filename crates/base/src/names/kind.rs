@@ -37,8 +37,9 @@ pub enum Traffic {
 
 /// Calls the macro `$declare` with its arguments and the table of kinds.
 ///
-/// A row is `Variant: "kind", "resource", API versions, scope`. A route of the Gateway API adds `route` and its
-/// [`Traffic`]. A kind that is only looked up by name adds `stored` and its module in `store::objects`.
+/// A row is `Variant: "kind", "resource", API versions, scope`. A route of the Gateway API adds
+/// `route` and its [`Traffic`]. A kind that is only looked up by name adds `stored` and its module
+/// in `store::objects`.
 #[macro_export]
 macro_rules! with_kinds {
     ($declare:ident $($arguments:tt)?) => {

@@ -98,8 +98,8 @@ pub fn is_label(text: &str) -> bool {
         && !text.ends_with('-')
 }
 
-/// An RFC 1123 subdomain as Kubernetes takes it for names: labels joined by `.`, at most 253 characters,
-/// where a single label may be longer than 63.
+/// An RFC 1123 subdomain as Kubernetes takes it for names: labels joined by `.`, at most 253
+/// characters, where a single label may be longer than 63.
 pub fn is_subdomain(text: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let part = |part: &str| {

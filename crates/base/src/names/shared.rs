@@ -1,4 +1,5 @@
-//! Shared copies of names. Objects that are read together repeat their namespace, hosts and Services.
+//! Shared copies of names. Objects that are read together repeat their namespace, hosts and
+//! Services.
 
 use std::cell::RefCell;
 use std::hash::Hash;
@@ -18,7 +19,8 @@ thread_local! {
     static OBJECTS: Recent<ObjectName> = const { RefCell::new([const { None }; SLOTS]) };
 }
 
-/// Usually the same allocation as for a recent call of this thread. For configuration, not for requests.
+/// Usually the same allocation as for a recent call of this thread. For configuration, not for
+/// requests.
 pub fn shared_name(text: &str) -> Arc<str> {
     if text.len() > MAX_LENGTH {
         return text.into();

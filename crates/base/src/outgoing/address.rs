@@ -1,14 +1,16 @@
-//! Access control for URLs that come from certificates of tenants, such as those of OCSP responders.
+//! Access control for URLs that come from certificates of tenants, such as those of OCSP
+//! responders.
 //!
-//! Only public addresses are allowed, and those in `ocsp-allowed-cidrs`. Addresses with a special meaning in a
-//! cluster, machine or cloud are rejected. The address that was checked is the one that is connected to, so a second
-//! DNS resolution cannot bypass the check.
+//! Only public addresses are allowed, and those in `ocsp-allowed-cidrs`. Addresses with a special
+//! meaning in a cluster, machine or cloud are rejected. The address that was checked is the one
+//! that is connected to, so a second DNS resolution cannot bypass the check.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
-/// Special-purpose IPv4 ranges (IANA registry, RFC 6890), and the metadata address of a cloud outside of them.
+/// Special-purpose IPv4 ranges (IANA registry, RFC 6890), and the metadata address of a cloud
+/// outside of them.
 const REFUSED_V4: &[(Ipv4Addr, u8)] = &[
     (Ipv4Addr::new(0, 0, 0, 0), 8),
     (Ipv4Addr::new(10, 0, 0, 0), 8),
@@ -27,7 +29,8 @@ const REFUSED_V4: &[(Ipv4Addr, u8)] = &[
     (Ipv4Addr::new(224, 0, 0, 0), 3), // multicast, reserved, broadcast
 ];
 
-/// The only public IPv6 range. Loopback, unique local, link-local and multicast addresses are outside.
+/// The only public IPv6 range. Loopback, unique local, link-local and multicast addresses are
+/// outside.
 const GLOBAL_V6: (Ipv6Addr, u8) = (Ipv6Addr::new(0x2000, 0, 0, 0, 0, 0, 0, 0), 3);
 
 /// Exceptions: protocol assignments including Teredo, documentation and 6to4.

@@ -1,4 +1,5 @@
-//! Staggered connection attempts (RFC 8305), so that an address that drops packets costs only a short delay.
+//! Staggered connection attempts (RFC 8305), so that an address that drops packets costs only a
+//! short delay.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -42,7 +43,8 @@ where
     failure
 }
 
-/// Alternates between the address families, starting with the one that the resolver prefers (section 4).
+/// Alternates between the address families, starting with the one that the resolver prefers
+/// (section 4).
 fn interleaved(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let preferred = addresses.first().map(SocketAddr::is_ipv6);
     let (first_family, second_family): (Vec<_>, Vec<_>) = addresses

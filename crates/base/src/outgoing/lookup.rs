@@ -1,5 +1,6 @@
-//! Name resolution by the system, except that `localhost` and the names below it always mean both address families
-//! (RFC 6761, section 6.3). Many hosts files list only one, and a development server may listen on the other.
+//! Name resolution by the system, except that `localhost` and the names below it always mean both
+//! address families (RFC 6761, section 6.3). Many hosts files list only one, and a development
+//! server may listen on the other.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};

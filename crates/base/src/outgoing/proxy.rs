@@ -26,12 +26,13 @@ pub enum ProxyError {
     #[error("the proxy rejected the tunnel with HTTP status {0}")]
     Status(u16),
     #[error(
-        "the host name cannot be resolved, so its address cannot be checked for the proxy: set ocsp-proxy if the proxy \
-         rejects private addresses itself"
+        "the host name cannot be resolved, so its address cannot be checked for the proxy: set \
+         ocsp-proxy if the proxy rejects private addresses itself"
     )]
     NameUnchecked,
     #[error(
-        "the proxy allows no tunnel to the checked address: set ocsp-proxy if the proxy rejects private addresses itself"
+        "the proxy allows no tunnel to the checked address: set ocsp-proxy if the proxy rejects \
+         private addresses itself"
     )]
     AddressTunnel,
 }
@@ -67,7 +68,8 @@ impl Proxy {
         })
     }
 
-    /// Turns a connection to the proxy into one to `target`, which is `host:port` (RFC 9110, section 9.3.6).
+    /// Turns a connection to the proxy into one to `target`, which is `host:port` (RFC 9110,
+    /// section 9.3.6).
     pub async fn tunnel(&self, stream: &mut TcpStream, target: &str) -> Result<(), ProxyError> {
         const MAX_RESPONSE_FIELDS: usize = 64;
 
@@ -81,7 +83,8 @@ impl Proxy {
             .await
             .map_err(|_| ProxyError::Response)?;
 
-        // In TLS and in HTTP the client sends first, so all bytes belong to the response of the proxy.
+        // In TLS and in HTTP the client sends first, so all bytes belong to the response of the
+        // proxy.
         let mut head = Vec::new();
         while head.len() < MAX_HEAD {
             if let Ok(0) | Err(_) = stream.read_buf(&mut head).await {

@@ -1,5 +1,5 @@
-//! `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. No standard defines them; the rules are those of Go programs, for which
-//! the values in a cluster are written.
+//! `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. No standard defines them; the rules are those of Go
+//! programs, for which the values in a cluster are written.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -12,7 +12,8 @@ use crate::names::http_url::{HttpUrl, UrlHost};
 /// Names that mean something else, or nothing, to a proxy outside the pod or the cluster.
 const LOCAL_DOMAINS: [&str; 3] = ["localhost", "svc", "cluster.local"];
 
-/// An invalid proxy fails the requests that it covers, because the operator may not want them to leave directly.
+/// An invalid proxy fails the requests that it covers, because the operator may not want them to
+/// leave directly.
 #[derive(Default)]
 pub(crate) struct Variables {
     https: Option<Result<Proxy, ProxyError>>,

@@ -12,7 +12,8 @@ const MAX_LENGTH: usize = 1024;
 const PARSE_COST: usize = 500;
 
 impl BoundedRegex {
-    /// A matching text of printable ASCII, with the optional parts if possible. Only first alternatives are tried.
+    /// A matching text of printable ASCII, with the optional parts if possible. Only first
+    /// alternatives are tried.
     pub fn example(&self) -> Option<String> {
         if !work::spend(PARSE_COST * self.0.text.len()) {
             return None;

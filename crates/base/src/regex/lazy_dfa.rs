@@ -1,7 +1,8 @@
 //! Fast searches with a DFA whose states are built when an input first needs them.
 //!
-//! An input can need a new state for each byte, so that work is charged to the spare allowance. When that is used up,
-//! the search gives up, and later requests continue to build. The states of all expressions of a thread have one limit.
+//! An input can need a new state for each byte, so that work is charged to the spare allowance.
+//! When that is used up, the search gives up, and later requests continue to build. The states of
+//! all expressions of a thread have one limit.
 
 use std::cell::RefCell;
 use std::collections::hash_map::Entry;
@@ -21,7 +22,8 @@ const MAX_SIZE: usize = 512 << 10;
 /// The bytes of states for one thread. Beyond this, all states are discarded.
 pub(super) const MAX_TOTAL_SIZE: usize = 4 << 20;
 const BYTE_COST: usize = 3;
-/// From this length, a simulation is so costly that half of the allowance itself may go into new states.
+/// From this length, a simulation is so costly that half of the allowance itself may go into new
+/// states.
 const LONG_TEXT: usize = 1024;
 
 thread_local! {

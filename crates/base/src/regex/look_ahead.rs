@@ -1,5 +1,5 @@
-//! `(?=…)` and `(?!…)`, which the parser does not know. Each is replaced with an assertion that PCRE does not have, and
-//! the simulation decides that by a search of its own.
+//! `(?=…)` and `(?!…)`, which the parser does not know. Each is replaced with an assertion that
+//! PCRE does not have, and the simulation decides that by a search of its own.
 
 use regex_automata::util::look::Look;
 
@@ -124,7 +124,8 @@ fn has_flags(text: &str, options: Options) -> bool {
     })
 }
 
-/// The position of each `(` and `)` that is neither escaped nor in a class, with the text from there.
+/// The position of each `(` and `)` that is neither escaped nor in a class, with the text from
+/// there.
 fn brackets(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut is_escaped = false;
     let mut class = None;

@@ -1,5 +1,6 @@
-//! Breadth-first simulation of an automaton (Pike's algorithm). Unlike the engines of `regex-automata`, it counts its
-//! steps, can stop at any byte, and needs no memory for each expression.
+//! Breadth-first simulation of an automaton (Pike's algorithm). Unlike the engines of
+//! `regex-automata`, it counts its steps, can stop at any byte, and needs no memory for each
+//! expression.
 
 use std::cell::RefCell;
 
@@ -26,7 +27,8 @@ thread_local! {
 struct Scratch {
     current: Threads,
     next: Threads,
-    /// By state: the last round in which a thread was there. Each position of each search is a new round.
+    /// By state: the last round in which a thread was there. Each position of each search is a new
+    /// round.
     visited: Vec<u64>,
     round: u64,
     stack: Vec<Task>,
@@ -45,8 +47,9 @@ enum Task {
     Restore { slot: usize, position: u32 },
 }
 
-/// Whether `text` has a match. `slots` get the positions of the preferred one; without slots, any match ends the search.
-/// `None` if the result takes more than `limit` work units, or more than the allowance has.
+/// Whether `text` has a match. `slots` get the positions of the preferred one; without slots, any
+/// match ends the search. `None` if the result takes more than `limit` work units, or more than the
+/// allowance has.
 pub(super) fn search(
     nfa: &NFA,
     look_aheads: &[LookAhead],
@@ -131,7 +134,8 @@ impl Scratch {
         self.next.push(first, &Spans::NONE.0[..width]);
     }
 
-    /// Moves all threads over the byte at `at`. Returns whether one has a match before it, which ends those after it.
+    /// Moves all threads over the byte at `at`. Returns whether one has a match before it, which
+    /// ends those after it.
     fn advance(
         &mut self,
         search: Search<'_>,

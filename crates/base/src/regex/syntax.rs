@@ -10,7 +10,8 @@ use regex_syntax::hir::{Class, ClassBytes, Hir, HirKind, Look};
 
 use super::{Extent, Options, RegexError};
 
-/// The average number of groups around a character. The time to parse grows with depth times length.
+/// The average number of groups around a character. The time to parse grows with depth times
+/// length.
 const MAX_AVERAGE_DEPTH: usize = 6;
 /// Lets short expressions nest more deeply.
 const FREE_NESTING: usize = 256;

@@ -116,8 +116,8 @@ fn belongs_to_another_ca(
         || !roots.iter().any(|root| authority.roots().has_key_of(root))
 }
 
-/// The DNS names that the next certificate in `secret` keeps. Users can write Secrets, so the certificate must verify
-/// and belong to the account `name`: otherwise they could obtain any name.
+/// The DNS names that the next certificate in `secret` keeps. Users can write Secrets, so the
+/// certificate must verify and belong to the account `name`: otherwise they could obtain any name.
 pub(super) fn inherited_names(
     name: &ObjectName,
     secret: &RawSecret,

@@ -41,7 +41,8 @@ pub enum SecretError {
     #[error(transparent)]
     Names(#[from] NameError),
     #[error(
-        "Secret {0} exists but was not created by the CA, which leaves it unchanged; delete it if the CA should issue one"
+        "Secret {0} exists but was not created by the CA, which leaves it unchanged; delete it if \
+         the CA should issue one"
     )]
     Unmanaged(ObjectName),
     #[error(transparent)]
@@ -55,8 +56,8 @@ pub struct ReconcileSummary {
     pub refreshed: usize,
     pub roots_updated: usize,
     pub deleted: usize,
-    /// Writes beyond the share of their namespace, or that conflicted with another writer or with the deletion of a
-    /// namespace; the next run retries them.
+    /// Writes beyond the share of their namespace, or that conflicted with another writer or with
+    /// the deletion of a namespace; the next run retries them.
     pub deferred: usize,
     /// Failures by the name of the account or Secret; the next run retries them.
     pub failed: Vec<(ObjectName, SecretError)>,
@@ -156,7 +157,8 @@ pub enum ReconcileOutcome {
     Deferred,
 }
 
-/// Whether an account has got a Secret that it lacked. The one of a replaced account was not its own.
+/// Whether an account has got a Secret that it lacked. The one of a replaced account was not its
+/// own.
 fn is_created(action: &RenewalAction, outcome: &Result<ReconcileOutcome, SecretError>) -> bool {
     let was_missing = matches!(
         action,

@@ -1,6 +1,7 @@
 //! Certificate requests of node agents on behalf of workloads.
 //!
-//! Only trusted accounts may impersonate, and only accounts with a pod on the node of the agent's own pod.
+//! Only trusted accounts may impersonate, and only accounts with a pod on the node of the agent's
+//! own pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

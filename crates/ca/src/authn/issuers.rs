@@ -1,8 +1,8 @@
 //! JWT issuers and their key sets, from files or https URLs.
 //!
-//! A missing file is an error at startup. A URL is retried; until its first response, the tokens of its issuer are
-//! rejected. Later failures keep the last valid keys. Tokens with an unknown key ID trigger an early, rate-limited
-//! fetch.
+//! A missing file is an error at startup. A URL is retried; until its first response, the tokens of
+//! its issuer are rejected. Later failures keep the last valid keys. Tokens with an unknown key ID
+//! trigger an early, rate-limited fetch.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -59,7 +59,8 @@ pub struct IssuerOptions {
     pub keys: KeySource,
 }
 
-/// The last fetched key sets, by URL. Clones share them. They let [`Issuers`] start while a URL does not respond.
+/// The last fetched key sets, by URL. Clones share them. They let [`Issuers`] start while a URL
+/// does not respond.
 #[derive(Clone, Debug, Default)]
 pub struct FetchedKeys(Arc<Mutex<BTreeMap<String, String>>>);
 
@@ -126,7 +127,8 @@ struct IssuerState {
 }
 
 impl Issuers {
-    /// Reads all files and fetches all URLs once. For a URL that does not respond, it uses the keys in `fetched`.
+    /// Reads all files and fetches all URLs once. For a URL that does not respond, it uses the keys
+    /// in `fetched`.
     ///
     /// # Errors
     ///
@@ -191,7 +193,8 @@ impl Issuers {
             tokio::select! {
                 () = sleep(POLL_INTERVAL) => {}
                 () = unknown_key.notified() => {
-                    // Any caller can name an unknown key, so the pause keeps this loop from spinning.
+                    // Any caller can name an unknown key, so the pause keeps this loop from
+                    // spinning.
                     sleep(MIN_INTERVAL).await;
                     self.schedule_early_fetch();
                 }
@@ -258,7 +261,8 @@ impl IssuerState {
             next_fetch: now,
         };
         if let Some(known) = known {
-            // If another version wrote keys that do not parse, there are none until the first fetch.
+            // If another version wrote keys that do not parse, there are none until the first
+            // fetch.
             let _ = entry.update_keys(known.as_bytes());
         }
         entry
@@ -304,7 +308,8 @@ impl IssuerState {
         Ok(changed)
     }
 
-    /// Returns whether the keys changed. Unchanged bytes are not parsed again, so that an error is reported once.
+    /// Returns whether the keys changed. Unchanged bytes are not parsed again, so that an error is
+    /// reported once.
     fn update_keys(&mut self, bytes: &[u8]) -> Result<bool, KeySetError> {
         if self.last_content == bytes {
             return Ok(false);

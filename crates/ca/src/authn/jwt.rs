@@ -1,4 +1,5 @@
-//! ServiceAccount tokens: JWTs that are verified with the keys of their issuer. Errors never contain parts of a token.
+//! ServiceAccount tokens: JWTs that are verified with the keys of their issuer. Errors never
+//! contain parts of a token.
 
 use portcullis_tls::spiffe::{SpiffeError, SpiffeId};
 use portcullis_tokens::keys::KeySet;

@@ -12,8 +12,8 @@ use crate::source_limit::SourceLimit;
 
 /// Client of the TokenReview API.
 pub trait TokenReview: Send + Sync {
-    /// `cluster` selects the API server; empty means the CA's own cluster. An unknown cluster must return
-    /// [`ReviewError::UnknownCluster`], never the result of another cluster.
+    /// `cluster` selects the API server; empty means the CA's own cluster. An unknown cluster must
+    /// return [`ReviewError::UnknownCluster`], never the result of another cluster.
     fn review<'a>(
         &'a self,
         token: &'a str,
@@ -22,7 +22,8 @@ pub trait TokenReview: Send + Sync {
     ) -> BoxFuture<'a, Result<ReviewStatus, ReviewError>>;
 }
 
-/// Concurrent reviews over all callers. Anyone can send tokens, so the load on the API server is limited.
+/// Concurrent reviews over all callers. Anyone can send tokens, so the load on the API server is
+/// limited.
 const MAX_REVIEWS: usize = 64;
 const MAX_REVIEWS_PER_SOURCE: usize = 8;
 

@@ -1,5 +1,5 @@
-//! The stored chains that an authority has verified, so that a reconciliation of thousands of Secrets costs signature
-//! checks only for those that changed.
+//! The stored chains that an authority has verified, so that a reconciliation of thousands of
+//! Secrets costs signature checks only for those that changed.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;

@@ -24,7 +24,8 @@ pub enum CaMaterialError {
     #[error("signing certificate: keyUsage does not allow keyCertSign")]
     NoCertSign,
     #[error(
-        "signing certificate: extendedKeyUsage must be absent or allow both serverAuth and clientAuth, otherwise workload certificates do not verify"
+        "signing certificate: extendedKeyUsage must be absent or allow both serverAuth and \
+         clientAuth, otherwise workload certificates do not verify"
     )]
     NoMutualTls,
     #[error("signing certificate: expired at {0}")]
@@ -32,7 +33,8 @@ pub enum CaMaterialError {
     #[error("signing certificate: not valid before {0}")]
     NotYetValid(OffsetDateTime),
     #[error(
-        "signing certificate: the subject is not valid DER, so issued certificates would not verify"
+        "signing certificate: the subject is not valid DER, so issued certificates would not \
+         verify"
     )]
     SubjectNotCanonical,
     #[error("root certificates: no certificate found")]
@@ -40,7 +42,8 @@ pub enum CaMaterialError {
     #[error("certificate chain: {subject} expired at {at}")]
     ChainExpired { subject: String, at: OffsetDateTime },
     #[error(
-        "certificate chain: issued certificates would not verify against the root certificates: {0}"
+        "certificate chain: issued certificates would not verify against the root certificates: \
+         {0}"
     )]
     NoPathToRoot(String),
     #[error("annotation {0}: invalid value")]

@@ -14,26 +14,31 @@ pub enum TrustWarning {
     #[error("issues nothing, because {0}: replace the signing certificate")]
     Revoked(ChainRefusal),
     #[error(
-        "publishes an expired revocation list of {0}, which some peers refuse: store a newer one in ca-crl.pem"
+        "publishes an expired revocation list of {0}, which some peers refuse: store a newer one \
+         in ca-crl.pem"
     )]
     ListExpired(String),
     #[error(
-        "has no revocation list of {0}, and some peers require one of each issuer: add it to ca-crl.pem"
+        "has no revocation list of {0}, and some peers require one of each issuer: add it to \
+         ca-crl.pem"
     )]
     ListMissing(String),
     #[error(
-        "keeps the published revocation lists, because ca-crl.pem lacks them or has older ones: store current ones there"
+        "keeps the published revocation lists, because ca-crl.pem lacks them or has older ones: \
+         store current ones there"
     )]
     ListsInherited,
     #[error("does not publish {0}: correct or remove it")]
     ListUnusable(String),
     #[error(
-        "publishes {0} as a root, but it is not self-signed, so peers with OpenSSL reject all certificates: add its root"
+        "publishes {0} as a root, but it is not self-signed, so peers with OpenSSL reject all \
+         certificates: add its root"
     )]
     NoRoot(String),
     #[error(
-        "keeps the published root {0}, which its own files lack: when no workload needs it, delete istio-ca-secret if it is \
-         the root of that; otherwise add it to root-cert.pem, and remove it there"
+        "keeps the published root {0}, which its own files lack: when no workload needs it, \
+         delete istio-ca-secret if it is the root of that; otherwise add it to root-cert.pem, and \
+         remove it there"
     )]
     RootInherited(String),
 }

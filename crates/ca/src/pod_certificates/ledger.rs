@@ -1,7 +1,8 @@
 //! Record of how long pod certificates can be valid, for each key of the CA.
 //!
-//! Kubernetes deletes requests after minutes, so a replacement of the key could not find their certificates. The signer
-//! extends this record before it hands out a certificate that it does not cover.
+//! Kubernetes deletes requests after minutes, so a replacement of the key could not find their
+//! certificates. The signer extends this record before it hands out a certificate that it does not
+//! cover.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -100,7 +101,8 @@ pub async fn missing_root<S: CaStore>(
         .filter(|stored| stored.roots().contains(next))
     else {
         return Ok(Some(format!(
-            "ClusterTrustBundle {bundle} does not hold the next root yet (if pod certificates are disabled, delete the ConfigMap {name})"
+            "ClusterTrustBundle {bundle} does not hold the next root yet (if pod certificates are \
+             disabled, delete the ConfigMap {name})"
         )));
     };
 
@@ -120,7 +122,8 @@ pub async fn short_settle_warning<S: CaStore>(
     storage_namespace: &str,
     settle: Duration,
 ) -> Result<Option<String>, StoreError> {
-    const WARNING: &str = "kubelets cache the ClusterTrustBundle for 5 minutes, so with this --settle pods can get a certificate without its root: use 1h or more";
+    const WARNING: &str = "kubelets cache the ClusterTrustBundle for 5 minutes, so with this \
+                           --settle pods can get a certificate without its root: use 1h or more";
 
     if settle >= KUBELET_CACHE {
         return Ok(None);

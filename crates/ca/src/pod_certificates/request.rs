@@ -23,10 +23,12 @@ use crate::store::Namespace;
 
 /// The API server rejects a shorter validity period.
 const MIN_LIFETIME: Duration = Duration::from_secs(3600);
-/// The API server requires this distance between `beginRefreshAt` and both ends of the validity period.
+/// The API server requires this distance between `beginRefreshAt` and both ends of the validity
+/// period.
 const REFRESH_MARGIN: time::Duration = time::Duration::minutes(10);
 
-/// A request without an answer. The API server has verified that the pod runs on the requesting node with this account.
+/// A request without an answer. The API server has verified that the pod runs on the requesting
+/// node with this account.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     pub name: ObjectName,
@@ -57,7 +59,8 @@ pub enum Answer {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     #[error(
-        "the CA issues no certificates in this namespace: check its labels ca.istio.io/override and ca.istio.io/env, then re-create the pod"
+        "the CA issues no certificates in this namespace: check its labels ca.istio.io/override \
+         and ca.istio.io/env, then re-create the pod"
     )]
     Namespace,
     #[error("the signer accepts no userAnnotations: remove them from the podCertificate volume")]
@@ -68,7 +71,8 @@ pub enum Denial {
     Identity(String),
 }
 
-/// A fault of the CA. The request stays open, because the condition `Failed` is as final as a denial.
+/// A fault of the CA. The request stays open, because the condition `Failed` is as final as a
+/// denial.
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
     #[error(

@@ -1,4 +1,5 @@
-//! The order in which open requests are answered: namespaces take turns, and a request that fails delays no other.
+//! The order in which open requests are answered: namespaces take turns, and a request that fails
+//! delays no other.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ const LASTING: u32 = 6;
 #[derive(Default)]
 pub struct Schedule {
     pass: std::vec::IntoIter<Arc<Request>>,
-    /// By UID. An entry stays until the watch reports the answer, so that no request is answered twice.
+    /// By UID. An entry stays until the watch reports the answer, so that no request is answered
+    /// twice.
     started: HashMap<String, Attempts>,
 }
 
@@ -32,8 +34,8 @@ struct Attempts {
 }
 
 impl Schedule {
-    /// The next request to answer, which then counts as answered unless it has [`failed`](Self::failed). Calls `open`
-    /// for all open requests when a pass is complete.
+    /// The next request to answer, which then counts as answered unless it has
+    /// [`failed`](Self::failed). Calls `open` for all open requests when a pass is complete.
     pub fn next(
         &mut self,
         open: impl FnOnce() -> Vec<Arc<Request>>,

@@ -1,4 +1,5 @@
-//! Control loop of the signer. Every replica watches the open requests, so a new leader continues with all of them.
+//! Control loop of the signer. Every replica watches the open requests, so a new leader continues
+//! with all of them.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -46,13 +47,16 @@ pub struct Signer {
 #[derive(Debug, thiserror::Error)]
 enum Problem {
     #[error(
-        "the API server has no PodCertificateRequest or ClusterTrustBundle in certificates.k8s.io/v1: upgrade to Kubernetes 1.37, or disable pod certificates"
+        "the API server has no PodCertificateRequest or ClusterTrustBundle in \
+         certificates.k8s.io/v1: upgrade to Kubernetes 1.37, or disable pod certificates"
     )]
     Unsupported,
     #[error("{0}: grant the permissions that docs/pod-certificates.md lists")]
     Forbidden(Arc<ApiError>),
     #[error(
-        "ClusterTrustBundle {bundle} belongs to another installation, because its annotation {OWNER} is not {namespace}: use another signer name, or, if that installation is gone, delete the bundle and wait a minute"
+        "ClusterTrustBundle {bundle} belongs to another installation, because its annotation \
+         {OWNER} is not {namespace}: use another signer name, or, if that installation is gone, \
+         delete the bundle and wait a minute"
     )]
     Foreign { bundle: String, namespace: String },
     #[error("ClusterTrustBundle {0}: {1}")]
@@ -219,7 +223,8 @@ impl Running {
         } = written;
         match result {
             Ok(()) => self.signer.metrics.count_answer(reason),
-            // If the request was deleted or answered, the watch reports that before the error lasts.
+            // If the request was deleted or answered, the watch reports that before the error
+            // lasts.
             Err(error) => self
                 .schedule
                 .failed(&request, &error.to_string(), Instant::now()),
@@ -261,7 +266,8 @@ impl Running {
         if is_lost {
             tracing::warn!(
                 config_map = ledger::MAP,
-                "the record of pod certificates was lost: a replacement of the key waits for their longest lifetime"
+                "the record of pod certificates was lost: a replacement of the key waits for \
+                 their longest lifetime"
             );
         }
         self.ledger = wanted;
@@ -294,7 +300,8 @@ impl Running {
 
     /// Writes the ledger and the ClusterTrustBundle, if this replica is the leader.
     ///
-    /// The ledger comes first, because a replacement of the key only waits for a bundle that the ledger names.
+    /// The ledger comes first, because a replacement of the key only waits for a bundle that the
+    /// ledger names.
     async fn publish(&mut self) -> Result<(), Problem> {
         let Some(stored) = self.store.objects().map(|objects| objects.bundle) else {
             return Ok(());
@@ -335,7 +342,8 @@ impl Running {
                 .map_err(|error| Problem::Bundle(bundle, error))?;
             if stored.is_some_and(|stored| are_unrelated(&stored.roots(), authority.roots())) {
                 tracing::warn!(
-                    "replaced all roots in the ClusterTrustBundle: earlier pod certificates no longer verify; add the previous root to the CA's roots, or re-create the pods"
+                    "replaced all roots in the ClusterTrustBundle: earlier pod certificates no \
+                     longer verify; add the previous root to the CA's roots, or re-create the pods"
                 );
             }
         }
@@ -343,7 +351,8 @@ impl Running {
     }
 }
 
-/// Always lets the watches run, but does not wait for the next tick of the timer if the time has passed.
+/// Always lets the watches run, but does not wait for the next tick of the timer if the time has
+/// passed.
 async fn wait_until(time: Option<Instant>) {
     match time {
         Some(time) if time <= Instant::now() => tokio::task::yield_now().await,

@@ -6,9 +6,10 @@
 //!
 //! 3. **drop**: the old roots are removed from the bundle.
 //!
-//! The next phase must not start before all workloads have the result of the current one; [`Readiness`] lists what is
-//! missing. ConfigMaps, Secrets and the records of pod certificates are checked. Clients of the CSR service cannot be
-//! checked, so the maximum lifetime of their certificates must pass.
+//! The next phase must not start before all workloads have the result of the current one;
+//! [`Readiness`] lists what is missing. ConfigMaps, Secrets and the records of pod certificates are
+//! checked. Clients of the CSR service cannot be checked, so the maximum lifetime of their
+//! certificates must pass.
 
 use std::time::Duration;
 
@@ -260,7 +261,8 @@ async fn maps_lacking_root<S: CaStore>(
 
     let mut missing = Vec::new();
     for name in distribution::root_map_names(&namespaces, &options.storage_namespace, maps) {
-        // The namespace may be outside the scope of the service, and no workload has old roots from there.
+        // The namespace may be outside the scope of the service, and no workload has old roots from
+        // there.
         let Some(map) = existing.get(&name) else {
             continue;
         };

@@ -69,10 +69,12 @@ impl CallLimiter {
         }
     }
 
-    /// Waits for the turn of `namespace`. Returns `None` if too many calls wait, and most are from this namespace.
+    /// Waits for the turn of `namespace`. Returns `None` if too many calls wait, and most are from
+    /// this namespace.
     pub async fn acquire(&self, namespace: &str) -> Option<Slot<String>> {
         let slot = self.slots.acquire(namespace.to_owned()).await;
-        // Signing does not yield. Without this, other calls would wait in the queue of the runtime instead.
+        // Signing does not yield. Without this, other calls would wait in the queue of the runtime
+        // instead.
         tokio::task::yield_now().await;
         slot
     }

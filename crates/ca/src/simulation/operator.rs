@@ -1,5 +1,5 @@
-//! An operator who renews, moves, revokes and restores as the manual says, and sometimes makes a mistake that the CA must
-//! refuse.
+//! An operator who renews, moves, revokes and restores as the manual says, and sometimes makes a
+//! mistake that the CA must refuse.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -360,7 +360,8 @@ fn common_name(ca: &TestCa) -> String {
         .to_owned()
 }
 
-/// A root for 700 days, or a certificate of `issuer` for 400. It has the key of `previous`, if there is one.
+/// A root for 700 days, or a certificate of `issuer` for 400. It has the key of `previous`, if
+/// there is one.
 fn certify(
     issuer: Option<&TestCa>,
     previous: Option<&TestCa>,

@@ -5,10 +5,12 @@
 //! DIR/configmaps/NAMESPACE/NAME.json
 //! ```
 //!
-//! The files are valid manifests for `kubectl apply -f`. They are replaced atomically, so readers never see a partial
-//! file. ServiceAccounts, Namespaces and Ingresses come from the directories of `manifests`.
+//! The files are valid manifests for `kubectl apply -f`. They are replaced atomically, so readers
+//! never see a partial file. ServiceAccounts, Namespaces and Ingresses come from the directories of
+//! `manifests`.
 //!
-//! An invalid file does not affect others. If the CA can re-create its content, it is read as an empty object.
+//! An invalid file does not affect others. If the CA can re-create its content, it is read as an
+//! empty object.
 
 mod manifests;
 mod watches;
@@ -54,8 +56,8 @@ pub struct DirectoryStore {
 }
 
 impl DirectoryStore {
-    /// The CA writes to `state` and reads manifests from the directories in `manifests`. Does not access the files
-    /// yet.
+    /// The CA writes to `state` and reads manifests from the directories in `manifests`. Does not
+    /// access the files yet.
     pub fn new(state: impl Into<PathBuf>, manifests: Vec<PathBuf>) -> Self {
         let state = state.into();
         Self {
@@ -66,7 +68,8 @@ impl DirectoryStore {
         }
     }
 
-    /// Watches the directories for changes. If that fails, every call of `change_token` checks all files.
+    /// Watches the directories for changes. If that fails, every call of `change_token` checks all
+    /// files.
     pub fn follow(mut self, storage_namespace: &str) -> Self {
         self.storage_namespace = Some(storage_namespace.to_owned());
         let own = self.create_state_directories();
@@ -79,8 +82,8 @@ impl DirectoryStore {
         self
     }
 
-    /// Creates and returns the directories that the CA writes to. Deletes old temporary files, which may contain
-    /// private keys.
+    /// Creates and returns the directories that the CA writes to. Deletes old temporary files,
+    /// which may contain private keys.
     pub fn create_state_directories(&self) -> [PathBuf; 2] {
         let own = [Kind::Secret, Kind::ConfigMap].map(|kind| self.state.join(kind.folder()));
         for folder in &own {
@@ -111,8 +114,8 @@ impl DirectoryStore {
 
     /// Reads all objects of one kind.
     ///
-    /// The names come from the paths, not from the content. For an invalid file, `unreadable` returns a replacement
-    /// or `None` to skip it.
+    /// The names come from the paths, not from the content. For an invalid file, `unreadable`
+    /// returns a replacement or `None` to skip it.
     fn read_all<T>(
         &self,
         kind: Kind,
@@ -166,7 +169,8 @@ impl DirectoryStore {
             .unwrap_or_else(panicked)
     }
 
-    /// Creates the file (`version` is `None`) or replaces exactly that version, by renaming a draft.
+    /// Creates the file (`version` is `None`) or replaces exactly that version, by renaming a
+    /// draft.
     fn write(
         &self,
         kind: Kind,
@@ -368,7 +372,8 @@ impl CaStore for DirectoryStore {
         let (documents, _) = self.manifests.read();
         let mut all: BTreeMap<String, Namespace> = BTreeMap::new();
 
-        // Without a manifest, a namespace exists if it contains a Secret, a ServiceAccount or the CA.
+        // Without a manifest, a namespace exists if it contains a Secret, a ServiceAccount or the
+        // CA.
         let folders = list(&self.state.join(Kind::Secret.folder()))?;
         let of_secrets = folders
             .iter()

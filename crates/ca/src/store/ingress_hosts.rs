@@ -1,4 +1,5 @@
-//! Translation of an Ingress for the CA. A change of its paths or other annotations starts no reconciliation.
+//! Translation of an Ingress for the CA. A change of its paths or other annotations starts no
+//! reconciliation.
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::names::object::ObjectName;

@@ -1,8 +1,8 @@
 //! Store on the Kubernetes API server.
 //!
-//! Updates are patches with a precondition on `resourceVersion`; they preserve fields of other writers. With
-//! [`KubernetesStore::follow`], lists come from watches; otherwise every call is a request. Single Secrets, such as the
-//! root, are always read from the API server.
+//! Updates are patches with a precondition on `resourceVersion`; they preserve fields of other
+//! writers. With [`KubernetesStore::follow`], lists come from watches; otherwise every call is a
+//! request. Single Secrets, such as the root, are always read from the API server.
 
 mod kinds;
 mod mirror;
@@ -314,7 +314,8 @@ impl CaStore for KubernetesStore {
         .await
     }
 
-    /// Asks the API server, because a watch can lag. It lists, since the roles of the CA do not allow `get`.
+    /// Asks the API server, because a watch can lag. It lists, since the roles of the CA do not
+    /// allow `get`.
     async fn config_map(&self, name: &ObjectName) -> Result<Option<RawConfigMap>, StoreError> {
         let watched = self
             .mirrors()
@@ -485,7 +486,8 @@ fn path_of(secret: &ObjectName) -> String {
         .path_of(&secret.name)
 }
 
-/// JSON patch (RFC 6902) with a precondition: the API server answers 409 if the version is outdated.
+/// JSON patch (RFC 6902) with a precondition: the API server answers 409 if the version is
+/// outdated.
 fn patch(version: &ResourceVersion, parts: Vec<(&'static str, Value)>) -> Zeroizing<String> {
     let mut patch =
         vec![json!({ "op": "replace", "path": "/metadata/resourceVersion", "value": version.0 })];

@@ -4,7 +4,8 @@ use portcullis_kube::ApiObject;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-/// Installations with the same storage namespace share root and leader, so it identifies the writer.
+/// Installations with the same storage namespace share root and leader, so it identifies the
+/// writer.
 pub const OWNER: &str = "ca.portcullis.dev/storage-namespace";
 /// When the roots last changed.
 pub const PUBLISHED: &str = "ca.portcullis.dev/published";

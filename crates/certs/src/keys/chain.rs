@@ -1,4 +1,5 @@
-//! The certificate chain of a key pair: finds the leaf, sorts the other certificates and reads the leaf's fields.
+//! The certificate chain of a key pair: finds the leaf, sorts the other certificates and reads the
+//! leaf's fields.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ const TLS_FEATURE: Oid<'_> = oid!(1.3.6.1.5.5.7.1.24);
 const STATUS_REQUEST: u32 = 5;
 
 impl KeyPair {
-    /// Parses certificates in DER, each with its line number. The leaf is the one with the public key `public`.
+    /// Parses certificates in DER, each with its line number. The leaf is the one with the public
+    /// key `public`.
     pub(super) fn assemble<'a>(
         ders: impl Iterator<Item = (usize, &'a [u8])>,
         public: &[u8],
@@ -150,8 +152,8 @@ impl Period {
     }
 }
 
-/// Period in which clients accept the chain: the leaf and each certificate up to a trusted root must be valid. If a
-/// certificate has several issuers, the one that is valid longest counts.
+/// Period in which clients accept the chain: the leaf and each certificate up to a trusted root
+/// must be valid. If a certificate has several issuers, the one that is valid longest counts.
 fn accepted_period(chain: &[ChainCertificate<'_>]) -> Period {
     let Some(leaf) = chain.first() else {
         return Period::ALWAYS;
@@ -221,8 +223,8 @@ pub(super) fn decode(
     }
 }
 
-/// Splits the certificates into the chain of `leaf` and the rest. A certificate can have several issuers if an
-/// authority is cross-signed; all of them are kept.
+/// Splits the certificates into the chain of `leaf` and the rest. A certificate can have several
+/// issuers if an authority is cross-signed; all of them are kept.
 fn extract_chain(
     certificates: Vec<ChainCertificate<'_>>,
     leaf: usize,
@@ -241,8 +243,8 @@ fn extract_chain(
     (chain, rest)
 }
 
-/// Compares names and, if both exist, key identifiers (RFC 5280, section 4.2.1.1). Does not verify signatures;
-/// clients do.
+/// Compares names and, if both exist, key identifiers (RFC 5280, section 4.2.1.1). Does not verify
+/// signatures; clients do.
 pub(super) fn may_have_issued(issuer: &ChainCertificate<'_>, child: &ChainCertificate<'_>) -> bool {
     if issuer.subject != child.issuer {
         return false;
@@ -352,8 +354,8 @@ fn addresses(leaf: &ChainCertificate<'_>) -> Vec<IpAddr> {
     addresses
 }
 
-/// `None` for names that clients do not match: with a port or trailing dot, IP addresses, and wildcards directly
-/// below a top-level domain.
+/// `None` for names that clients do not match: with a port or trailing dot, IP addresses, and
+/// wildcards directly below a top-level domain.
 fn host_pattern(written: &str) -> Option<HostPattern> {
     if written.is_empty() || written.ends_with('.') || written.contains([':', '[']) {
         return None;
@@ -364,7 +366,8 @@ fn host_pattern(written: &str) -> Option<HostPattern> {
     }
 }
 
-/// Lower-case hex like `openssl x509 -serial`, without the leading zero byte that marks it as positive.
+/// Lower-case hex like `openssl x509 -serial`, without the leading zero byte that marks it as
+/// positive.
 pub fn serial(bytes: &[u8]) -> String {
     HEXLOWER.encode(match bytes {
         [0, rest @ ..] if !rest.is_empty() => rest,

@@ -1,5 +1,6 @@
-//! Key types that a client supports, according to the signature schemes, cipher suites and curves of its ClientHello.
-//! [`HostCertificates::select`](crate::map::HostCertificates::select) chooses a certificate by them.
+//! Key types that a client supports, according to the signature schemes, cipher suites and curves
+//! of its ClientHello. [`HostCertificates::select`](crate::map::HostCertificates::select) chooses a
+//! certificate by them.
 
 use rustls::{NamedGroup, SignatureScheme};
 
@@ -21,8 +22,8 @@ impl ClientKeys {
             .fold(Self::NONE, Self::with)
     }
 
-    /// For TLS 1.2: removes ML-DSA, and ECDSA keys on curves other than `groups` (RFC 8422, section 5.3). A client that
-    /// lists no groups accepts all curves.
+    /// For TLS 1.2: removes ML-DSA, and ECDSA keys on curves other than `groups` (RFC 8422, section
+    /// 5.3). A client that lists no groups accepts all curves.
     #[must_use]
     pub fn on_curves(self, groups: Option<&[NamedGroup]>) -> Self {
         let groups = groups.unwrap_or(&[
@@ -66,7 +67,8 @@ impl ClientKeys {
     }
 }
 
-/// In TLS 1.3 each ECDSA scheme has a fixed curve (RFC 8446, section 4.2.3); rustls also enforces that in TLS 1.2.
+/// In TLS 1.3 each ECDSA scheme has a fixed curve (RFC 8446, section 4.2.3); rustls also enforces
+/// that in TLS 1.2.
 fn algorithm_of(scheme: SignatureScheme) -> Option<Algorithm> {
     Some(match scheme {
         SignatureScheme::ML_DSA_44 => Algorithm::MlDsa44,

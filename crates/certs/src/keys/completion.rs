@@ -1,5 +1,5 @@
-//! Completion of a chain with certificates from elsewhere. Each one must have signed the certificate below it, so where
-//! it comes from needs no trust.
+//! Completion of a chain with certificates from elsewhere. Each one must have signed the
+//! certificate below it, so where it comes from needs no trust.
 
 use std::cmp::Reverse;
 

@@ -1,5 +1,5 @@
-//! Conversion of other encodings to PEM: UTF-16, DER, base64 without BEGIN and END lines, and base64-encoded PEM, which
-//! results from pasting the output of `base64 tls.crt` into `stringData`.
+//! Conversion of other encodings to PEM: UTF-16, DER, base64 without BEGIN and END lines, and
+//! base64-encoded PEM, which results from pasting the output of `base64 tls.crt` into `stringData`.
 
 use memchr::memmem;
 use portcullis_base::text;
@@ -29,7 +29,8 @@ pub(super) fn to_pem(input: &[u8], part: Part) -> Option<Zeroizing<Vec<u8>>> {
     label_of(&decoded, part).map(|label| encode(label, &decoded))
 }
 
-/// Whether `input` starts like a PKCS #12 file, also in base64: a SEQUENCE with version 3 (RFC 7292, section 4).
+/// Whether `input` starts like a PKCS #12 file, also in base64: a SEQUENCE with version 3
+/// (RFC 7292, section 4).
 pub(super) fn is_pkcs12(input: &[u8]) -> bool {
     let has_version_3 = |ber: &[u8]| {
         let [0x30, length, rest @ ..] = ber else {

@@ -1,4 +1,5 @@
-//! Errors and warnings of key pairs. They never contain input bytes, so they can be logged and displayed.
+//! Errors and warnings of key pairs. They never contain input bytes, so they can be logged and
+//! displayed.
 
 use std::fmt;
 
@@ -17,7 +18,8 @@ pub enum KeyPairError {
         problem: PemProblem,
     },
     #[error(
-        "no PEM block of type CERTIFICATE found: store the issued certificate, not its signing request"
+        "no PEM block of type CERTIFICATE found: store the issued certificate, not its signing \
+         request"
     )]
     CertificateMissing,
     #[error("more than {MAX_CERTIFICATES} certificates")]
@@ -35,11 +37,13 @@ pub enum KeyPairError {
     #[error("the private key in line {line} is encrypted: store it without a passphrase")]
     KeyEncrypted { line: usize },
     #[error(
-        "the private key in line {line} is {what}: use a PEM key for RSA, ECDSA (P-256, P-384, P-521), Ed25519 or ML-DSA"
+        "the private key in line {line} is {what}: use a PEM key for RSA, ECDSA (P-256, P-384, \
+         P-521), Ed25519 or ML-DSA"
     )]
     KeyUnsupported { line: usize, what: &'static str },
     #[error(
-        "PKCS #12 is not supported: convert the file to PEM with `openssl pkcs12 -nodes -in FILE -out NAME.pem`"
+        "PKCS #12 is not supported: convert the file to PEM with `openssl pkcs12 -nodes -in FILE \
+         -out NAME.pem`"
     )]
     Pkcs12(Part),
     #[error(
@@ -51,7 +55,8 @@ pub enum KeyPairError {
     #[error("the RSA key has {bits} bits: at most 4096 are supported")]
     KeyTooLarge { bits: usize },
     #[error(
-        "the private key does not match any of the certificates: store the key that was made for the certificate"
+        "the private key does not match any of the certificates: store the key that was made for \
+         the certificate"
     )]
     KeyMismatch,
 }
@@ -140,7 +145,8 @@ pub enum KeyPairWarning {
     #[error("line {line}: this certificate is not part of the chain and is ignored")]
     UnrelatedCertificate { line: usize },
     #[error(
-        "{count} names of the certificate are not host names or one-label wildcards and are ignored"
+        "{count} names of the certificate are not host names or one-label wildcards and are \
+         ignored"
     )]
     NamesIgnored { count: usize },
 }

@@ -1,7 +1,8 @@
-//! Shared intermediate certificates, so that 10,000 certificates of one issuer need its bytes only once.
+//! Shared intermediate certificates, so that 10,000 certificates of one issuer need its bytes only
+//! once.
 //!
-//! rustls requires owned or static bytes, so shared certificates are never freed. [`LIMIT`] bounds their total size;
-//! beyond it each chain gets its own copy.
+//! rustls requires owned or static bytes, so shared certificates are never freed. [`LIMIT`] bounds
+//! their total size; beyond it each chain gets its own copy.
 
 use std::collections::HashSet;
 use std::sync::{LazyLock, Mutex, PoisonError};

@@ -1,4 +1,5 @@
-//! Who issued a chain, as far as clients care. The [gate](crate::gate) compares two of these without parsing.
+//! Who issued a chain, as far as clients care. The [gate](crate::gate) compares two of these
+//! without parsing.
 
 use portcullis_base::digests::Sha256;
 use serde::{Deserialize, Serialize};

@@ -6,8 +6,9 @@ use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 use super::sha256;
 
-/// Equal for names that differ only in string types, case, insignificant spaces, or the order within a relative
-/// distinguished name. Unicode is not normalized, which OpenSSL does not do either.
+/// Equal for names that differ only in string types, case, insignificant spaces, or the order
+/// within a relative distinguished name. Unicode is not normalized, which OpenSSL does not do
+/// either.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NameId(Sha256);
 

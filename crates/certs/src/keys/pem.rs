@@ -1,7 +1,8 @@
-//! Tolerant PEM parser (RFC 7468): accepts all line ends, extra whitespace, byte-order marks, text between blocks,
-//! files joined without a newline, and RFC 1421 headers of encrypted keys.
+//! Tolerant PEM parser (RFC 7468): accepts all line ends, extra whitespace, byte-order marks, text
+//! between blocks, files joined without a newline, and RFC 1421 headers of encrypted keys.
 //!
-//! Not done by a library, because errors need line numbers and encrypted keys must be distinguished from damaged ones.
+//! Not done by a library, because errors need line numbers and encrypted keys must be distinguished
+//! from damaged ones.
 
 use base64::Engine;
 use base64::engine::DecodePaddingMode;
@@ -25,8 +26,8 @@ pub(super) struct Block<'a> {
 }
 
 impl Block<'_> {
-    /// Decodes the contents. Buffers are allocated in their final size, because growing would leave copies that are not
-    /// wiped.
+    /// Decodes the contents. Buffers are allocated in their final size, because growing would leave
+    /// copies that are not wiped.
     pub fn der(&self) -> Result<Zeroizing<Vec<u8>>, KeyPairError> {
         let invalid = KeyPairError::PemInvalid {
             part: self.part,
@@ -175,7 +176,8 @@ impl<'a> Block<'a> {
     }
 }
 
-/// Ignores whitespace. The buffers have their final size, because a reallocation would leave a copy of a key in memory.
+/// Ignores whitespace. The buffers have their final size, because a reallocation would leave a copy
+/// of a key in memory.
 pub(super) fn decode_base64(lines: &[&[u8]]) -> Option<Zeroizing<Vec<u8>>> {
     let mut text = Zeroizing::new(Vec::with_capacity(
         lines.iter().map(|line| line.len()).sum(),

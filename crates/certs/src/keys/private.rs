@@ -1,5 +1,5 @@
-//! Parser for private keys in PKCS#1, SEC1 and PKCS#8. Type and size are checked before aws-lc parses the key, so that
-//! errors have a clear reason and oversized keys cost nothing.
+//! Parser for private keys in PKCS#1, SEC1 and PKCS#8. Type and size are checked before aws-lc
+//! parses the key, so that errors have a clear reason and oversized keys cost nothing.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -33,8 +33,9 @@ pub(super) struct KeyDer {
 }
 
 impl KeyDer {
-    /// A loaded ECDSA key takes five times the memory of its encoding, and loading it costs less than a handshake. So
-    /// it is dropped after the checks, and hosts without traffic never need it again.
+    /// A loaded ECDSA key takes five times the memory of its encoding, and loading it costs less
+    /// than a handshake. So it is dropped after the checks, and hosts without traffic never need it
+    /// again.
     fn ecdsa(&self) -> Option<&dyn SigningKey> {
         let load = || {
             let key = match self.label {
@@ -70,7 +71,8 @@ impl fmt::Debug for KeyDer {
 }
 
 impl PrivateKey {
-    /// Reads the first private key of `text`, ignoring parameter blocks, certificates and other text.
+    /// Reads the first private key of `text`, ignoring parameter blocks, certificates and other
+    /// text.
     pub fn read(text: &[u8], warnings: &mut Vec<KeyPairWarning>) -> Result<Self, KeyPairError> {
         if text.len() > MAX_PEM_BYTES {
             return Err(KeyPairError::TooLarge(Part::Key));

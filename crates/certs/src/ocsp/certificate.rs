@@ -1,5 +1,5 @@
-//! Revocation data in a certificate chain: OCSP responder URL, must-staple and issuer. The URL is not trusted;
-//! `stapler` validates it before use.
+//! Revocation data in a certificate chain: OCSP responder URL, must-staple and issuer. The URL is
+//! not trusted; `stapler` validates it before use.
 
 use portcullis_base::digests::Fingerprint;
 use rustls_pki_types::CertificateDer;
@@ -14,13 +14,15 @@ use crate::keys::{NameId, is_http, sha256};
 const AD_OCSP: &str = "1.3.6.1.5.5.7.48.1";
 /// id-pe-tlsfeature (RFC 7633).
 const TLS_FEATURE: &str = "1.3.6.1.5.5.7.1.24";
-/// The TLS extension `status_request`. A certificate that lists it in id-pe-tlsfeature requires stapling.
+/// The TLS extension `status_request`. A certificate that lists it in id-pe-tlsfeature requires
+/// stapling.
 const STATUS_REQUEST: u16 = 5;
 
 /// The parts of a chain that stapling depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OcspFacts {
-    /// The first http or https responder URL of the leaf, otherwise the first of any scheme. Not validated.
+    /// The first http or https responder URL of the leaf, otherwise the first of any scheme. Not
+    /// validated.
     pub url: Option<String>,
     /// The leaf requires stapling (RFC 7633).
     pub must_staple: bool,

@@ -1,7 +1,8 @@
-//! OCSP requests with one CertID and no nonce, as recommended by RFC 5019; sent by GET if the URL is short enough.
+//! OCSP requests with one CertID and no nonce, as recommended by RFC 5019; sent by GET if the URL
+//! is short enough.
 //!
-//! The SHA-1 hashes only identify the issuer, so their weakness does not matter, and many responders support no
-//! other. With a nonce the responder could not use cached responses.
+//! The SHA-1 hashes only identify the issuer, so their weakness does not matter, and many
+//! responders support no other. With a nonce the responder could not use cached responses.
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::Engine;
@@ -62,8 +63,8 @@ impl Request {
         &self.der
     }
 
-    /// URL for GET (RFC 6960, appendix A.1). `None` if POST is required: the URL would be longer than
-    /// [`MAX_GET_URL`], or the responder's URL has a query.
+    /// URL for GET (RFC 6960, appendix A.1). `None` if POST is required: the URL would be longer
+    /// than [`MAX_GET_URL`], or the responder's URL has a query.
     pub fn get_url(&self, responder: &str) -> Option<String> {
         if responder.contains(['?', '#']) {
             return None;
@@ -112,8 +113,8 @@ fn sha1(bytes: &[u8]) -> OctetString {
     OctetString::new(digest.as_ref()).expect("20 bytes fit into an octet string")
 }
 
-/// Keeps the exact encoding of the certificate, even if it is negative or padded, because responders compare these
-/// bytes.
+/// Keeps the exact encoding of the certificate, even if it is negative or padded, because
+/// responders compare these bytes.
 fn serial(contents: &[u8]) -> der::Result<SerialNumber> {
     let length = u8::try_from(contents.len())
         .ok()

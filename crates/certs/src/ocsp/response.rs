@@ -1,6 +1,7 @@
 //! Verification of OCSP responses. [`verify`] is the only way to create a [`Staple`].
 //!
-//! No part of a response is trusted before its signature and dates are verified, not even the status "revoked".
+//! No part of a response is trusted before its signature and dates are verified, not even the
+//! status "revoked".
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ use super::signed::{SignatureFault, Signed, certificates};
 pub const MAX_SKEW: i64 = 300;
 /// How long a response without nextUpdate is used, in seconds.
 pub const VALIDITY_WITHOUT_NEXT_UPDATE: i64 = 3600;
-/// Maximum number of certificates in a response that are checked; each may cost a signature verification.
+/// Maximum number of certificates in a response that are checked; each may cost a signature
+/// verification.
 const MAX_CERTIFICATES: usize = 4;
 /// id-kp-OCSPSigning (1.3.6.1.5.5.7.3.9) in DER, for webpki.
 const OCSP_SIGNING: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x09];
@@ -35,8 +37,8 @@ pub struct Staple {
     /// The response as sent by the responder.
     pub der: Arc<[u8]>,
     pub this_update: Timestamp,
-    /// The response must not be sent from this second on: nextUpdate, or one hour after thisUpdate if it is missing,
-    /// but at most the expiry of the delegated responder's certificate.
+    /// The response must not be sent from this second on: nextUpdate, or one hour after thisUpdate
+    /// if it is missing, but at most the expiry of the delegated responder's certificate.
     pub next_update: Timestamp,
     /// Time of the signature.
     pub produced_at: Timestamp,
@@ -72,7 +74,8 @@ pub enum ResponseError {
     #[error("the response has an unknown critical extension")]
     CriticalExtension,
     #[error(
-        "the response is about another certificate, or its CertID has another hash than the request"
+        "the response is about another certificate, or its CertID has another hash than the \
+         request"
     )]
     OtherCertificate,
     #[error("the response has several entries for the certificate")]
@@ -109,8 +112,8 @@ pub enum ResponseError {
 
 /// Verifies an OCSP response for `leaf`, issued by `issuer`.
 ///
-/// [`ResponseError::Revoked`] and [`ResponseError::Unknown`] are verified statuses; all other errors say nothing about
-/// the certificate.
+/// [`ResponseError::Revoked`] and [`ResponseError::Unknown`] are verified statuses; all other
+/// errors say nothing about the certificate.
 pub fn verify(
     der: &[u8],
     leaf: &CertificateDer<'_>,
@@ -145,7 +148,8 @@ pub fn verify(
     })
 }
 
-/// thisUpdate and nextUpdate of the first entry, without verification, to detect expired files in the cache.
+/// thisUpdate and nextUpdate of the first entry, without verification, to detect expired files in
+/// the cache.
 pub fn unverified_window(der: &[u8]) -> Option<(Timestamp, Timestamp)> {
     let basic = basic_response(der).ok()?;
     let signed = Signed::read(&basic).ok()?;

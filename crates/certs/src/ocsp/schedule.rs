@@ -1,7 +1,8 @@
 //! Schedule of OCSP requests.
 //!
-//! A response is renewed after half of its validity, which leaves the other half for retries. After a failure the delay
-//! doubles. Both delays are randomized, so that certificates loaded together are not renewed together.
+//! A response is renewed after half of its validity, which leaves the other half for retries. After
+//! a failure the delay doubles. Both delays are randomized, so that certificates loaded together
+//! are not renewed together.
 
 use std::time::Duration;
 
@@ -22,8 +23,8 @@ const REFRESH_SPREAD: f64 = 0.1;
 
 /// Delay until `staple` is renewed. `now` is the Unix time, `chance` a random number in `0.0..1.0`.
 ///
-/// If more than half of the validity has passed, as with cached responses, it is renewed after half of the remaining
-/// time.
+/// If more than half of the validity has passed, as with cached responses, it is renewed after half
+/// of the remaining time.
 pub fn refresh_delay(staple: &Staple, now: Duration, chance: f64) -> Duration {
     let share = 0.5 + (chance.clamp(0.0, 1.0) - 0.5) * REFRESH_SPREAD;
     let issued = staple.this_update.since_epoch();
@@ -36,8 +37,8 @@ pub fn refresh_delay(staple: &Staple, now: Duration, chance: f64) -> Duration {
     delay.clamp(MIN_DELAY, MAX_REFRESH)
 }
 
-/// Delay after the `failures`-th consecutive failure: doubles from [`FIRST_RETRY`] to [`MAX_RETRY`], then is reduced
-/// by up to half. `chance` is a random number in `0.0..1.0`.
+/// Delay after the `failures`-th consecutive failure: doubles from [`FIRST_RETRY`] to
+/// [`MAX_RETRY`], then is reduced by up to half. `chance` is a random number in `0.0..1.0`.
 pub fn retry_delay(failures: u32, chance: f64) -> Duration {
     with_jitter(
         Backoff::new(FIRST_RETRY, MAX_RETRY).delay(failures.saturating_sub(1)),

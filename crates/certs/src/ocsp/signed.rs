@@ -1,6 +1,7 @@
 //! Signed DER structures: certificates, basic OCSP responses and revocation lists.
 //!
-//! Signatures are verified over the received bytes, because decoding and encoding again could change them.
+//! Signatures are verified over the received bytes, because decoding and encoding again could
+//! change them.
 
 use rustls_pki_types::CertificateDer;
 use webpki::EndEntityCert;
@@ -51,7 +52,8 @@ impl<'a> Signed<'a> {
     /// Verifies the signature with the key of `signer`.
     pub fn verify(&self, signer: &CertificateDer<'_>) -> Result<(), SignatureFault> {
         let signer = EndEntityCert::try_from(signer).map_err(|_| SignatureFault::BadSigner)?;
-        // One identifier can match several algorithms: ecdsa-with-SHA256 is tried with P-256, P-384 and P-521.
+        // One identifier can match several algorithms: ecdsa-with-SHA256 is tried with P-256, P-384
+        // and P-521.
         let mut fault = SignatureFault::Unsupported;
         for &algorithm in webpki::ALL_VERIFICATION_ALGS {
             if algorithm.signature_alg_id().as_ref() != self.algorithm {

@@ -1,5 +1,5 @@
-//! Certificate chain and key with a stapled OCSP response. `compile` creates it once for each response, so that
-//! handshakes do not copy the chain.
+//! Certificate chain and key with a stapled OCSP response. `compile` creates it once for each
+//! response, so that handshakes do not copy the chain.
 
 use std::fmt;
 use std::sync::Arc;

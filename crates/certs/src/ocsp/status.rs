@@ -1,5 +1,5 @@
-//! OCSP status of certificates, which `stapler` reports to the store, `compile` and the admin port. It contains
-//! a staple only if the response was verified for this leaf.
+//! OCSP status of certificates, which `stapler` reports to the store, `compile` and the admin port.
+//! It contains a staple only if the response was verified for this leaf.
 
 use std::sync::Arc;
 
@@ -55,8 +55,8 @@ impl OcspState {
     }
 }
 
-/// A verified status "revoked" or "unknown". It stays in effect, also across generations, until the responder returns
-/// "good" with a later thisUpdate.
+/// A verified status "revoked" or "unknown". It stays in effect, also across generations, until the
+/// responder returns "good" with a later thisUpdate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Withdrawal {
     pub revoked: bool,

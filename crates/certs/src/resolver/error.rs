@@ -48,7 +48,8 @@ pub enum ErrorKind {
     IntermediateMissing,
     /// The certificate is from a staging CA, or a temporary one of cert-manager.
     TestIssuer,
-    /// The chain leads to another root that is not public, or the certificate is self-signed after an issued one.
+    /// The chain leads to another root that is not public, or the certificate is self-signed after
+    /// an issued one.
     RootChanged,
     /// The key is of another type than that of the predecessor.
     KeyTypeChanged,

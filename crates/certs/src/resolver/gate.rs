@@ -42,7 +42,8 @@ impl Gate {
         Self { is_strict: true }
     }
 
-    /// Checks `new` as the replacement of `old`. [`Resolver::renew`](crate::Resolver::renew) also applies the result.
+    /// Checks `new` as the replacement of `old`. [`Resolver::renew`](crate::Resolver::renew) also
+    /// applies the result.
     ///
     /// # Errors
     ///
@@ -58,7 +59,8 @@ impl Gate {
         new: KeyPair,
         is_revoked: impl Fn(&KeyPair) -> bool,
     ) -> Result<Renewal, Error> {
-        // A renewal that lacks an intermediate is completed from the old chain before it is checked.
+        // A renewal that lacks an intermediate is completed from the old chain before it is
+        // checked.
         let old_issuers: Vec<_> = old
             .chain()
             .iter()

@@ -1,4 +1,5 @@
-//! Mutable state of a resolver: all certificates, their OCSP status, and the channel to the stapler.
+//! Mutable state of a resolver: all certificates, their OCSP status, and the channel to the
+//! stapler.
 //!
 //! The cost of a change depends on the certificates that it touches, not on the number of others.
 
@@ -22,8 +23,8 @@ use crate::map::Stapling;
 use crate::ocsp::{self, Stapled};
 use crate::stapler::{StapleRequest, Update};
 
-/// Unexpired certificates for one name and algorithm that handshakes choose from. The limit keeps changes and
-/// handshakes cheap if thousands of certificates share a name.
+/// Unexpired certificates for one name and algorithm that handshakes choose from. The limit keeps
+/// changes and handshakes cheap if thousands of certificates share a name.
 const MAX_CANDIDATES: usize = 8;
 
 /// Certificates by sequence number, which grows with each insertion.
@@ -212,7 +213,8 @@ impl Inventory {
         self.table.clone()
     }
 
-    /// Indexes `pair` as the latest insertion. If it is present, it only gets a new sequence number.
+    /// Indexes `pair` as the latest insertion. If it is present, it only gets a new sequence
+    /// number.
     fn add(&mut self, pair: KeyPair) {
         self.last_sequence_number += 1;
         let number = self.last_sequence_number;
@@ -268,7 +270,8 @@ impl Inventory {
         self.last_task
     }
 
-    /// Closes the channel of the previous task, which then exits. `None` if a later task has started.
+    /// Closes the channel of the previous task, which then exits. `None` if a later task has
+    /// started.
     pub fn connect(&mut self, task: u64) -> Option<mpsc::UnboundedReceiver<Update>> {
         if self
             .task
@@ -305,7 +308,8 @@ impl Inventory {
             return;
         };
 
-        // A new task does not know the staples of its predecessor. They stay until they expire or are withdrawn.
+        // A new task does not know the staples of its predecessor. They stay until they expire or
+        // are withdrawn.
         let staple = match &status.staple {
             None if status.withdrawal.is_none() => leaf.status.staple.clone(),
             reported => reported.clone(),
@@ -317,7 +321,8 @@ impl Inventory {
         leaf.publish(&mut self.table);
     }
 
-    /// Reports whether `pair` has a staple, and why not. Returns `None` if it is not in the resolver.
+    /// Reports whether `pair` has a staple, and why not. Returns `None` if it is not in the
+    /// resolver.
     pub fn ocsp_status(&self, pair: &KeyPair, now: Timestamp) -> Option<OcspStatus> {
         if !self.sequence_numbers.contains_key(pair) && !self.table.default.contains(pair) {
             return None;

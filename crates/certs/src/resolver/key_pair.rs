@@ -15,29 +15,33 @@ use crate::stapler::StapleRequest;
 
 /// A certificate chain with its private key.
 ///
-/// Clones are cheap. Pairs with the same chain are equal, also if they were parsed separately. `Debug` prints no key.
+/// Clones are cheap. Pairs with the same chain are equal, also if they were parsed separately.
+/// `Debug` prints no key.
 #[derive(Clone)]
 pub struct KeyPair(Arc<Parsed>);
 
 struct Parsed {
     pair: keys::KeyPair,
-    /// `None` without a responder. Created in advance because it costs a signature verification, which should not
-    /// delay other writers.
+    /// `None` without a responder. Created in advance because it costs a signature verification,
+    /// which should not delay other writers.
     request: Option<StapleRequest>,
 }
 
 impl KeyPair {
-    /// Parses a certificate chain and its private key from PEM. Both arguments may be the same text.
+    /// Parses a certificate chain and its private key from PEM. Both arguments may be the same
+    /// text.
     ///
-    /// The leaf is the first certificate that matches the first key. The others may come in any order; those that are
-    /// not part of its chain are dropped. Stapling requires the issuer of the leaf in the chain.
+    /// The leaf is the first certificate that matches the first key. The others may come in any
+    /// order; those that are not part of its chain are dropped. Stapling requires the issuer of the
+    /// leaf in the chain.
     ///
-    /// Keys are RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521), Ed25519 or ML-DSA, in PKCS #8, PKCS #1 or SEC1.
+    /// Keys are RSA (2048 to 4096 bits), ECDSA (P-256, P-384, P-521), Ed25519 or ML-DSA, in PKCS
+    /// #8, PKCS #1 or SEC1.
     ///
     /// # Errors
     ///
-    /// An input is malformed or longer than 256 KiB, or the key is encrypted, unsupported or matches no certificate.
-    /// Dates and trust are not checked.
+    /// An input is malformed or longer than 256 KiB, or the key is encrypted, unsupported or
+    /// matches no certificate. Dates and trust are not checked.
     ///
     /// ```
     /// # use portcullis_certs::KeyPair;
@@ -72,8 +76,8 @@ impl KeyPair {
 
     /// Combines a chain with any signer, such as a key in an HSM or of another crypto provider.
     ///
-    /// If `key` does not return its [public key](SigningKey::public_key), the leaf must be the first certificate, and
-    /// that it matches is not checked.
+    /// If `key` does not return its [public key](SigningKey::public_key), the leaf must be the
+    /// first certificate, and that it matches is not checked.
     ///
     /// # Errors
     ///
@@ -98,10 +102,12 @@ impl KeyPair {
         Self(Arc::new(Parsed { pair, request }))
     }
 
-    /// The DNS names of the leaf in lower case, or its common name if it has no subject alternative names.
+    /// The DNS names of the leaf in lower case, or its common name if it has no subject alternative
+    /// names.
     ///
-    /// IP addresses, malformed names and wildcards for a top-level domain (`*.test`) are omitted, because clients do
-    /// not match them. A certificate without names can only serve as the default.
+    /// IP addresses, malformed names and wildcards for a top-level domain (`*.test`) are omitted,
+    /// because clients do not match them. A certificate without names can only serve as the
+    /// default.
     pub fn names(&self) -> impl Iterator<Item = String> {
         self.inner().names.iter().map(ToString::to_string)
     }
@@ -139,7 +145,8 @@ impl TryFrom<CertifiedKey> for KeyPair {
     }
 }
 
-/// Dates in certificates and OCSP responses end with the year 9999, which every platform can represent.
+/// Dates in certificates and OCSP responses end with the year 9999, which every platform can
+/// represent.
 pub(super) fn system_time(time: Timestamp) -> SystemTime {
     UNIX_EPOCH
         .checked_add(time.since_epoch())

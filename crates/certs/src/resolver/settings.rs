@@ -19,10 +19,11 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 pub struct OcspSettings(stapler::OcspSettings);
 
 impl OcspSettings {
-    /// Sets the internal networks that may contain responders, such as that of a private CA. The default is none.
+    /// Sets the internal networks that may contain responders, such as that of a private CA. The
+    /// default is none.
     ///
-    /// Certificates determine the responder URL, so only public addresses are contacted otherwise. Loopback, private
-    /// and link-local addresses are blocked.
+    /// Certificates determine the responder URL, so only public addresses are contacted otherwise.
+    /// Loopback, private and link-local addresses are blocked.
     ///
     /// # Errors
     ///
@@ -42,8 +43,8 @@ impl OcspSettings {
         Ok(self)
     }
 
-    /// Sets the time limit of one request, from DNS resolution to the last byte. The default is five seconds; more
-    /// than an hour counts as an hour.
+    /// Sets the time limit of one request, from DNS resolution to the last byte. The default is
+    /// five seconds; more than an hour counts as an hour.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.0.timeout = timeout.min(MAX_TIMEOUT);

@@ -6,9 +6,11 @@ use portcullis_base::clock::Timestamp;
 use super::key_pair::system_time;
 use crate::ocsp::{self, OcspState};
 
-/// Whether a certificate is stapled, and why not. Returned by [`Resolver::ocsp_status`](crate::Resolver::ocsp_status).
+/// Whether a certificate is stapled, and why not. Returned by
+/// [`Resolver::ocsp_status`](crate::Resolver::ocsp_status).
 ///
-/// Only [`Good`](Self::Good) has a staple. In all other states the certificate is served without one.
+/// Only [`Good`](Self::Good) has a staple. In all other states the certificate is served without
+/// one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OcspStatus {

@@ -1,4 +1,5 @@
-//! The fields of a leaf certificate that locate its CRL and its renewal information. None of them is trusted.
+//! The fields of a leaf certificate that locate its CRL and its renewal information. None of them
+//! is trusted.
 
 use data_encoding::BASE64URL_NOPAD;
 use rustls_pki_types::{TrustAnchor, UnixTime};
@@ -56,8 +57,8 @@ impl RevocationFacts {
     }
 }
 
-/// Finds the first HTTP URL of a complete CRL, and the other names of its distribution point in DER.
-/// The list may state its scope with any of these names (RFC 5280, section 6.3.3 (b) (2)).
+/// Finds the first HTTP URL of a complete CRL, and the other names of its distribution point in
+/// DER. The list may state its scope with any of these names (RFC 5280, section 6.3.3 (b) (2)).
 fn crl_point(leaf: &X509Certificate<'_>) -> Option<(String, Vec<Vec<u8>>)> {
     let is_points =
         |extension: &&X509Extension<'_>| extension.oid == OID_X509_EXT_CRL_DISTRIBUTION_POINTS;

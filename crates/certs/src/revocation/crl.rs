@@ -79,7 +79,8 @@ impl From<Malformed> for CrlError {
     }
 }
 
-/// `body` is in DER, or in PEM as some private CAs serve it. `serials` are the contents of DER INTEGERs.
+/// `body` is in DER, or in PEM as some private CAs serve it. `serials` are the contents of DER
+/// INTEGERs.
 pub fn verify(
     body: &[u8],
     scope: &Scope,

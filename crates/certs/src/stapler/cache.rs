@@ -1,8 +1,9 @@
 //! On-disk cache of OCSP responses, so that staples and revocations survive a restart.
 //!
-//! Each certificate has a file in `<state-dir>/ocsp/`, named by the fingerprint of the leaf, with the original
-//! response: `.der` for a staple, `.withdrawn` for a response with the status `revoked` or `unknown`. Files are
-//! replaced by rename, so a crash leaves a complete one. Staples are verified again when they are loaded.
+//! Each certificate has a file in `<state-dir>/ocsp/`, named by the fingerprint of the leaf, with
+//! the original response: `.der` for a staple, `.withdrawn` for a response with the status
+//! `revoked` or `unknown`. Files are replaced by rename, so a crash leaves a complete one. Staples
+//! are verified again when they are loaded.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -26,8 +27,8 @@ const WITHDRAWN: &str = "withdrawn";
 /// Older temporary files were left by a crash; younger ones may belong to another process.
 const ORPHAN_AGE: Duration = Duration::from_secs(3600);
 
-/// In seconds after `thisUpdate`: 400 days, longer than the lifetime of public certificates. This exceeds
-/// `nextUpdate`, because an older response with the status `good` may be valid for longer.
+/// In seconds after `thisUpdate`: 400 days, longer than the lifetime of public certificates. This
+/// exceeds `nextUpdate`, because an older response with the status `good` may be valid for longer.
 const WITHDRAWAL_KEPT: i64 = 400 * 24 * 3600;
 
 /// Cached responses for a certificate.

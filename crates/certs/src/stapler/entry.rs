@@ -69,7 +69,8 @@ pub struct OcspEntry {
     /// For display only.
     pub next_fetch: Option<Timestamp>,
     state: OcspState,
-    /// The newest response with the status `revoked` or `unknown`, unless there is a newer good one.
+    /// The newest response with the status `revoked` or `unknown`, unless there is a newer good
+    /// one.
     withdrawal: Option<Withdrawal>,
     failures: u32,
     last_error: Option<Arc<str>>,
@@ -180,7 +181,8 @@ impl OcspEntry {
         })
     }
 
-    /// Alternates between GET and POST after failures, because some responders support only one of them.
+    /// Alternates between GET and POST after failures, because some responders support only one of
+    /// them.
     pub fn next_order(&self) -> Option<Order> {
         let order = self.order.as_ref()?;
         Some(Order {
@@ -203,14 +205,14 @@ impl OcspEntry {
         Ok(staple)
     }
 
-    /// Uses a staple from the on-disk cache, which must be newer than any withdrawal. Returns the delay until the next
-    /// request.
+    /// Uses a staple from the on-disk cache, which must be newer than any withdrawal. Returns the
+    /// delay until the next request.
     pub fn restore_staple(&mut self, staple: Staple, now: Duration, chance: f64) -> Duration {
         self.record_result(Ok(staple), now, chance)
     }
 
-    /// Processes the result of an attempt. `now` is the time since the Unix epoch. Returns the delay until the next
-    /// attempt.
+    /// Processes the result of an attempt. `now` is the time since the Unix epoch. Returns the
+    /// delay until the next attempt.
     pub fn record_result(
         &mut self,
         result: Result<Staple, Failure>,
@@ -245,8 +247,8 @@ impl OcspEntry {
         delay
     }
 
-    /// Records an attempt that brought no staple, and returns the delay until the next one. `chance`
-    /// is a random number for its jitter.
+    /// Records an attempt that brought no staple, and returns the delay until the next one.
+    /// `chance` is a random number for its jitter.
     fn record_failure(&mut self, failure: &Failure, now: Duration, chance: f64) -> Duration {
         self.expire(Timestamp::after_epoch(now));
         self.failures = self.failures.saturating_add(1);

@@ -1,7 +1,8 @@
 //! Fair queue for OCSP requests with limited concurrency.
 //!
-//! Namespaces take turns, and within a namespace its responders. Neither a tenant with many certificates nor an
-//! unresponsive responder delays others. The cost of a turn does not depend on the length of the queue.
+//! Namespaces take turns, and within a namespace its responders. Neither a tenant with many
+//! certificates nor an unresponsive responder delays others. The cost of a turn does not depend on
+//! the length of the queue.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -68,8 +69,8 @@ impl Queue {
         }
     }
 
-    /// Removes the tickets of replaced certificates, which pile up behind a slow responder. Called after each push, it
-    /// keeps the queue within twice the number of `certificates`.
+    /// Removes the tickets of replaced certificates, which pile up behind a slow responder. Called
+    /// after each push, it keeps the queue within twice the number of `certificates`.
     pub fn prune(&mut self, certificates: usize, is_current: impl Fn(&Ticket) -> bool) {
         if self.added <= certificates {
             return;

@@ -18,8 +18,8 @@ pub struct OcspSettings {
     pub concurrency: usize,
     /// Networks with internal addresses that are allowed (`ocsp-allowed-cidrs`).
     pub allowed_cidrs: Vec<IpNet>,
-    /// Replacements for URLs in certificates (`ocsp-responder-overrides`). Their addresses are not checked, because
-    /// only the operator can change settings.
+    /// Replacements for URLs in certificates (`ocsp-responder-overrides`). Their addresses are not
+    /// checked, because only the operator can change settings.
     pub overrides: BTreeMap<String, HttpUrl>,
     /// URL of an HTTP proxy, of which host and port are used (`ocsp-proxy`).
     pub proxy: Option<HttpUrl>,
@@ -29,8 +29,8 @@ impl OcspSettings {
     /// Concurrent requests to one responder, so that a slow one does not block others.
     pub const PER_RESPONDER: usize = 2;
 
-    /// Concurrent requests for one namespace: half of the total, so that a tenant with many responders does not block
-    /// others.
+    /// Concurrent requests for one namespace: half of the total, so that a tenant with many
+    /// responders does not block others.
     pub fn per_namespace(&self) -> usize {
         self.concurrency.div_ceil(2)
     }

@@ -1,7 +1,7 @@
 //! Main loop of the OCSP source: timers, concurrent requests and pending events.
 //!
-//! Requests are scheduled with the monotonic clock, and the expiry of staples with the system clock. Because the
-//! system clock can be changed, it is read at least every [`RECHECK`].
+//! Requests are scheduled with the monotonic clock, and the expiry of staples with the system
+//! clock. Because the system clock can be changed, it is read at least every [`RECHECK`].
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::io;
@@ -37,7 +37,8 @@ pub struct OcspTask {
     cache: Option<Cache>,
     settings: Arc<OcspSettings>,
     entries: HashMap<Fingerprint, Slot>,
-    /// Revoked and unknown certificates, in use or not, because an Ingress can be deleted and created again.
+    /// Revoked and unknown certificates, in use or not, because an Ingress can be deleted and
+    /// created again.
     withdrawals: HashMap<Fingerprint, Withdrawal>,
     /// Times of the next requests.
     timers: BTreeSet<(Instant, Fingerprint)>,
@@ -153,7 +154,8 @@ impl OcspTask {
         }
     }
 
-    /// Starts stapling for a certificate. If it is known and unchanged, its status is reported again.
+    /// Starts stapling for a certificate. If it is known and unchanged, its status is reported
+    /// again.
     fn add(&mut self, mut wanted: StapleRequest) {
         let fingerprint = wanted.fingerprint;
         if wanted.url.is_none() {

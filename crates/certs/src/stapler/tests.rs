@@ -71,7 +71,8 @@ async fn failures_back_off_and_alternate_between_get_and_post() {
     }
     let event = harness.state(&wanted, OcspState::Good).await;
     assert_eq!(event.last_error, None);
-    // The delays are three quarters of 1, 2, 4, 8 and 16 seconds, because the random value is always 0.5.
+    // The delays are three quarters of 1, 2, 4, 8 and 16 seconds, because the random value is
+    // always 0.5.
     assert_eq!(harness.fake.times(), [0, 0, 2, 5, 11, 23]);
     let posts: Vec<bool> = harness
         .fake

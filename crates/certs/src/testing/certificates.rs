@@ -106,8 +106,8 @@ impl Authority {
             .expect("a list")
     }
 
-    /// Returns a CRL without extensions, as `openssl ca -gencrl` creates it without `crlnumber`. Entries of version 2
-    /// have a reason.
+    /// Returns a CRL without extensions, as `openssl ca -gencrl` creates it without `crlnumber`.
+    /// Entries of version 2 have a reason.
     pub fn plain_revocation_list(&self, serials: &[u64], version: u8) -> String {
         let folder = tempfile::tempdir().expect("a folder");
         let write = |name: &str, text: String| {
@@ -243,7 +243,8 @@ impl Leaf<'_> {
         self.access(2, url)
     }
 
-    /// Adds an empty list of signed certificate timestamps, which marks the certificates of public CAs.
+    /// Adds an empty list of signed certificate timestamps, which marks the certificates of public
+    /// CAs.
     #[must_use]
     pub fn logged(mut self) -> Self {
         let extension = CustomExtension::from_oid_content(

@@ -1,4 +1,5 @@
-//! The command line of Citadel (`istio_ca` 1.3.6): its flags and variables in `ca serve`, and its defaults.
+//! The command line of Citadel (`istio_ca` 1.3.6): its flags and variables in `ca serve`, and its
+//! defaults.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -29,8 +30,9 @@ const COMMAND: [&str; 11] = [
     "--pkcs8-keys=false",
 ];
 
-/// Translates the arguments if the program is named `istio_ca`, or gets the flags of Citadel without a command, as in
-/// a Deployment whose image was replaced. `namespace` is the variable `NAMESPACE`.
+/// Translates the arguments if the program is named `istio_ca`, or gets the flags of Citadel
+/// without a command, as in a Deployment whose image was replaced. `namespace` is the variable
+/// `NAMESPACE`.
 pub fn translated(mut arguments: Vec<OsString>, namespace: Option<String>) -> Vec<OsString> {
     let Some((program, rest)) = arguments.split_first() else {
         return arguments;
@@ -65,7 +67,8 @@ pub(super) struct CitadelArgs {
     /// Port for /metrics and /healthz on --bind-address; 0 disables it.
     #[arg(long, value_name = "PORT")]
     pub monitoring_port: Option<u16>,
-    /// true: prefer the self-signed root to a plugged-in CA. false: require a plugged-in CA in files.
+    /// true: prefer the self-signed root to a plugged-in CA. false: require a plugged-in CA in
+    /// files.
     #[arg(long, switch())]
     pub self_signed_ca: Option<bool>,
     /// Wait for the self-signed root instead of creating it.
@@ -80,7 +83,8 @@ pub(super) struct CitadelArgs {
     /// Certificates between that one and the root.
     #[arg(long, value_name = "FILE")]
     cert_chain: Option<PathBuf>,
-    /// Write Secrets and ConfigMaps only in these namespaces, regardless of their labels. Default: all.
+    /// Write Secrets and ConfigMaps only in these namespaces, regardless of their labels. Default:
+    /// all.
     #[arg(long, alias = "listened-namespace", value_name = "NAMES")]
     listened_namespaces: Option<String>,
     /// Create Secrets in namespaces without the labels ca.istio.io/env and ca.istio.io/override.
@@ -143,7 +147,8 @@ impl CitadelArgs {
             return Ok(context.ca_source.clone());
         }
         anyhow::bail!(
-            "a plugged-in CA requires --signing-cert, --signing-key and --root-cert; or use --self-signed-ca"
+            "a plugged-in CA requires --signing-cert, --signing-key and --root-cert; or use \
+             --self-signed-ca"
         )
     }
 
@@ -159,7 +164,8 @@ impl CitadelArgs {
             .collect()
     }
 
-    /// The root is renewed when it is due, so the check interval only matters if it disables the renewal.
+    /// The root is renewed when it is due, so the check interval only matters if it disables the
+    /// renewal.
     pub fn root_grace_percent(&self) -> u32 {
         if self.root_cert_check_interval == Some(Duration::ZERO) {
             0

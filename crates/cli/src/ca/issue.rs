@@ -58,7 +58,8 @@ pub async fn issue(
     let id = SpiffeId::parse(&args.spiffe).with_context(|| args.spiffe.clone())?;
     if id.trust_domain() != context.root.trust_domain {
         errln!(
-            "warning: the trust domain of {id} is not {}: workloads of this mesh will reject the certificate",
+            "warning: the trust domain of {id} is not {}: workloads of this mesh will reject the \
+             certificate",
             context.root.trust_domain
         );
     }

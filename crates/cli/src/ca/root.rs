@@ -57,8 +57,8 @@ pub struct TrustArgs {
 
 #[derive(Args)]
 struct SettleArgs {
-    /// How long clients of the CSR service may use certificates of the previous phase. Default: the highest maximum
-    /// TTL that the service ever had, at least 90 days.
+    /// How long clients of the CSR service may use certificates of the previous phase. Default: the
+    /// highest maximum TTL that the service ever had, at least 90 days.
     #[arg(long = "settle", value_name = "DURATION", value_parser = duration)]
     duration: Option<Duration>,
 }
@@ -204,7 +204,8 @@ pub async fn rotate_key(
     print(context, output, &root.authority, Some(&root), waiting)
 }
 
-/// Adds the roots in a file to those that workloads trust, or removes them, and publishes the result.
+/// Adds the roots in a file to those that workloads trust, or removes them, and publishes the
+/// result.
 pub async fn trust(
     context: &Context,
     args: TrustArgs,

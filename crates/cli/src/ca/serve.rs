@@ -43,7 +43,8 @@ pub struct CaServeArgs {
     /// Address and port of the CSR service. Default: --grpc-port, otherwise 127.0.0.1:8060.
     #[arg(long, value_name = "ADDRESS")]
     grpc_address: Option<String>,
-    /// Address and port for /metrics, /healthz and /readyz. Default: --monitoring-port, otherwise disabled.
+    /// Address and port for /metrics, /healthz and /readyz. Default: --monitoring-port, otherwise
+    /// disabled.
     #[arg(long, value_name = "ADDRESS")]
     admin_address: Option<String>,
     /// Port of the SPIFFE bundle endpoint. Default: disabled.
@@ -52,17 +53,19 @@ pub struct CaServeArgs {
     /// Address for --grpc-port, --monitoring-port and --bundle-port. Default: all.
     #[arg(long, value_name = "IP", env = "PORTCULLIS_CA_BIND_ADDRESS")]
     bind_address: Option<IpAddr>,
-    /// DNS names and IP addresses in the certificate of the CSR service. Default: localhost, and the Services
-    /// istio-ca, istio-citadel and istiod in the storage namespace.
+    /// DNS names and IP addresses in the certificate of the CSR service. Default: localhost, and
+    /// the Services istio-ca, istio-citadel and istiod in the storage namespace.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     grpc_host_identities: Vec<String>,
     /// Accepted token issuer (`iss`); may be repeated, each with its own --jwks.
     #[arg(long, value_name = "ISSUER", requires = "jwks")]
     jwt_issuer: Vec<String>,
-    /// Key set (JWKS) of that issuer: a file, reloaded on change, or an https URL, fetched every 5 minutes.
+    /// Key set (JWKS) of that issuer: a file, reloaded on change, or an https URL, fetched every 5
+    /// minutes.
     #[arg(long, value_name = "FILE|URL", requires = "jwt_issuer")]
     jwks: Vec<String>,
-    /// PEM file with the roots for https URLs in --jwks. Default: the public roots and those of the machine.
+    /// PEM file with the roots for https URLs in --jwks. Default: the public roots and those of the
+    /// machine.
     #[arg(long, value_name = "FILE", requires = "jwks")]
     jwks_roots: Option<PathBuf>,
     /// Accepted token audiences; a token needs one of them.
@@ -84,7 +87,8 @@ pub struct CaServeArgs {
         env = "CA_TRUSTED_NODE_ACCOUNTS"
     )]
     trusted_node_accounts: String,
-    /// Lifetime of certificates in Secrets, and default lifetime of requested ones. Default: 90d and 24h.
+    /// Lifetime of certificates in Secrets, and default lifetime of requested ones. Default: 90d
+    /// and 24h.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     workload_cert_ttl: Option<Duration>,
     /// Maximum lifetime of requested certificates.
@@ -93,7 +97,8 @@ pub struct CaServeArgs {
     /// Lifetime of certificates in Secrets, if it differs from --workload-cert-ttl.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     secret_cert_ttl: Option<Duration>,
-    /// Fraction of the lifetime, 0 to 1, before expiry in which certificates in Secrets are renewed.
+    /// Fraction of the lifetime, 0 to 1, before expiry in which certificates in Secrets are
+    /// renewed.
     #[arg(long, value_name = "RATIO", default_value_t = 0.5)]
     workload_cert_grace_period_ratio: f64,
     /// Key algorithm of certificates in Secrets.
@@ -102,14 +107,15 @@ pub struct CaServeArgs {
     /// Additional DNS names of ServiceAccounts, as ACCOUNT.NAMESPACE:DNSNAME,…
     #[arg(long, value_name = "LIST", default_value = "")]
     custom_dns_names: String,
-    /// Remove DNS names that are not configured from Secrets. Default: a valid certificate keeps its names.
+    /// Remove DNS names that are not configured from Secrets. Default: a valid certificate keeps
+    /// its names.
     #[arg(long)]
     prune_dns_names: bool,
     /// Run the CSR service without creating Secrets for ServiceAccounts.
     #[arg(long, switch(), default_value_t = false)]
     server_only: bool,
-    /// Sign the PodCertificateRequests for this signer name, such as portcullis.dev/workload, and publish its
-    /// ClusterTrustBundle. Requires Kubernetes 1.37.
+    /// Sign the PodCertificateRequests for this signer name, such as portcullis.dev/workload, and
+    /// publish its ClusterTrustBundle. Requires Kubernetes 1.37.
     #[arg(long, value_name = "NAME")]
     pod_certificate_signer: Option<SignerName>,
     /// Create TLS Secrets for Ingresses with the annotation portcullis.dev/issue-certificate.
@@ -323,7 +329,8 @@ fn check_combinations(context: &Context, args: &CaServeArgs) -> anyhow::Result<(
         );
         anyhow::ensure!(
             !args.ingress_certificates,
-            "--ingress-certificates checks hosts against all namespaces: remove --listened-namespaces"
+            "--ingress-certificates checks hosts against all namespaces: remove \
+             --listened-namespaces"
         );
     }
 
@@ -401,7 +408,8 @@ fn account_options(context: &Context, args: &CaServeArgs) -> anyhow::Result<Acco
     anyhow::ensure!(
         args.secret_cert_ttl
             .is_none_or(|ttl| ttl >= Duration::from_secs(3600)),
-        "--secret-cert-ttl must be at least 1h, because certificates are renewed well before they expire"
+        "--secret-cert-ttl must be at least 1h, because certificates are renewed well before they \
+         expire"
     );
 
     let citadel = &args.citadel;

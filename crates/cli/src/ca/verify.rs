@@ -78,7 +78,8 @@ fn describe(refusal: &ChainRefusal) -> String {
             "the chain is not signed by a trusted root, or an intermediate certificate is missing"
         }
         ChainError::BadSignature => {
-            "the chain is not signed by a trusted root: a root with the name of the issuer has another key"
+            "the chain is not signed by a trusted root: a root with the name of the issuer has \
+             another key"
         }
         ChainError::Expired => "a certificate in the chain has expired",
         ChainError::NotYetValid => "a certificate in the chain is not valid yet",

@@ -1,4 +1,5 @@
-//! `portcullis certs renew`. It writes to the ACME state, because the admin port is read-only and has no login.
+//! `portcullis certs renew`. It writes to the ACME state, because the admin port is read-only and
+//! has no login.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -22,8 +23,8 @@ use crate::tickets::secret_name;
 
 /// Have a running gateway order a new ACME certificate for a host
 ///
-/// The order starts at once, also after earlier failures, unless the CA has requested a pause. Exits with 1 if it
-/// fails or does not end in time; the gateway then keeps trying.
+/// The order starts at once, also after earlier failures, unless the CA has requested a pause.
+/// Exits with 1 if it fails or does not end in time; the gateway then keeps trying.
 #[derive(Args, Clone, Debug)]
 pub struct RenewArgs {
     /// A name, a wildcard or an IP address
@@ -93,8 +94,8 @@ impl RenewArgs {
             }
             None if self.timeout == 0 => outln!("Requested a new certificate for {}", self.host),
             None => bail!(
-                "no order ended within {} s, and the request stays: check that a gateway serves the host, and see \
-                 portcullis problems",
+                "no order ended within {} s, and the request stays: check that a gateway serves \
+                 the host, and see portcullis problems",
                 self.timeout
             ),
         }

@@ -28,11 +28,12 @@ const GRACE: Duration = Duration::from_secs(3);
 
 /// Wait until every ready replica in a cluster serves the certificate of a Secret
 ///
-/// Exits with 1 if no replica is ready, or if one does not answer, holds the certificate back or does not serve it in
-/// time.
+/// Exits with 1 if no replica is ready, or if one does not answer, holds the certificate back or
+/// does not serve it in time.
 #[derive(Args, Clone, Debug)]
 pub struct WaitArgs {
-    /// NAMESPACE/NAME, or a name in the namespace of -n or of the context; the gateway may then be in any namespace
+    /// NAMESPACE/NAME, or a name in the namespace of -n or of the context; the gateway may then be
+    /// in any namespace
     secret: String,
     /// Time to wait
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = duration)]
@@ -243,7 +244,8 @@ impl Wanted {
         }
 
         if let Some(reason) = served.iter().find_map(|row| row["held"].as_str()) {
-            // The diagnostic with the reason of the hold is preferred to any other about the Secret.
+            // The diagnostic with the reason of the hold is preferred to any other about the
+            // Secret.
             let details = about
                 .min_by_key(|diagnostic| diagnostic["reason"] != reason)
                 .map(|diagnostic| format!(": {}", string(diagnostic, "message")));

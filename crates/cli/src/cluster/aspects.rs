@@ -30,7 +30,8 @@ fn is_of_leader(diagnostic: &Value) -> bool {
 }
 
 impl Aspect {
-    /// Whether the certificates are compared too. A replica needs half a minute to notice that its watches are dead.
+    /// Whether the certificates are compared too. A replica needs half a minute to notice that its
+    /// watches are dead.
     pub fn includes_certificates(self) -> bool {
         matches!(self, Self::Problems | Self::Status)
     }

@@ -1,4 +1,5 @@
-//! The answers of all replicas: one that stands for them, and the replicas that differ from it or are silent.
+//! The answers of all replicas: one that stands for them, and the replicas that differ from it or
+//! are silent.
 
 use std::time::Duration;
 
@@ -276,8 +277,8 @@ impl Comparison {
         (state, details)
     }
 
-    /// The replica that is most probably right: its watches work, most others agree, it has the newest certificates, and it
-    /// holds the Lease.
+    /// The replica that is most probably right: its watches work, most others agree, it has the
+    /// newest certificates, and it holds the Lease.
     fn reference(&self) -> Option<(&Replica, &Answer)> {
         self.answered().rev().max_by_key(|(_, answer)| {
             let agreeing = self

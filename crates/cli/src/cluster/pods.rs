@@ -1,4 +1,5 @@
-//! Finds the pods of a gateway. Values of the chart can change any name and label, so their containers decide.
+//! Finds the pods of a gateway. Values of the chart can change any name and label, so their
+//! containers decide.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,11 +39,27 @@ impl Cluster {
     /// The pods of the only gateway, except those that terminate or have ended. Sorted by name.
     pub async fn replicas(&self) -> anyhow::Result<Vec<Replica>> {
         let found = match (self.list(self.namespace.as_deref()).await, &self.namespace) {
-            (Err(ApiError::Refused { code: 403, message, .. }), Some(namespace)) => {
-                bail!("this command requires the verb list on pods in namespace {namespace}: {message}")
+            (
+                Err(ApiError::Refused {
+                    code: 403, message, ..
+                }),
+                Some(namespace),
+            ) => {
+                bail!(
+                    "this command requires the verb list on pods in namespace {namespace}: \
+                     {message}"
+                )
             }
-            (Err(ApiError::Refused { code: 403, message, .. }), None) => self.guess().await.ok_or_else(|| {
-                anyhow!("this command requires the verb list on pods; name the gateway's namespace with -n: {message}")
+            (
+                Err(ApiError::Refused {
+                    code: 403, message, ..
+                }),
+                None,
+            ) => self.guess().await.ok_or_else(|| {
+                anyhow!(
+                    "this command requires the verb list on pods; name the gateway's namespace \
+                     with -n: {message}"
+                )
             })?,
             (found, _) => found?,
         };
@@ -51,13 +68,15 @@ impl Cluster {
         match gateways.len() {
             1 => Ok(found),
             0 => bail!(
-                "no pod of a gateway was found in {}: check the context, or select the pods with -n NAMESPACE and -l LABELS",
+                "no pod of a gateway was found in {}: check the context, or select the pods with \
+                 -n NAMESPACE and -l LABELS",
                 self.namespace
                     .as_ref()
                     .map_or("the cluster".into(), |name| format!("namespace {name}"))
             ),
             _ => bail!(
-                "the cluster has several gateways: select one with {}. With certs wait, also write the Secret as NAMESPACE/NAME",
+                "the cluster has several gateways: select one with {}. With certs wait, also \
+                 write the Secret as NAMESPACE/NAME",
                 Vec::from_iter(gateways).join(", or ")
             ),
         }

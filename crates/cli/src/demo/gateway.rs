@@ -144,7 +144,8 @@ impl Gateway {
 }
 
 impl Ports {
-    /// The ports are not reserved; if another process takes one, the log of the gateway shows the error.
+    /// The ports are not reserved; if another process takes one, the log of the gateway shows the
+    /// error.
     fn choose(self) -> std::io::Result<Self> {
         let free = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
         // Open at the same time, so that the ports differ.

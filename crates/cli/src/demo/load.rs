@@ -1,5 +1,5 @@
-//! Load clients of the demo. They verify every certificate and never resume a session, so each handshake presents
-//! one.
+//! Load clients of the demo. They verify every certificate and never resume a session, so each
+//! handshake presents one.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -55,7 +55,8 @@ impl Clients {
         }
     }
 
-    /// Makes a full handshake and returns the serial number of the certificate. Not counted in the statistics.
+    /// Makes a full handshake and returns the serial number of the certificate. Not counted in the
+    /// statistics.
     pub async fn connect(&self, host: &str) -> anyhow::Result<(BackendTlsStream, u64)> {
         // A new configuration for each connection prevents session resumption.
         let tls = ClientTls::verified(Roots::Bundle(std::slice::from_ref(&self.root)))?;

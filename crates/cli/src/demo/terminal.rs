@@ -209,8 +209,8 @@ fn commands(files: &DemoFiles, gateway: &Gateway) -> Vec<(&'static str, String)>
     };
     let openssl = |name: &str, more: &str, filter: &str| {
         format!(
-            "openssl s_client -connect {https} -servername {name} -CAfile {ca} -verify_return_error {more}\
-             </dev/null 2>/dev/null | {filter}"
+            "openssl s_client -connect {https} -servername {name} -CAfile {ca} \
+             -verify_return_error {more}</dev/null 2>/dev/null | {filter}"
         )
     };
     let certificate = "openssl x509 -noout -serial -dates -ext subjectAltName";

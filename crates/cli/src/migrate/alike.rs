@@ -56,7 +56,8 @@ const REASONS: &[Reason] = &[
     Reason::UnverifiedClients,
 ];
 
-/// Annotations whose default applies in ingress-nginx if the value is not an integer, such as `60s`.
+/// Annotations whose default applies in ingress-nginx if the value is not an integer, such as
+/// `60s`.
 const INTEGERS: [&str; 5] = [
     "proxy-connect-timeout",
     "proxy-next-upstream-timeout",

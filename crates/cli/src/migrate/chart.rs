@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 
 use super::controller::{Controller, difference, is_template, string, strings};
 
-/// Values without an effect, each with its alternative. The chart prints the same after the installation.
+/// Values without an effect, each with its alternative. The chart prints the same after the
+/// installation.
 const WITHOUT_EFFECT: &str =
     include_str!("../../../../config/helm/portcullis/files/ingress-nginx.yaml");
 
@@ -38,8 +39,9 @@ const FLAGS: [(&str, &str); 5] = [
     ),
 ];
 
-/// The defaults of the chart of ingress-nginx that differ from ours, as in the chart's `ingress-nginx.yaml`. The webhook
-/// keeps our failure policy, so that a trial installation cannot block changes of Ingresses.
+/// The defaults of the chart of ingress-nginx that differ from ours, as in the chart's
+/// `ingress-nginx.yaml`. The webhook keeps our failure policy, so that a trial installation cannot
+/// block changes of Ingresses.
 fn defaults() -> Value {
     json!({
         "ingressNginxDefaults": true,
@@ -72,7 +74,8 @@ const FOREIGN_PROGRAMS: [&str; 7] = [
     "wait-shutdown",
 ];
 
-/// Starts of flags and keys that are not copied: the chart sets them, or they contain a secret and have no effect.
+/// Starts of flags and keys that are not copied: the chart sets them, or they contain a secret and
+/// have no effect.
 const NOT_COPIED: [&str; 16] = [
     "configmap",
     "controller-class",
@@ -157,8 +160,8 @@ impl Values {
         }
     }
 
-    /// Returns the objects that the chart of ingress-nginx creates and the gateway reads, and refers `settings` to
-    /// them.
+    /// Returns the objects that the chart of ingress-nginx creates and the gateway reads, and
+    /// refers `settings` to them.
     pub fn objects(&self, settings: &mut Settings) -> Vec<Value> {
         let mut objects = Vec::new();
         let class = self.get("controller.ingressClassResource");
@@ -215,7 +218,8 @@ impl Values {
             "controller.lifecycle.preStop",
         ] {
             if loses_commands(&self.get(hook)["exec"]["command"]) {
-                let message = "is not supported: the image has no shell, so only the sleep of a preStop hook is kept";
+                let message = "is not supported: the image has no shell, so only the sleep of a \
+                               preStop hook is kept";
                 differences.push(difference(
                     hook.into(),
                     Reason::UnsupportedValue,
@@ -228,8 +232,8 @@ impl Values {
         Ok(differences)
     }
 
-    /// Returns the values for an installation beside ingress-nginx, which keeps its IngressClass and still writes the
-    /// status of Ingresses.
+    /// Returns the values for an installation beside ingress-nginx, which keeps its IngressClass
+    /// and still writes the status of Ingresses.
     pub fn for_portcullis(
         mut self,
         controller: &Controller,

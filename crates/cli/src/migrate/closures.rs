@@ -105,8 +105,9 @@ impl<'a> Closure<'a> {
                 ("HostRefused", "ssl-passthrough", message)
             }
             Self::Policy => {
-                let message = "An AuthorizationPolicy or a PeerAuthentication of the backend applies to the clients of \
-                               the gateway, which have no identity in the mesh: requests get 403. See docs/policy.md.";
+                let message = "An AuthorizationPolicy or a PeerAuthentication of the backend \
+                               applies to the clients of the gateway, which have no identity in \
+                               the mesh: requests get 403. See docs/policy.md.";
                 (Reason::PolicyDenies.as_str(), "", message.into())
             }
         }
@@ -121,7 +122,8 @@ fn is_denied(snapshot: &Snapshot, cluster: &Cluster) -> bool {
             .all(|endpoint| denial(snapshot, cluster, endpoint, None).is_some())
 }
 
-/// Whether a diagnostic means that requests fail although their routes exist, or that a rule has no route.
+/// Whether a diagnostic means that requests fail although their routes exist, or that a rule has no
+/// route.
 pub(super) fn prevents_requests(diagnostic: &Diagnostic) -> bool {
     let field = short(&diagnostic.field);
     let is_login = field != "mirror-target"
@@ -150,7 +152,8 @@ impl<'a> ServedPaths<'a> {
         )
     }
 
-    /// URLs of the rules for which no Ingress has a route. Diagnostics are limited in number, so they may not tell.
+    /// URLs of the rules for which no Ingress has a route. Diagnostics are limited in number, so
+    /// they may not tell.
     pub fn missing(&self, ingress: &Ingress) -> Vec<String> {
         let mut urls = Vec::new();
         for rule in &ingress.rules {

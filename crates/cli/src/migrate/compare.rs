@@ -1,7 +1,8 @@
-//! `portcullis migrate compare --old URL --new URL FILE…`: sends the same requests to two gateways and compares the
-//! responses.
+//! `portcullis migrate compare --old URL --new URL FILE…`: sends the same requests to two gateways
+//! and compares the responses.
 //!
-//! Requests only go to these two addresses: redirects are not followed. Number, rate and duration are limited.
+//! Requests only go to these two addresses: redirects are not followed. Number, rate and duration
+//! are limited.
 
 mod gateway;
 mod requests;
@@ -57,7 +58,8 @@ pub struct CompareArgs {
     /// Maximum duration in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 600)]
     time: u64,
-    /// PEM file with the roots to verify both gateways; the default is the public roots and those of the machine
+    /// PEM file with the roots to verify both gateways; the default is the public roots and those
+    /// of the machine
     #[arg(long, value_name = "FILE", conflicts_with = "insecure")]
     cacert: Option<PathBuf>,
     /// Accept any certificate
@@ -186,8 +188,8 @@ impl CompareArgs {
 
             let mut different = differing(&old, &new);
             if !different.is_empty() && !old.contains_key(NO_RESPONSE) {
-                // Responses with a timestamp or token differ for each request, so parts that the old
-                // gateway does not repeat are ignored.
+                // Responses with a timestamp or token differ for each request, so parts that the
+                // old gateway does not repeat are ignored.
                 turns.tick().await;
                 let unstable = differing(&old, &respond(&self.old).await);
                 different.retain(|part| !unstable.contains(part));

@@ -1,5 +1,5 @@
-//! Judges each Ingress: by what its compiled routes and the settings do, by the diagnostics of the compiler, and by
-//! known differences in behavior.
+//! Judges each Ingress: by what its compiled routes and the settings do, by the diagnostics of the
+//! compiler, and by known differences in behavior.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

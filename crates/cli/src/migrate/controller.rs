@@ -1,4 +1,5 @@
-//! The installation of ingress-nginx: its flags and ConfigMap, from its Deployment or from its chart values.
+//! The installation of ingress-nginx: its flags and ConfigMap, from its Deployment or from its
+//! chart values.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +36,8 @@ impl Controller {
             let first = first.class();
             let other = other.class();
             bail!(
-                "ingress-nginx is installed for the classes {first:?} and {other:?}: select one with --ingress-class"
+                "ingress-nginx is installed for the classes {first:?} and {other:?}: select one \
+                 with --ingress-class"
             );
         }
         Ok(found.into_iter().next())
@@ -84,7 +86,8 @@ impl Controller {
         })
     }
 
-    /// Whether the defaults of its version forbid snippet annotations, which the gateway allows by default.
+    /// Whether the defaults of its version forbid snippet annotations, which the gateway allows by
+    /// default.
     pub fn forbids_snippets(&self) -> bool {
         let has_level = self.config.contains_key("annotations-risk-level");
         !self.config.contains_key("allow-snippet-annotations") && self.version >= Some((1, 9))
@@ -137,7 +140,8 @@ impl Controller {
             .clone()
             .into_iter()
             .partition(|(_, value)| is_template(value));
-        let message = "contains a template, which only Helm expands, so its effect is not part of this report";
+        let message = "contains a template, which only Helm expands, so its effect is not part of \
+                       this report";
         differences.extend(
             templates
                 .into_keys()

@@ -1,7 +1,9 @@
-//! `portcullis migrate --to gateway-api`: prints Gateway API objects that serve the same requests as the Ingresses.
+//! `portcullis migrate --to gateway-api`: prints Gateway API objects that serve the same requests
+//! as the Ingresses.
 //!
-//! The input is the compiled snapshot, in which conflicts, aliases, default backends and canaries are resolved. A host
-//! is converted completely or not at all: without one of its paths, a shorter path could expose the requests.
+//! The input is the compiled snapshot, in which conflicts, aliases, default backends and canaries
+//! are resolved. A host is converted completely or not at all: without one of its paths, a shorter
+//! path could expose the requests.
 
 mod backend_tls;
 mod documents;

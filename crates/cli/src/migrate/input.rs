@@ -1,4 +1,5 @@
-//! Reads the objects of a migration from folders or from a cluster. Nothing is written to the cluster.
+//! Reads the objects of a migration from folders or from a cluster. Nothing is written to the
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::hash::RandomState;

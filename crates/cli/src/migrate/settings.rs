@@ -11,11 +11,10 @@ use super::served::Served;
 use crate::examine::Examined;
 
 /// Starts of keys that affect no response of a route, or whose effect the routes show themselves.
-const BESIDE_ROUTES: &str = "access-log allow-cross-namespace bind-address disable-ipv6 disable-stream enable-access-log enable-auth-access-log \
-                             enable-modsecurity \
-                             enable-opentelemetry enable-owasp enable-syslog error-log global-rate-limit- \
-                             http-access-log log- main-snippet max-worker modsecurity- opentelemetry-operation \
-                             nginx-status proxy-stream ssl- stream- use-geoip use-http3 worker-";
+const BESIDE_ROUTES: &str = "access-log allow-cross-namespace bind-address disable-ipv6 disable-stream enable-access-log \
+     enable-auth-access-log enable-modsecurity enable-opentelemetry enable-owasp enable-syslog \
+     error-log global-rate-limit- http-access-log log- main-snippet max-worker modsecurity- \
+     opentelemetry-operation nginx-status proxy-stream ssl- stream- use-geoip use-http3 worker-";
 
 /// Parts of directives that change requests or responses from the `http` block.
 const ACTIVE_DIRECTIVES: [&str; 8] = [

@@ -14,10 +14,12 @@ use super::controller::{Controller, difference};
 
 #[derive(Debug, Args)]
 pub(super) struct TlsArgs {
-    /// Try a TLS handshake with each TLS backend, as the gateway would; run it where the backends are reachable
+    /// Try a TLS handshake with each TLS backend, as the gateway would; run it where the backends
+    /// are reachable
     #[arg(long, conflicts_with = "to")]
     try_backends: bool,
-    /// Count the clients that may be lost in an access log of nginx with $ssl_protocol and $ssl_cipher
+    /// Count the clients that may be lost in an access log of nginx with $ssl_protocol and
+    /// $ssl_cipher
     #[arg(long, value_name = "FILE", conflicts_with = "to")]
     access_log: Option<PathBuf>,
 }
@@ -40,8 +42,8 @@ impl TlsArgs {
 pub(super) fn of_groups(controller: &Controller) -> Option<Diagnostic> {
     let lacking = openssl::lacking_in_groups(controller.config.get("ssl-ciphers")?);
     let message = format!(
-        "also selects suites with CBC, DHE or RSA key exchange, such as {}, which are not supported; clients that have \
-         only those cannot connect: count them with --access-log",
+        "also selects suites with CBC, DHE or RSA key exchange, such as {}, which are not \
+         supported; clients that have only those cannot connect: count them with --access-log",
         lacking.first()?
     );
     Some(difference(

@@ -30,8 +30,8 @@ pub(super) struct IngressReport {
 #[derive(Debug, Serialize)]
 pub(super) struct ReportedDifference {
     pub verdict: Compatibility,
-    /// An annotation without its prefix, a setting, or a path such as `spec.rules[0].host`. Empty if the cause is not a
-    /// single field.
+    /// An annotation without its prefix, a setting, or a path such as `spec.rules[0].host`. Empty
+    /// if the cause is not a single field.
     pub field: String,
     pub reason: &'static str,
     pub message: String,

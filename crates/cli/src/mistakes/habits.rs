@@ -1,28 +1,30 @@
-//! Commands, flags and files of Caddy, nginx, Traefik, kubectl and Docker, and what Portcullis has instead.
+//! Commands, flags and files of Caddy, nginx, Traefik, kubectl and Docker, and what Portcullis has
+//! instead.
 
 use std::path::Path;
 
-pub const NO_FILE_SERVER: &str = "Portcullis is no file server: start one, such as python3 -m http.server 3000, and then \
-                                  portcullis proxy app.localhost 3000";
+pub const NO_FILE_SERVER: &str = "Portcullis is no file server: start one, such as python3 -m \
+                                  http.server 3000, and then portcullis proxy app.localhost 3000";
 const PROXY: &str =
     "write the host and its target without flags: portcullis proxy app.localhost 3000";
 const SERVE: &str =
     "to run the gateway: portcullis serve DIR, or portcullis proxy app.localhost 3000";
 const CHECK: &str = "to validate manifests: portcullis check DIR";
-const RELOAD: &str = "changed files apply without a reload; to start a new generation: portcullis restart; \
-         to stop: Ctrl-C or SIGTERM";
-const CONFIG: &str = "name the folder with manifests, and a file with settings if you have one: portcullis \
-         serve DIR --settings FILE";
+const RELOAD: &str = "changed files apply without a reload; to start a new generation: portcullis \
+                      restart; to stop: Ctrl-C or SIGTERM";
+const CONFIG: &str = "name the folder with manifests, and a file with settings if you have one: \
+                      portcullis serve DIR --settings FILE";
 const VERSION: &str = "to print the version: portcullis --version";
-const FOREGROUND: &str = "the gateway stays in the foreground and stops with Ctrl-C or SIGTERM; run it in the \
-         background with systemd";
-const TRAEFIK: &str = "routes and certificates come from manifests: portcullis serve DIR, or portcullis \
-         serve --source kubernetes";
+const FOREGROUND: &str = "the gateway stays in the foreground and stops with Ctrl-C or SIGTERM; \
+                          run it in the background with systemd";
+const TRAEFIK: &str = "routes and certificates come from manifests: portcullis serve DIR, or \
+                       portcullis serve --source kubernetes";
 const PAGE: &str = "the status page of a running gateway is at http://localhost:10254/";
 const PORTS: &str =
     "there are two ports, --http-port and --https-port, on the addresses of --bind-address";
-const OWN_CERTIFICATE: &str = "put the certificate and its key beside the manifests, as NAME.crt and NAME.key, and use portcullis \
-                               serve DIR; portcullis proxy --save FILE writes manifests";
+const OWN_CERTIFICATE: &str = "put the certificate and its key beside the manifests, as NAME.crt \
+                               and NAME.key, and use portcullis serve DIR; portcullis proxy \
+                               --save FILE writes manifests";
 
 /// Words are separated by spaces. One that ends with `*` is a prefix.
 const COMMANDS: &[(&str, &str)] = &[
@@ -53,8 +55,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ),
     (
         "log logs",
-        "the gateway logs to its standard output and error; to see what fails: portcullis \
-         problems",
+        "the gateway logs to its standard output and error; to see what fails: portcullis problems",
     ),
     (
         "health healthcheck ping info top",
@@ -101,8 +102,8 @@ const FLAGS: &[(&str, &str, &str)] = &[
     ),
     (
         "- serve",
-        "-c -f --config --configFile --configfile --config-file --conf --file --filename \
-         --dir --adapter",
+        "-c -f --config --configFile --configfile --config-file --conf --file --filename --dir \
+         --adapter",
         CONFIG,
     ),
     (
@@ -252,7 +253,8 @@ pub fn example(command: &str) -> Option<&'static str> {
         "proxy" => "for your server on port 3000: portcullis proxy app.localhost 3000",
         "check" => "for the current folder: portcullis check .",
         "explain" => {
-            "for example: portcullis explain https://app.localhost/; portcullis hosts lists the hosts"
+            "for example: portcullis explain https://app.localhost/; portcullis hosts lists the \
+             hosts"
         }
         "diff" => "name two folders or two settings files; to validate one: portcullis check DIR",
         "completions" => "name your shell: bash, zsh, fish, elvish or powershell",
@@ -266,7 +268,7 @@ pub fn extra_word(command: &str) -> Option<&'static str> {
     Some(match command {
         "problems" | "status" => {
             "this command queries a running gateway; for files: portcullis check DIR; for one \
-         host: portcullis explain URL"
+             host: portcullis explain URL"
         }
         "demo" => {
             "the demo has its own backends; for your server: portcullis proxy app.localhost 3000"
@@ -274,7 +276,7 @@ pub fn extra_word(command: &str) -> Option<&'static str> {
         "certs" => "portcullis certs lists all certificates; for one host: portcullis explain URL",
         "trust" => {
             "portcullis trust installs the root of the local CA, which covers all its hosts; \
-         --remove removes it"
+             --remove removes it"
         }
         "explain" => {
             "write one URL, and a method with -X: portcullis explain -X POST https://app.localhost/"
@@ -291,12 +293,12 @@ pub fn file(path: &Path) -> Option<&'static str> {
     ) {
         Some(
             "Portcullis reads Kubernetes manifests, not the configuration of another proxy. To \
-         write first ones: portcullis proxy app.localhost 3000 --save site/app.yaml",
+             write first ones: portcullis proxy app.localhost 3000 --save site/app.yaml",
         )
     } else if contains("docker-compose.* compose.yaml compose.yml", name) {
         Some(
             "Portcullis does not read Compose files. Publish the port of the container, and use \
-         portcullis proxy app.localhost PORT",
+             portcullis proxy app.localhost PORT",
         )
     } else {
         name.ends_with(".html").then_some(NO_FILE_SERVER)

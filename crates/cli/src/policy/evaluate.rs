@@ -24,9 +24,8 @@ pub(super) struct EvaluateArgs {
     #[command(flatten)]
     workload: WorkloadArgs,
 
-    /// Verified identity of the client, `spiffe://TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`; the scheme is optional.
-    /// Default:
-    /// plaintext.
+    /// Verified identity of the client, `spiffe://TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`; the scheme is
+    /// optional. Default: plaintext.
     #[arg(long, value_name = "IDENTITY", value_parser = identity)]
     principal: Option<SpiffeId>,
 
@@ -42,8 +41,9 @@ pub(super) struct EvaluateArgs {
     #[arg(long, value_name = "PORT", required_unless_present = "connections")]
     port: Option<u16>,
 
-    /// Evaluate many connections: a file, or '-' for standard input, with one JSON object per line (principal, source,
-    /// destination, port). Prints one JSON object for each (allowed, policy, reason).
+    /// Evaluate many connections: a file, or '-' for standard input, with one JSON object per line
+    /// (principal, source, destination, port). Prints one JSON object for each (allowed, policy,
+    /// reason).
     #[arg(long, value_name = "FILE", conflicts_with_all = ["principal", "source", "destination", "port"])]
     connections: Option<PathBuf>,
 }
@@ -51,7 +51,8 @@ pub(super) struct EvaluateArgs {
 /// Default for missing addresses.
 const UNSPECIFIED: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
-/// Prints the decision of one workload's policies on the connection in the flags, or on each in a file.
+/// Prints the decision of one workload's policies on the connection in the flags, or on each in a
+/// file.
 pub(super) fn run(args: EvaluateArgs, output: Format) -> anyhow::Result<ExitCode> {
     if args.connections.as_deref() == Some(Path::new("-")) && args.input.is_stdin() {
         return Ok(wrong_usage(
@@ -124,8 +125,8 @@ fn print_decision(
     print(&text)
 }
 
-/// Prints one decision per line, in the order of the connections. Invalid lines are denied, so that the line numbers
-/// match.
+/// Prints one decision per line, in the order of the connections. Invalid lines are denied, so that
+/// the line numbers match.
 fn evaluate_lines(policies: &WorkloadPolicies, path: &Path) -> anyhow::Result<ExitCode> {
     let text = read_text(path).with_context(|| format!("cannot read {}", path.display()))?;
     let mut out = Text::default();

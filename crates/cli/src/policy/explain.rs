@@ -173,7 +173,8 @@ fn describe_group(group: &Group) -> String {
         !rule.matches.is_empty() && rule.matches.iter().all(|one| one.conditions.is_empty())
     };
     if group.rules.iter().any(never) {
-        return "no connection: a rule requires HTTP attributes, which transport policies do not support"
+        return "no connection: a rule requires HTTP attributes, which transport policies do not \
+                support"
             .into();
     }
     let rules: Vec<String> = group.rules.iter().map(describe_rule).collect();

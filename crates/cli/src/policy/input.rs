@@ -162,7 +162,8 @@ impl Reading<'_> {
         }
     }
 
-    /// Decodes one of Istio's policies with the gateway's code, and keeps it unless it is a duplicate.
+    /// Decodes one of Istio's policies with the gateway's code, and keeps it unless it is a
+    /// duplicate.
     fn read_policy(&mut self, version: &str, kind: &str, document: &Element<'_>) {
         if document
             .text_at(["metadata", "name"])
@@ -268,8 +269,8 @@ impl Reading<'_> {
     }
 }
 
-/// Parses all documents of a text. JSON uses the JSON parser, which accepts tabs and documents without separators.
-/// Text that only starts like JSON is parsed as YAML.
+/// Parses all documents of a text. JSON uses the JSON parser, which accepts tabs and documents
+/// without separators. Text that only starts like JSON is parsed as YAML.
 fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let json = || {

@@ -50,8 +50,8 @@ impl WorkloadArgs {
         self.labels.is_some()
     }
 
-    /// Returns the workload of the arguments, otherwise one that all policies match: in their namespace, with all
-    /// labels that they select. Returns an error if no workload matches.
+    /// Returns the workload of the arguments, otherwise one that all policies match: in their
+    /// namespace, with all labels that they select. Returns an error if no workload matches.
     pub fn select(&self, documents: &Documents, mesh: &Mesh) -> Result<Workload, String> {
         if let Some(name) = &self.workload {
             let labels = self.labels().clone();
@@ -75,7 +75,8 @@ impl WorkloadArgs {
 }
 
 impl Workload {
-    /// Returns the applicable policies. Compiled documents do not contain their workloads, so all are applied.
+    /// Returns the applicable policies. Compiled documents do not contain their workloads, so all
+    /// are applied.
     pub fn policies(&self, documents: &Documents, compiled: &Policies) -> WorkloadPolicies {
         let applies = |policy: &&Arc<Authorization>| match (policy.scope, &self.name) {
             (Scope::Namespace, Some(name)) => {

@@ -1,8 +1,9 @@
 //! Several `proxy` commands of one user on one gateway.
 //!
-//! The command that runs the gateway listens on a Unix socket in its private folder. It sends an [`Offer`]; a later
-//! command replies with its [`Sites`], and gets the result. Each message is a line of JSON. The sites are served while
-//! the connection is open, so they also disappear if their command is killed.
+//! The command that runs the gateway listens on a Unix socket in its private folder. It sends an
+//! [`Offer`]; a later command replies with its [`Sites`], and gets the result. Each message is a
+//! line of JSON. The sites are served while the connection is open, so they also disappear if their
+//! command is killed.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -12,7 +12,8 @@ use serde_json::json;
 
 use super::login::Login;
 
-/// Development servers keep WebSockets quiet, and requests wait at breakpoints. The annotations need a number.
+/// Development servers keep WebSockets quiet, and requests wait at breakpoints. The annotations
+/// need a number.
 const YEAR_IN_SECONDS: &str = "31536000";
 /// Annotations, and the variables that set them for the whole gateway instead.
 const TIMEOUTS: [(&str, &str); 2] = [
@@ -144,7 +145,9 @@ fn misplaced(words: &[String]) -> Option<String> {
 fn parse_place(text: &str) -> Result<(HostPattern, String), String> {
     if text.starts_with("http://") {
         return Err(
-            "write only the name, without http://: it is served over HTTPS, and HTTP redirects there".into(),
+            "write only the name, without http://: it is served over HTTPS, and HTTP redirects \
+             there"
+                .into(),
         );
     }
 
@@ -163,8 +166,8 @@ fn parse_place(text: &str) -> Result<(HostPattern, String), String> {
     };
     if !prefix.split('/').skip(1).all(is_plain) {
         return Err(format!(
-            "write a plain prefix such as {host}/api, which includes all paths below it; for other routes, use \
-             --save FILE and edit the file"
+            "write a plain prefix such as {host}/api, which includes all paths below it; for \
+             other routes, use --save FILE and edit the file"
         ));
     }
     Ok((host, prefix.into()))
@@ -203,8 +206,9 @@ impl ProxyTarget {
             || (!text.contains(':') && text.parse::<u32>().is_err() && Path::new(text).is_dir())
         {
             return Err(
-                "expected a port or a URL, not a path. For a socket, write unix:/PATH. Portcullis is no file server: \
-                 start one, such as python3 -m http.server 3000, and name its port",
+                "expected a port or a URL, not a path. For a socket, write unix:/PATH. Portcullis \
+                 is no file server: start one, such as python3 -m http.server 3000, and name its \
+                 port",
             );
         }
 
@@ -235,7 +239,8 @@ impl ProxyTarget {
         };
         if url.path() != "/" || url.query().is_some() || authority.as_str().contains('@') {
             return Err(
-                "the URL must not have a path, a query or a user name: requests keep their own path",
+                "the URL must not have a path, a query or a user name: requests keep their own \
+                 path",
             );
         }
 

@@ -10,7 +10,8 @@ use portcullis_issuers::local_ca::LocalCa;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
-/// Folder for additional roots and the program that rebuilds the bundle: Fedora, Arch, SUSE, Debian and Alpine.
+/// Folder for additional roots and the program that rebuilds the bundle: Fedora, Arch, SUSE, Debian
+/// and Alpine.
 const SYSTEM: [(&str, &str); 4] = [
     ("etc/pki/ca-trust/source/anchors", "update-ca-trust"),
     (

@@ -15,7 +15,8 @@ pub(crate) const API_KEY_SECRET: &str = "api-key-secret";
 /// The requirements for a key, as part of a message.
 pub(crate) fn rule() -> String {
     format!(
-        "each needs {MIN_LENGTH} to {MAX_LENGTH} ASCII characters without spaces, and must differ from the others"
+        "each needs {MIN_LENGTH} to {MAX_LENGTH} ASCII characters without spaces, and must differ \
+         from the others"
     )
 }
 
@@ -24,7 +25,8 @@ pub(crate) fn resolve(stated: &StatedApiKey, store: &Store) -> Result<Arc<ApiKey
     let invalid = |why: String| Problem::closing(API_KEY_SECRET, Reason::InvalidAnnotation, why);
     let Some(name) = stated.secret.clone() else {
         return Err(invalid(format!(
-            "The other api-key annotations require {API_KEY_SECRET}, the name of a Secret with keys"
+            "The other api-key annotations require {API_KEY_SECRET}, the name of a Secret with \
+             keys"
         )));
     };
     let name = name.map_err(|error| invalid(format!("The value of {API_KEY_SECRET} {error}")))?;

@@ -50,7 +50,8 @@ pub(crate) fn resolve(password: &Password, store: &Store) -> Result<Arc<Password
     }
     if !password.is_digest && users.is_empty() {
         return Err(lacks(
-            "user with a supported password hash (bcrypt, SHA-2, MD5 or SHA-1): write lines of USER:HASH, with hashes from `openssl passwd -6`",
+            "user with a supported password hash (bcrypt, SHA-2, MD5 or SHA-1): write lines of \
+             USER:HASH, with hashes from `openssl passwd -6`",
         ));
     }
 

@@ -20,7 +20,8 @@ const USUAL: [&str; 7] = [
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "The issuer stands for all tenants, and anyone can create one: add a rule such as \"tid = ID or OTHER-ID\""
+    "The issuer stands for all tenants, and anyone can create one: add a rule such as \"tid = ID \
+     or OTHER-ID\""
 )]
 pub(crate) struct AnyTenant;
 
@@ -36,14 +37,16 @@ pub(crate) fn check_tenants(issuer: &str, rules: &ClaimRules) -> Result<(), AnyT
 pub(crate) fn unmeetable_by_tokens(rules: &ClaimRules) -> Option<String> {
     if rules.has_rule_for(EMAIL_DOMAIN) {
         return Some(format!(
-            "{EMAIL_DOMAIN} is computed only for a login, and tokens lack it: name a claim such as hd or tid."
+            "{EMAIL_DOMAIN} is computed only for a login, and tokens lack it: name a claim such \
+             as hd or tid."
         ));
     }
     unmeetable(rules)
 }
 
 pub(crate) fn about_user_flow(issuer: &str, rules: &ClaimRules) -> Option<String> {
-    let advice = "All user flows of the tenant sign with the same keys: add a rule on tfp or acr to accept only this one.";
+    let advice = "All user flows of the tenant sign with the same keys: add a rule on tfp or acr \
+                  to accept only this one.";
     (vendors::is_user_flow(issuer) && !rules.has_rule_for("tfp") && !rules.has_rule_for("acr"))
         .then(|| advice.into())
 }
@@ -104,8 +107,8 @@ fn about_comma(before: &ClaimRule, rule: &ClaimRule) -> Option<String> {
     }
 
     Some(format!(
-        "A comma starts another rule, so only users with a claim named {} pass. For another value of {}, write \
-             \"or\" in place of the comma. If that claim is meant, put it first.",
+        "A comma starts another rule, so only users with a claim named {} pass. For another value \
+         of {}, write \"or\" in place of the comma. If that claim is meant, put it first.",
         quoted(name),
         before.name
     ))
@@ -148,15 +151,17 @@ pub(crate) fn about_provider(issuer: &str, rules: &ClaimRules) -> Option<&'stati
         .any(|rule| rule.name.as_str() == EMAIL_DOMAIN && !is_public(rule));
     if vendors::is_google(issuer) && names_company && !rules.has_rule_for("hd") {
         return Some(
-            "email_domain also admits a private Google account that was created with a company address: write \
-             \"hd = DOMAIN\" instead.",
+            "email_domain also admits a private Google account that was created with a company \
+             address: write \"hd = DOMAIN\" instead.",
         );
     }
 
-    (vendors::is_entra(issuer) && (rules.has_rule_for(EMAIL) || rules.has_rule_for(EMAIL_DOMAIN))).then_some(
-        "Entra ID marks an address as verified only with the optional claims email and xms_edov, and all users are \
-         denied without them: add them to the ID token, or name groups, roles or tid.",
-    )
+    (vendors::is_entra(issuer) && (rules.has_rule_for(EMAIL) || rules.has_rule_for(EMAIL_DOMAIN)))
+        .then_some(
+            "Entra ID marks an address as verified only with the optional claims email and \
+             xms_edov, and all users are denied without them: add them to the ID token, or name \
+             groups, roles or tid.",
+        )
 }
 
 #[cfg(test)]

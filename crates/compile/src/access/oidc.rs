@@ -36,7 +36,8 @@ pub(crate) fn resolve(
         .as_ref()
         .ok_or_else(|| missing("oidc-secret", "the Secret of the client"))?;
     let Some(rules) = stated.rules.as_ref().filter(|rules| !rules.0.is_empty()) else {
-        let example = "such as \"email_domain = example.com\": anyone can have an account at a public provider";
+        let example = "such as \"email_domain = example.com\": anyone can have an account at a \
+                       public provider";
         return Err(missing("oidc-allow", example));
     };
     claim_rules::check_tenants(&issuer, rules)
@@ -72,7 +73,8 @@ pub(crate) fn resolve(
     if let Some(interval) = stated.options.renewal
         && interval >= lifetime
     {
-        let why = "oidc-renew-interval must be shorter than oidc-session-lifetime, or sessions end before it";
+        let why = "oidc-renew-interval must be shorter than oidc-session-lifetime, or sessions \
+                   end before it";
         return Err(Problem::closing(
             "oidc-renew-interval",
             Reason::InvalidAnnotation,

@@ -1,7 +1,8 @@
 //! Reports guards that never apply, because something else forwards their requests without them.
 //!
-//! The check routes example requests of each guarded route through the snapshot, so it has no rules of precedence of its
-//! own. Claims that never reach the snapshot are reported where they lose, with [`warning`] or as a conflict.
+//! The check routes example requests of each guarded route through the snapshot, so it has no rules
+//! of precedence of its own. Claims that never reach the snapshot are reported where they lose,
+//! with [`warning`] or as a conflict.
 
 mod detours;
 mod examples;
@@ -42,7 +43,8 @@ const COMPARISON_COST: usize = 2000;
 /// On a Gateway's own address, only lower ports count as another way to the same site.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 
-/// The hosts with guards whose requests go to another listener, where routes for wider hosts can serve them.
+/// The hosts with guards whose requests go to another listener, where routes for wider hosts can
+/// serve them.
 #[derive(Clone, Default)]
 pub(crate) struct DisplacedHosts(OrdSet<HostPattern>);
 
@@ -215,7 +217,8 @@ impl Check<'_> {
         }
     }
 
-    /// A guard that is only attached to the HTTPS listener leaves its path to the routes for HTTP, and the reverse.
+    /// A guard that is only attached to the HTTPS listener leaves its path to the routes for HTTP,
+    /// and the reverse.
     fn check_other_ports(&mut self, GuardedHost { host, sites, .. }: &GuardedHost) {
         for other in self.snapshot.gateways.0.keys() {
             if sites.contains(other) || !sites.iter().any(|own| is_neighbour(own, other)) {
@@ -283,8 +286,9 @@ impl Check<'_> {
             };
 
             let message = format!(
-                "The {} for {} is bypassed: with the rewrites of the two rules, {} gives the Service the same paths. \
-                 Give that the same rule, or rewrite to a prefix that only has public paths.",
+                "The {} for {} is bypassed: with the rewrites of the two rules, {} gives the \
+                 Service the same paths. Give that the same rule, or rewrite to a prefix that \
+                 only has public paths.",
                 guard.name(),
                 self.requests(route),
                 self.rule(via)
@@ -374,7 +378,8 @@ impl Check<'_> {
                         "location {} in the server-snippet of {author}",
                         quoted(winner::path_of(location))
                     ),
-                    "Annotations do not apply there: move it to configuration-snippet, or replace it with a rule",
+                    "Annotations do not apply there: move it to configuration-snippet, or replace \
+                     it with a rule",
                 )
             }
             Via::Passthrough => (
@@ -387,7 +392,8 @@ impl Check<'_> {
                     },
                     object(route)
                 ),
-                "The gateway reads no requests of these connections: stop passing them through, or use another host",
+                "The gateway reads no requests of these connections: stop passing them through, \
+                 or use another host",
             ),
         }
     }

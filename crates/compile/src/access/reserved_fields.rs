@@ -1,5 +1,5 @@
-//! The request fields that annotations reserve on their hosts. They depend on no Secret, so a route that is closed
-//! keeps them.
+//! The request fields that annotations reserve on their hosts. They depend on no Secret, so a route
+//! that is closed keeps them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

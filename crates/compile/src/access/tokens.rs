@@ -22,7 +22,8 @@ use crate::problem::Problem;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TokenError {
     #[error(
-        "The other jwt annotations require jwt-issuer; with jwt-issuers, each entry has its own options"
+        "The other jwt annotations require jwt-issuer; with jwt-issuers, each entry has its own \
+         options"
     )]
     NoIssuer,
     #[error("jwt-issuer requires jwt-audiences: the accepted values of the claim aud, or *")]
@@ -30,7 +31,8 @@ pub(crate) enum TokenError {
     #[error(transparent)]
     Tenants(#[from] AnyTenant),
     #[error(
-        "An issuer has one source of keys: keep one of jwks-url, jwks-secret, jwks-config-map and the issuer cluster"
+        "An issuer has one source of keys: keep one of jwks-url, jwks-secret, jwks-config-map and \
+         the issuer cluster"
     )]
     SeveralSources,
     #[error("Secret {0} does not exist")]
@@ -42,17 +44,20 @@ pub(crate) enum TokenError {
     #[error("The key set in {0} cannot be used: {1}")]
     Keys(String, KeySetError),
     #[error(
-        "Keys from elsewhere do not tell what tokens have in iss: name that issuer, or let discovery find the keys"
+        "Keys from elsewhere do not tell what tokens have in iss: name that issuer, or let \
+         discovery find the keys"
     )]
     Alias,
     #[error(
-        "The issuer cluster requires a Kubernetes source and the setting accept-service-account-tokens"
+        "The issuer cluster requires a Kubernetes source and the setting \
+         accept-service-account-tokens"
     )]
     ClusterForbidden,
     #[error("The keys for ServiceAccount tokens cannot be read from the API server: {0}")]
     ClusterUnavailable(String),
     #[error(
-        "A token for this audience also gives access to the API server: name one for this application alone"
+        "A token for this audience also gives access to the API server: name one for this \
+         application alone"
     )]
     ClusterAudience,
     #[error(transparent)]

@@ -1,4 +1,5 @@
-//! TLS to backends (`proxy-ssl-*`): the client certificate of the gateway, and the CAs that verify backends.
+//! TLS to backends (`proxy-ssl-*`): the client certificate of the gateway, and the CAs that verify
+//! backends.
 
 use std::sync::Arc;
 
@@ -17,12 +18,14 @@ use crate::problem::{Problem, required_secret};
 
 const PROXY_SSL_SECRET: &str = "proxy-ssl-secret";
 
-/// The warning for a client certificate that backends will reject. It is still presented: some do not check the usage.
+/// The warning for a client certificate that backends will reject. It is still presented: some do
+/// not check the usage.
 pub(crate) fn without_client_auth(secret: &ObjectName, pair: &KeyPair) -> Option<String> {
     pair.lacks_client_auth.then(|| {
         format!(
-            "The extended key usage of the certificate in Secret {secret} lacks clientAuth, so backends that verify \
-             client certificates reject it. Public CAs no longer include clientAuth: use a certificate of a private CA."
+            "The extended key usage of the certificate in Secret {secret} lacks clientAuth, so \
+             backends that verify client certificates reject it. Public CAs no longer include \
+             clientAuth: use a certificate of a private CA."
         )
     })
 }
@@ -33,8 +36,8 @@ pub(crate) fn applies(backend: &BackendEffects) -> bool {
     matches!(backend.protocol(), Https | Grpcs | ClientScheme) && !backend.mtls
 }
 
-/// Whether the requests that the gateway itself sends to the passthrough backend of `set` need TLS. A backend that gets
-/// no connections passed through may be without it.
+/// Whether the requests that the gateway itself sends to the passthrough backend of `set` need TLS.
+/// A backend that gets no connections passed through may be without it.
 pub(crate) fn has_tls_backend(set: &RouteSet, settings: &Settings) -> bool {
     set.host_effects.passthrough.is_some()
         && settings.is_nginx()

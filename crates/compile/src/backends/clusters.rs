@@ -1,7 +1,7 @@
 //! Clusters: the backends in use, each with its endpoints, health check and load balancing.
 //!
-//! A backend without endpoints is kept as an empty cluster with the reason, so that requests get 503 with an
-//! explanation. Each Ingress that uses it gets a diagnostic.
+//! A backend without endpoints is kept as an empty cluster with the reason, so that requests get
+//! 503 with an explanation. Each Ingress that uses it gets a diagnostic.
 
 mod backend_warnings;
 mod endpoints;
@@ -25,7 +25,8 @@ use portcullis_store::{Store, annotations};
 
 use crate::routing::classes::Classes;
 
-/// Limit for the Ingresses with a diagnostic about the same backend. The last one mentions the number of the others.
+/// Limit for the Ingresses with a diagnostic about the same backend. The last one mentions the
+/// number of the others.
 const MAX_DIAGNOSTICS: usize = 100;
 
 /// Why a backend cannot serve requests.
@@ -55,7 +56,8 @@ impl BackendProblem {
     }
 }
 
-/// The cluster is `None` if no served Ingress, no TCP service and no route of the Gateway API uses the backend.
+/// The cluster is `None` if no served Ingress, no TCP service and no route of the Gateway API uses
+/// the backend.
 pub(crate) fn compile_cluster(
     store: &Store,
     classes: &Classes,

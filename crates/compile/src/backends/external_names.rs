@@ -1,9 +1,10 @@
 //! Validation of ExternalName targets.
 //!
-//! In a cluster, a tenant who can write Services must not reach services that only the gateway can reach: names and
-//! addresses of the local machine, of metadata services and of the API server are rejected. Other names can still
-//! resolve to such addresses, which `snapshot::backends::address_rule` judges. With the directory source, all targets are
-//! allowed, because the author of the manifests owns the machine.
+//! In a cluster, a tenant who can write Services must not reach services that only the gateway can
+//! reach: names and addresses of the local machine, of metadata services and of the API server are
+//! rejected. Other names can still resolve to such addresses, which
+//! `snapshot::backends::address_rule` judges. With the directory source, all targets are allowed,
+//! because the author of the manifests owns the machine.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -26,7 +27,8 @@ pub(crate) enum ExternalNameError {
     #[error("the port is missing")]
     Port,
     #[error(
-        "a Unix socket can only be a backend in a folder of manifests; use a Service with endpoints"
+        "a Unix socket can only be a backend in a folder of manifests; use a Service with \
+         endpoints"
     )]
     SocketInCluster,
     #[error("a Unix socket cannot be the backend of a UDP service")]

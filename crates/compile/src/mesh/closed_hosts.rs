@@ -1,7 +1,7 @@
 //! Reports the public hosts that a STRICT PeerAuthentication in the root namespace closes.
 //!
-//! Policies apply to the client of the gateway, and browsers have no certificate of the mesh. Operators of Istio do
-//! not expect this, because its ingress gateway presents its own identity.
+//! Policies apply to the client of the gateway, and browsers have no certificate of the mesh.
+//! Operators of Istio do not expect this, because its ingress gateway presents its own identity.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -114,8 +114,9 @@ impl ClosedBackends {
         };
 
         let message = format!(
-            "STRICT also applies to clients of the public ports, which get 403 for {named}{more}; to serve them, set \
-             PERMISSIVE for the namespace or the port (portLevelMtls) of their backends"
+            "STRICT also applies to clients of the public ports, which get 403 for {named}{more}; \
+             to serve them, set PERMISSIVE for the namespace or the port (portLevelMtls) of their \
+             backends"
         );
         let object = ObjectRef::new(Kind::PeerAuthentication, strict);
         Some(Diagnostic::new(

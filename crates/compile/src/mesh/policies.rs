@@ -1,9 +1,10 @@
-//! Authorization of connections in the mesh. PeerAuthentications and AuthorizationPolicies are compiled to flat
-//! `Authorization`s, and each workload gets references to those that apply to it.
+//! Authorization of connections in the mesh. PeerAuthentications and AuthorizationPolicies are
+//! compiled to flat `Authorization`s, and each workload gets references to those that apply to it.
 //!
-//! [`Transport`] is the effective result of the PeerAuthentications for a workload. Both the policy and its key are
-//! derived from it, so that they always match. The result does not depend on the order of events. `docs/policy.md`
-//! describes the semantics. Start reading at [`compile_policies`].
+//! [`Transport`] is the effective result of the PeerAuthentications for a workload. Both the policy
+//! and its key are derived from it, so that they always match. The result does not depend on the
+//! order of events. `docs/policy.md` describes the semantics. Start reading at
+//! [`compile_policies`].
 
 mod authorization;
 mod peer;
@@ -177,8 +178,8 @@ impl Policies {
         self.authorizations.insert(name.clone(), Arc::new(compiled));
     }
 
-    /// Adds `Authorization` documents. A policy that was compiled from objects keeps its name, because workloads refer
-    /// to it and operators edit those objects.
+    /// Adds `Authorization` documents. A policy that was compiled from objects keeps its name,
+    /// because workloads refer to it and operators edit those objects.
     pub fn add_ready<'a>(&mut self, ready: impl Iterator<Item = &'a ReadyPolicy>) {
         let mut added = Vec::new();
         for ReadyPolicy {
@@ -187,7 +188,8 @@ impl Policies {
         {
             if self.authorizations.contains_key(&metadata.name) {
                 let object = ObjectRef::new(Kind::Authorization, &metadata.name);
-                let message = "a policy with this name is compiled from other objects, so this document is ignored";
+                let message = "a policy with this name is compiled from other objects, so this \
+                               document is ignored";
                 let taken = Finding::error(Reason::NameTaken, message).at(object, "name");
                 self.diagnostics.push(taken);
             } else {

@@ -1,5 +1,5 @@
-//! TLS configuration of the mesh ports: root certificates, revocation lists and the certificate of the gateway.
-//! Invalid or missing data keeps the last good one in use.
+//! TLS configuration of the mesh ports: root certificates, revocation lists and the certificate of
+//! the gateway. Invalid or missing data keeps the last good one in use.
 
 use std::sync::Arc;
 
@@ -72,8 +72,8 @@ enum RootsError {
     #[error("there are no root certificates, so clients of the mesh ports cannot be verified")]
     NotFound,
     #[error(
-        "the mesh downloads no revocation lists, so these roots are not used: remove {ANNOTATION}, \
-         and store the lists in {REVOCATION_LISTS}"
+        "the mesh downloads no revocation lists, so these roots are not used: remove \
+         {ANNOTATION}, and store the lists in {REVOCATION_LISTS}"
     )]
     RequestsDownloads,
     #[error("the root certificates are invalid: {0}")]
@@ -180,7 +180,8 @@ pub(crate) fn compile_own_certificate(
                 Severity::Error,
                 "",
                 Reason::HboneCertificateMissing,
-                "hbone-port requires the setting hbone-certificate: without it, no tunnel can be opened",
+                "hbone-port requires the setting hbone-certificate: without it, no tunnel can be \
+                 opened",
             )
         });
         return (None, found.into_iter().collect());
@@ -245,7 +246,8 @@ pub(crate) fn validity_of_own(
     (found, validity.next_change)
 }
 
-/// TLS configuration for HBONE tunnels to workloads. Returns the previous one if its certificates did not change.
+/// TLS configuration for HBONE tunnels to workloads. Returns the previous one if its certificates
+/// did not change.
 pub(crate) fn compile_client(
     trust: &Option<Arc<MeshTrust>>,
     own: &Option<Arc<KeyPair>>,

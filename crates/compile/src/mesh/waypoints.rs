@@ -414,7 +414,8 @@ fn enforcing(
 
 fn not_allowed(service: &ObjectName, gateway: &ObjectName) -> Diagnostic {
     let message = format!(
-        "the waypoint {gateway} does not allow this namespace: add it to allowedRoutes of its listener"
+        "the waypoint {gateway} does not allow this namespace: add it to allowedRoutes of its \
+         listener"
     );
     let object = ObjectRef::new(Kind::Service, service);
     Diagnostic::new(
@@ -428,8 +429,9 @@ fn not_allowed(service: &ObjectName, gateway: &ObjectName) -> Diagnostic {
 
 fn closed_to_routes(service: &ObjectName) -> Diagnostic {
     let message = format!(
-        "{INGRESS_USE_WAYPOINT} is not supported, so Ingresses and routes to this Service get 403 instead of \
-         bypassing its waypoint: restrict them with annotations, then set the label to false on the Service"
+        "{INGRESS_USE_WAYPOINT} is not supported, so Ingresses and routes to this Service get 403 \
+         instead of bypassing its waypoint: restrict them with annotations, then set the label to \
+         false on the Service"
     );
     let object = ObjectRef::new(Kind::Service, service);
     Diagnostic::new(

@@ -1,7 +1,7 @@
 //! Workloads: pods with the policies that apply to them.
 //!
-//! When a policy changes, all policies are compiled, because one can override another. Comparing the results shows
-//! which workloads are affected. A changed pod is compiled alone.
+//! When a policy changes, all policies are compiled, because one can override another. Comparing
+//! the results shows which workloads are affected. A changed pod is compiled alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -1,11 +1,11 @@
 //! Ingress classes: which route sets the gateway serves.
 //!
-//! 1. `spec.ingressClassName`: the IngressClass must have the controller of this gateway. If it does not exist, as is
-//!    usual with manifests on one machine, the name itself must be the class of this gateway. With the setting
-//!    `ingress-class-by-name`, the name is enough in any case.
+//! 1. `spec.ingressClassName`: the IngressClass must have the controller of this gateway. If it
+//!    does not exist, as is usual with manifests on one machine, the name itself must be the class
+//!    of this gateway. With the setting `ingress-class-by-name`, the name is enough in any case.
 //! 2. The legacy annotation must be the class of this gateway.
-//! 3. An Ingress without a class is served if this gateway has the default IngressClass, if a setting allows it, and
-//!    always with the directory source.
+//! 3. An Ingress without a class is served if this gateway has the default IngressClass, if a
+//!    setting allows it, and always with the directory source.
 
 use portcullis_base::diagnostics::{Diagnostic, Reason, quoted};
 use portcullis_settings::Settings;
@@ -80,7 +80,8 @@ impl<'a> Classes<'a> {
         }
     }
 
-    /// Reports why a set is not served. In a cluster, classes of other controllers are normal and not reported.
+    /// Reports why a set is not served. In a cluster, classes of other controllers are normal and
+    /// not reported.
     pub fn diagnose(&self, set: &RouteSet) -> Option<Diagnostic> {
         let class = match &set.class {
             Class::Named(class) | Class::Annotated(class) => quoted(class),
@@ -97,7 +98,8 @@ impl<'a> Classes<'a> {
             ),
             NotServed::Unknown => {
                 let mut message = format!(
-                    "The Ingress is not served: there is no IngressClass {class}. The class of this gateway is {ours}."
+                    "The Ingress is not served: there is no IngressClass {class}. The class of \
+                     this gateway is {ours}."
                 );
                 if !is_cluster
                     && let Class::Named(class) = &set.class
@@ -111,7 +113,8 @@ impl<'a> Classes<'a> {
             }
             NotServed::Classless => {
                 let message = format!(
-                    "The Ingress is not served: it has no class. The class of this gateway is {ours}."
+                    "The Ingress is not served: it has no class. The class of this gateway is \
+                     {ours}."
                 );
                 Finding::info(Reason::NoIngressClass, message)
             }

@@ -1,5 +1,5 @@
-//! The data of other objects that routes refer to, such as the users of a Secret. One function each adds it to the
-//! policy of a route, or returns the problem.
+//! The data of other objects that routes refer to, such as the users of a Secret. One function each
+//! adds it to the policy of a route, or returns the problem.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -83,8 +83,8 @@ fn check_snippets_allowed(
     Ok(())
 }
 
-/// A snippet reaches the Services that `auth-url` can. Because it also returns their responses, it reaches those of
-/// other namespaces only where an ExternalName Service could.
+/// A snippet reaches the Services that `auth-url` can. Because it also returns their responses, it
+/// reaches those of other namespaces only where an ExternalName Service could.
 fn check_passed_services(
     effects: &Effects,
     _: &Store,
@@ -135,7 +135,8 @@ fn check_limit_zones(
     };
 
     let problem = format!(
-        "limit_req names the zone {zone:?}: the setting http-snippet needs a supported limit_req_zone for it"
+        "limit_req names the zone {zone:?}: the setting http-snippet needs a supported \
+         limit_req_zone for it"
     );
     close(annotation, Reason::SnippetRefused, problem)
 }
@@ -158,8 +159,8 @@ fn check_error_pages(
     };
 
     let problem = format!(
-        "error_page names {name}: the server-snippet of this Ingress or of the settings needs such a location, \
-             which ends with `return` and forwards nothing"
+        "error_page names {name}: the server-snippet of this Ingress or of the settings needs \
+         such a location, which ends with `return` and forwards nothing"
     );
     close(annotation, Reason::SnippetRefused, problem)
 }
@@ -248,7 +249,8 @@ fn add_users(effects: &Effects, store: &Store, _: &Settings, policy: &mut RouteP
     }
 
     let message = format!(
-        "{unusable} users of the Secret are ignored: docs/annotations.md lists the supported password hashes."
+        "{unusable} users of the Secret are ignored: docs/annotations.md lists the supported \
+         password hashes."
     );
     warn(AUTH_SECRET, Reason::UnusableUsers, message)
 }
@@ -370,7 +372,8 @@ fn check_shared_limits(
 ) -> Outcome {
     if effects.lacks_global_rate && effects.refusal != Some(Cause::Annotation("global-rate-limit"))
     {
-        let message = "global-rate-limit-window limits nothing: set the number of requests in global-rate-limit.";
+        let message = "global-rate-limit-window limits nothing: set the number of requests in \
+                       global-rate-limit.";
         return warn("global-rate-limit-window", Reason::LimitNotShared, message);
     }
 
@@ -389,7 +392,8 @@ fn check_shared_limits(
     }
 
     if limits.is_shared && limits.per_second.or(limits.per_minute).is_none() {
-        let message = "limit-shared has no effect without limit-rps or limit-rpm. Each replica counts limit-connections alone.";
+        let message = "limit-shared has no effect without limit-rps or limit-rpm. Each replica \
+                       counts limit-connections alone.";
         return warn("limit-shared", Reason::LimitNotShared, message);
     }
     Ok(())
@@ -447,7 +451,8 @@ fn add_response_fields(
     };
     if let Some((name, _)) = fields.iter().find(|(name, _)| !is_allowed(name.as_str())) {
         let problem = format!(
-            "The setting global-allowed-response-headers does not list {name}: remove it from ConfigMap {config_map}"
+            "The setting global-allowed-response-headers does not list {name}: remove it from \
+             ConfigMap {config_map}"
         );
         return close("custom-headers", Reason::ForbiddenByOperator, problem);
     }
@@ -485,7 +490,8 @@ fn add_mirror(
     Ok(())
 }
 
-/// Adds all contents to `policy`. If an annotation closes the routes, adds none and returns its name.
+/// Adds all contents to `policy`. If an annotation closes the routes, adds none and returns its
+/// name.
 pub(crate) fn resolve(
     effects: &Effects,
     store: &Store,

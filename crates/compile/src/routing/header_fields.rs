@@ -22,7 +22,8 @@ pub(crate) enum FieldsError {
     #[error("ConfigMap {0} does not exist")]
     NotFound(ObjectName),
     #[error(
-        "The key {1:?} of ConfigMap {0} is not a valid header field name, or its value has an unknown variable{2}"
+        "The key {1:?} of ConfigMap {0} is not a valid header field name, or its value has an \
+         unknown variable{2}"
     )]
     Invalid(ObjectName, String, String),
     #[error("ConfigMap {0} has more than {MAX_FIELDS} fields or {MAX_BYTES} bytes")]
@@ -38,7 +39,8 @@ impl FieldsError {
     }
 }
 
-/// The fields of `add-headers` and `proxy-set-headers`. `diagnose` reports a ConfigMap that cannot be used.
+/// The fields of `add-headers` and `proxy-set-headers`. `diagnose` reports a ConfigMap that cannot
+/// be used.
 pub(crate) fn defaults(store: &Store, settings: &Settings) -> HeaderRules {
     let own = &settings.snippet_variables();
     let response = settings

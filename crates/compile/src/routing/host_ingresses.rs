@@ -1,5 +1,5 @@
-//! The Ingresses of a host. An Ingress claims a host by a rule, by `server-alias` or by `from-to-www-redirect`, and the
-//! oldest claim determines the owner.
+//! The Ingresses of a host. An Ingress claims a host by a rule, by `server-alias` or by
+//! `from-to-www-redirect`, and the oldest claim determines the owner.
 
 mod aliases;
 
@@ -36,7 +36,8 @@ pub(crate) struct HostIngresses<'a, 'h> {
     unredirected: Sets<'a>,
     /// The set that requests the host as an alias, if there is an `origin`.
     requester: Option<&'a Arc<RouteSet>>,
-    /// Namespaces whose rules for `origin` are left out, because the aliases would have too many routes.
+    /// Namespaces whose rules for `origin` are left out, because the aliases would have too many
+    /// routes.
     without_room: HashSet<&'a str>,
 }
 
@@ -157,7 +158,8 @@ impl<'a, 'h> HostIngresses<'a, 'h> {
         self.without_room.contains(&*set.name().namespace)
     }
 
-    /// The set and annotation that close the host, because it is an alias without room for the routes of its owner.
+    /// The set and annotation that close the host, because it is an alias without room for the
+    /// routes of its owner.
     pub fn closed_by(&self) -> Option<(&'a Arc<RouteSet>, &'static str)> {
         self.requester
             .filter(|set| self.lacks_room(set))

@@ -1,7 +1,9 @@
-//! Options for a whole host, for Ingresses and for routes of the Gateway API. Those of the owner apply to all paths.
-//! Those of a guest apply to the paths of its namespace, or close them if they cannot be limited to paths.
+//! Options for a whole host, for Ingresses and for routes of the Gateway API. Those of the owner
+//! apply to all paths. Those of a guest apply to the paths of its namespace, or close them if they
+//! cannot be limited to paths.
 //!
-//! The exception is a guest's requirement for client certificates, which covers the host if it can be enforced.
+//! The exception is a guest's requirement for client certificates, which covers the host if it can
+//! be enforced.
 
 mod guests;
 mod locations;
@@ -32,8 +34,8 @@ use crate::tls::client_auth::ClientAuths;
 const SERVER_SNIPPET: &str = "server-snippet";
 
 /// The consequence for the `server-snippet` of a guest.
-const LIMITED: &str = "applies only to the paths of its own namespace. For the whole host, move it to an object of \
-                       the owner; otherwise use configuration-snippet";
+const LIMITED: &str = "applies only to the paths of its own namespace. For the whole host, move \
+                       it to an object of the owner; otherwise use configuration-snippet";
 
 /// The options that apply to a whole host, or to all paths of one of its guests.
 #[derive(Default)]
@@ -254,7 +256,8 @@ impl HostWide {
         self.guests.entry(guest.namespace.clone()).or_default()
     }
 
-    /// Adds `proxy_ssl_*` of the host's snippet to the policy for `effects`. Returns what closes the route.
+    /// Adds `proxy_ssl_*` of the host's snippet to the policy for `effects`. Returns what closes
+    /// the route.
     pub fn inherit_backend_tls(
         &self,
         effects: &Arc<Effects>,

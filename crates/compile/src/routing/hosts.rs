@@ -1,8 +1,9 @@
 //! The routes of one host, merged from all route sets with rules for it.
 //!
-//! The oldest set keeps a path, so the result does not depend on the order of arrival. Sets of other namespaces than
-//! the owner of the host are limited to their own paths: see [`super::ownership`]. Unchanged parts keep their `Arc`,
-//! and a route keeps its counters when its policy or backend changes.
+//! The oldest set keeps a path, so the result does not depend on the order of arrival. Sets of
+//! other namespaces than the owner of the host are limited to their own paths: see
+//! [`super::ownership`]. Unchanged parts keep their `Arc`, and a route keeps its counters when its
+//! policy or backend changes.
 
 mod canaries;
 mod claims;
@@ -288,7 +289,8 @@ impl<'a> Hosts<'a> {
         redirecting: Option<&'a Arc<RouteSet>>,
         found: &mut Vec<Diagnostic>,
     ) -> bool {
-        // Rules without a host have no certificate of their own, so there is no HTTPS to redirect to.
+        // Rules without a host have no certificate of their own, so there is no HTTPS to redirect
+        // to.
         if *ingresses.host == HostPattern::Any {
             return false;
         }
@@ -304,8 +306,8 @@ impl<'a> Hosts<'a> {
         }
 
         for guest in ingresses.guests().filter(|set| requests_tls(set)) {
-            let consequence = "redirects only the paths of its own namespace to HTTPS. For the whole host, add \
-                               spec.tls to an Ingress of the owner";
+            let consequence = "redirects only the paths of its own namespace to HTTPS. For the \
+                               whole host, add spec.tls to an Ingress of the owner";
             found.extend(ingresses.report(
                 guest,
                 "spec.tls".into(),
@@ -319,7 +321,8 @@ impl<'a> Hosts<'a> {
             && is_for_development(&ingresses.host.to_string())
         {
             let message = format!(
-                "The local CA issues no certificate for {0}. To get one, add tls: [{{ hosts: [\"{0}\"] }}] to spec.",
+                "The local CA issues no certificate for {0}. To get one, add tls: [{{ hosts: \
+                 [\"{0}\"] }}] to spec.",
                 ingresses.host
             );
             found.push(set.warning("spec.tls", Reason::TlsNotRequested, message));
@@ -327,8 +330,8 @@ impl<'a> Hosts<'a> {
         false
     }
 
-    /// Applies `app-root` of the set that serves `/`. With the controller class of ingress-nginx, the oldest one of the
-    /// owner applies in any case.
+    /// Applies `app-root` of the set that serves `/`. With the controller class of ingress-nginx,
+    /// the oldest one of the owner applies in any case.
     fn redirect_root(
         &self,
         ingresses: &HostIngresses<'a, '_>,
@@ -373,8 +376,8 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// Redirects requests that no rule of the host matches to the host with or without `www.`, if a set requests it
-    /// (`from-to-www-redirect`). Returns that set.
+    /// Redirects requests that no rule of the host matches to the host with or without `www.`, if a
+    /// set requests it (`from-to-www-redirect`). Returns that set.
     fn redirect_www(
         &self,
         ingresses: &HostIngresses<'a, '_>,

@@ -1,5 +1,6 @@
-//! Ownership of hosts (ADR 40). A host belongs to the namespace of the oldest object that serves it. Objects of other
-//! namespaces are guests: they can add paths, but do not change what the paths of the owner do.
+//! Ownership of hosts (ADR 40). A host belongs to the namespace of the oldest object that serves
+//! it. Objects of other namespaces are guests: they can add paths, but do not change what the paths
+//! of the owner do.
 //!
 //! - [`super::host_ingresses`]: the owner and the guests of a host among Ingresses.
 //! - [`super::host_wide`]: options for a whole host, which are limited to a guest's own paths.
@@ -14,8 +15,8 @@ use portcullis_store::routes::Owner;
 use crate::report::Finding;
 
 /// Consequence of an annotation that cannot be limited to paths.
-pub(crate) const CLOSES: &str = "does not apply to the host, and the paths of its own namespace get 503. Move it \
-                                 to an object of the owner, or remove it";
+pub(crate) const CLOSES: &str = "does not apply to the host, and the paths of its own namespace \
+                                 get 503. Move it to an object of the owner, or remove it";
 
 /// A host, with the object whose namespace owns it.
 #[derive(Clone, Copy)]
@@ -29,8 +30,8 @@ impl Ownership<'_> {
         !self.oldest.shares_namespace_with(object)
     }
 
-    /// Reports a conflict to both sides. `consequence` continues "`field` of the guest". The owner gets a warning in
-    /// any case, because it cannot repair the guest.
+    /// Reports a conflict to both sides. `consequence` continues "`field` of the guest". The owner
+    /// gets a warning in any case, because it cannot repair the guest.
     pub fn report(
         self,
         guest: ObjectRef,
@@ -58,8 +59,8 @@ impl Ownership<'_> {
 
     /// Reports a guest that the setting `allow-shared-hosts` excludes. `field` has the host.
     pub fn report_excluded(self, guest: &Owner, field: &str) -> [Diagnostic; 2] {
-        let consequence = "is not served for it: allow-shared-hosts is false. Use another host, or move the \
-                           object to that namespace";
+        let consequence = "is not served for it: allow-shared-hosts is false. Use another host, \
+                           or move the object to that namespace";
         self.report(guest.object(), field, Severity::Error, consequence)
     }
 }

@@ -1,6 +1,7 @@
 //! Reports subrequests to hosts of this gateway that do not go where their author expects.
 //!
-//! The result for a host depends on the hosts that its URLs name, so an index leads from those back to it.
+//! The result for a host depends on the hosts that its URLs name, so an index leads from those back
+//! to it.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;
@@ -234,7 +235,8 @@ impl Check<'_> {
         }
     }
 
-    /// Whether the logins that follow a first subrequest exceed the limit, as those of two routes that ask each other do.
+    /// Whether the logins that follow a first subrequest exceed the limit, as those of two routes
+    /// that ask each other do.
     fn is_endless(&mut self, mut visit: Visit) -> bool {
         for _ in 0..MAX_DEPTH {
             let Some(auth) = visit.route.policy.authentication.service() else {
@@ -249,7 +251,8 @@ impl Check<'_> {
         true
     }
 
-    /// Resolves the subrequest of a visit. Also returns the visit that it causes, if it reaches a route without DNS.
+    /// Resolves the subrequest of a visit. Also returns the visit that it causes, if it reaches a
+    /// route without DNS.
     fn resolve(
         &mut self,
         visit: &Visit,
@@ -353,8 +356,8 @@ fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> O
     let (consequence, loop_repair) = match purpose {
         Purpose::Login(_) => (
             "Requests get 500.",
-            "Give the path of the URL a route without authentication; with global-auth-url, set enable-global-auth to \
-             \"false\" on it.",
+            "Give the path of the URL a route without authentication; with global-auth-url, set \
+             enable-global-auth to \"false\" on it.",
         ),
         Purpose::Mirror(_) => (
             "No copies are sent.",
@@ -408,8 +411,8 @@ fn diagnose(resolution: &Resolution, purpose: Purpose<'_>, server: &Server) -> O
             if matches!(purpose, Purpose::Login(_)) && has_fixed_success(route) =>
         {
             let message = format!(
-                "The URL leads to {}, whose fixed response would allow every client. {consequence} \
-                 Point the URL to the authentication service.",
+                "The URL leads to {}, whose fixed response would allow every client. \
+                 {consequence} Point the URL to the authentication service.",
                 describe(route)
             );
             Some(Finding::error(Reason::SubrequestToFixedResponse, message))
@@ -469,7 +472,8 @@ fn how_to_trust(route: &Route) -> String {
     format!("add {namespace} to the setting subrequest-namespaces")
 }
 
-/// Reports an `auth-url` that a public route of the protected application answers, although no rule names its path.
+/// Reports an `auth-url` that a public route of the protected application answers, although no rule
+/// names its path.
 fn about_application(visit: &Visit, next: &Visit, purpose: Purpose<'_>) -> Option<Finding> {
     let route = &next.route;
     let is_named = route.path.trim_end_matches(['/', '$']) == next.path.trim_end_matches('/');
@@ -483,7 +487,8 @@ fn about_application(visit: &Visit, next: &Visit, purpose: Purpose<'_>) -> Optio
     let protected = visit.route.backends();
     let answering = route.backends();
     let is_protected = |backend: &&ClusterKey| {
-        // A name and a number can be the same port. If they are not, the other one has a path of its own.
+        // A name and a number can be the same port. If they are not, the other one has a path of
+        // its own.
         let may_be_same = |port| is_catch_all && discriminant(port) != discriminant(&backend.port);
         protected.iter().any(|own| {
             own.service == backend.service && (own.port == backend.port || may_be_same(&own.port))
@@ -495,8 +500,9 @@ fn about_application(visit: &Visit, next: &Visit, purpose: Purpose<'_>) -> Optio
     }
 
     let message = format!(
-        "The URL leads to the public path {} of {} {}, which serves the application. If that answers unknown paths \
-             with 200, every client is allowed. Add a rule for the path {} to the service that authenticates.",
+        "The URL leads to the public path {} of {} {}, which serves the application. If that \
+         answers unknown paths with 200, every client is allowed. Add a rule for the path {} to \
+         the service that authenticates.",
         Short(&route.path),
         route.kind,
         route.owner,

@@ -1,4 +1,5 @@
-//! Objects of the Gateway API of several namespaces on one host. Objects of `a` are older than those of `b`.
+//! Objects of the Gateway API of several namespaces on one host. Objects of `a` are older than
+//! those of `b`.
 
 use portcullis_base::message::Request;
 use portcullis_base::names::object::ObjectName;

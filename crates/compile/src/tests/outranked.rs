@@ -90,7 +90,8 @@ fn found(world: &World, reason: &str) -> Vec<String> {
         .collect()
 }
 
-/// Adds `winner` to the `others`, and removes it again. Only then is the object `guarded` reported, with these words.
+/// Adds `winner` to the `others`, and removes it again. Only then is the object `guarded` reported,
+/// with these words.
 #[track_caller]
 fn assert_outranks(winner: Value, others: &[Value], words: &str) {
     let mut world = world(others);

@@ -132,7 +132,8 @@ fn references_to_missing_policies_deny() {
         [Reason::DanglingStrict, Reason::NoAllowPolicy]
     );
 
-    // The intended effect is unknown for any other missing policy, an invalid key, or a policy of other workloads.
+    // The intended effect is unknown for any other missing policy, an invalid key, or a policy of
+    // other workloads.
     for lists in ["a/other", "b/elsewhere", "nothing", "a/b/c", "a/X", "*/*"] {
         let mut world = World::new(manifest(&pod("one", "10.0.0.1", lists)));
         world.apply(manifest(
@@ -192,7 +193,8 @@ fn invalid_policies_keep_the_last_good_version_or_deny() {
         (OPEN, 0)
     );
 
-    // Without a last good version, access is denied to workloads that are in its scope or reference it.
+    // Without a last good version, access is denied to workloads that are in its scope or reference
+    // it.
     let at = |broken: &str| {
         let world = World::new(manifest(&(pods.clone() + broken)));
         [

@@ -102,7 +102,8 @@ fn use_regex_applies_to_all_paths_of_a_host_and_is_reported() {
         world.apply([other.object()]);
         assert_eq!(world.serves("a.test", "/orders123"), "a/root:80");
     }
-    // An unreadable value changes nothing for other Ingresses; the paths of its own keep both meanings.
+    // An unreadable value changes nothing for other Ingresses; the paths of its own keep both
+    // meanings.
     world.apply([regex.clone().annotation(REGEX, "perhaps").object()]);
     assert_eq!(world.serves("a.test", "/orders123"), "a/root:80");
     assert_eq!(world.serves("a.test", "/v12"), "a/versions:80");

@@ -1,4 +1,5 @@
-//! The CA bundles in use: what their certificates mean for peers, and the revocation lists to download for them.
+//! The CA bundles in use: what their certificates mean for peers, and the revocation lists to
+//! download for them.
 
 use std::sync::Arc;
 
@@ -180,7 +181,8 @@ fn diagnose(source: &Source, finding: BundleWarning) -> Option<Diagnostic> {
             Severity::Info,
             Reason::PinnedCertificate,
             format!(
-                "The certificate {name} is no CA, so it vouches only for itself, not for any that it has signed."
+                "The certificate {name} is no CA, so it vouches only for itself, not for any that \
+                 it has signed."
             ),
         ),
         // The expiry of the list has its own diagnostic.
@@ -191,14 +193,16 @@ fn diagnose(source: &Source, finding: BundleWarning) -> Option<Diagnostic> {
             Severity::Warning,
             Reason::CaUnusable,
             format!(
-                "All certificates of the CA {name} are rejected, because {refusal}: replace or remove it."
+                "All certificates of the CA {name} are rejected, because {refusal}: replace or \
+                 remove it."
             ),
         ),
         BundleWarning::Constrained(name) => (
             Severity::Info,
             Reason::CaConstrained,
             format!(
-                "The CA {name} is an intermediate here, so the constraints in its chain apply to its certificates."
+                "The CA {name} is an intermediate here, so the constraints in its chain apply to \
+                 its certificates."
             ),
         ),
         BundleWarning::Unlisted(name) => (
@@ -212,7 +216,8 @@ fn diagnose(source: &Source, finding: BundleWarning) -> Option<Diagnostic> {
             Severity::Info,
             Reason::CrlScoped,
             format!(
-                "The revocation lists of {} name a distribution point, so its certificates are rejected unless they name it too.",
+                "The revocation lists of {} name a distribution point, so its certificates are \
+                 rejected unless they name it too.",
                 quoted(&issuer)
             ),
         ),

@@ -1,8 +1,10 @@
-//! Selection of the certificate for each host: from `spec.tls` of its route sets, otherwise from PEM files.
+//! Selection of the certificate for each host: from `spec.tls` of its route sets, otherwise from
+//! PEM files.
 //!
-//! Pure functions; for unchanged input they return the previous `Arc`. A host never loses a working certificate
-//! because of a new problem, such as a missing Secret, a renewal that the [`RenewalGate`] holds, or a younger Ingress. Only deleting the
-//! Secret removes it, after a grace period.
+//! Pure functions; for unchanged input they return the previous `Arc`. A host never loses a working
+//! certificate because of a new problem, such as a missing Secret, a renewal that the
+//! [`RenewalGate`] holds, or a younger Ingress. Only deleting the Secret removes it, after a grace
+//! period.
 
 mod claims;
 mod entries;
@@ -37,7 +39,8 @@ pub(crate) use validity::{date, validity_at};
 /// The certificates that were selected for a host or for a reference of a listener.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// `None` if the host has no certificate of its own. Clients then get that of a wildcard, or the default one.
+    /// `None` if the host has no certificate of its own. Clients then get that of a wildcard, or
+    /// the default one.
     pub certificates: Option<Arc<HostCertificates>>,
     pub diagnostics: Vec<Diagnostic>,
     /// When the result can change without a new event.
@@ -54,9 +57,10 @@ pub struct DefaultOutcome {
 
 /// Selects the certificates of `host`. The catch-all host always uses the default certificate.
 ///
-/// `sets` are the relevant route sets, the oldest first. The oldest one with a valid certificate wins; if there is
-/// none, the oldest one with an expired or not yet valid certificate. PEM files are used only if no Ingress provides a
-/// valid certificate. `previous` is the last result, and `served` has those of the other names.
+/// `sets` are the relevant route sets, the oldest first. The oldest one with a valid certificate
+/// wins; if there is none, the oldest one with an expired or not yet valid certificate. PEM files
+/// are used only if no Ingress provides a valid certificate. `previous` is the last result, and
+/// `served` has those of the other names.
 pub fn compile_host_certificates(
     gate: &RenewalGate<'_>,
     host: &HostPattern,
@@ -115,7 +119,8 @@ fn select(
         }
     }
 
-    // A PEM file for exactly this host takes precedence over the default certificate, and over an expired one.
+    // A PEM file for exactly this host takes precedence over the default certificate, and over an
+    // expired one.
     if !bindings.iter().any(|binding| resolver.is_valid(binding)) {
         bindings.extend(pem_pairs(host, &mut resolver));
     }
@@ -139,8 +144,8 @@ fn select(
     }
 }
 
-/// Selects the default certificate: that of the setting, otherwise `generated`. A certificate from a Secret stays in use
-/// until there is a better one.
+/// Selects the default certificate: that of the setting, otherwise `generated`. A certificate from
+/// a Secret stays in use until there is a better one.
 pub fn compile_default_certificate(
     gate: &RenewalGate<'_>,
     generated: &Arc<KeyPair>,
@@ -164,8 +169,8 @@ pub fn compile_default_certificate(
     }
 }
 
-/// Like the default certificate, for one reference of a listener. The diagnostics are only those about `secret` as a
-/// replacement of `previous`.
+/// Like the default certificate, for one reference of a listener. The diagnostics are only those
+/// about `secret` as a replacement of `previous`.
 pub(crate) fn compile_reference(
     gate: &RenewalGate<'_>,
     secret: &ObjectName,
@@ -206,8 +211,8 @@ impl Offer<'_> {
     }
 }
 
-/// Entries with exactly this host take precedence. Without a valid certificate from them, all entries whose certificate
-/// covers the host are used.
+/// Entries with exactly this host take precedence. Without a valid certificate from them, all
+/// entries whose certificate covers the host are used.
 fn offer_of<'a>(
     set: &'a Arc<RouteSet>,
     host: &HostPattern,
@@ -249,8 +254,9 @@ fn offer_of<'a>(
     }
 }
 
-/// Certificates of other entries that cover the host and have a less preferred key, such as an RSA wildcard beside an
-/// ECDSA certificate. Only clients that support none of the keys of `offer` get them.
+/// Certificates of other entries that cover the host and have a less preferred key, such as an RSA
+/// wildcard beside an ECDSA certificate. Only clients that support none of the keys of `offer` get
+/// them.
 fn for_older_clients(
     offer: &Offer<'_>,
     host: &HostPattern,
@@ -336,7 +342,8 @@ fn report_conflicts(
     }
 }
 
-/// Reports entries of the winning Ingress that are not used: only the first certificate for each key algorithm is.
+/// Reports entries of the winning Ingress that are not used: only the first certificate for each
+/// key algorithm is.
 fn report_duplicates(
     winner: &Offer<'_>,
     host: &HostPattern,
@@ -360,7 +367,8 @@ fn report_duplicates(
 
         let field = format!("spec.tls[{}].secretName", entry.index);
         let message = format!(
-            "{host} uses the certificate of Secret {first}, which comes first and has the same key algorithm"
+            "{host} uses the certificate of Secret {first}, which comes first and has the same \
+             key algorithm"
         );
         diagnostics.push(winner.set.warning(field, Reason::HostConflict, message));
     }
@@ -387,7 +395,8 @@ fn duplicates<'b>(
 fn report_unmatched(offers: &[Offer<'_>], host: &HostPattern, diagnostics: &mut Vec<Diagnostic>) {
     for offer in offers.iter().filter(|offer| offer.unmatched) {
         let message = format!(
-            "no entry has the host {host} and no certificate covers it, so it uses the default certificate"
+            "no entry has the host {host} and no certificate covers it, so it uses the default \
+             certificate"
         );
         diagnostics.push(offer.set.warning("spec.tls", Reason::HostMismatch, message));
     }

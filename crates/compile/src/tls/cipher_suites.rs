@@ -43,8 +43,8 @@ pub(crate) fn diagnose<'a>(
         host.to_string()
     };
     let message = format!(
-        "no suite in ssl-ciphers fits the key of this certificate, so clients with TLS 1.2 cannot connect to {hosts}: add \
-         ECDHE-{key}-AES128-GCM-SHA256"
+        "no suite in ssl-ciphers fits the key of this certificate, so clients with TLS 1.2 cannot \
+         connect to {hosts}: add ECDHE-{key}-AES128-GCM-SHA256"
     );
     let object = ObjectRef::new(Kind::Secret, certificate.secret.as_ref()?);
     Some(Diagnostic::new(

@@ -1,8 +1,10 @@
-//! Client certificate authentication of hosts (`auth-tls-*`). The oldest route set of the owner with a CA Secret
-//! configures it for all routes. If its restriction cannot be enforced, all requests to the host are rejected.
+//! Client certificate authentication of hosts (`auth-tls-*`). The oldest route set of the owner
+//! with a CA Secret configures it for all routes. If its restriction cannot be enforced, all
+//! requests to the host are rejected.
 //!
-//! If the owner has no such annotation, the oldest usable requirement of a guest applies to all routes. One that cannot
-//! be enforced, or is stricter than that of the host, closes only the paths of the guest's namespace.
+//! If the owner has no such annotation, the oldest usable requirement of a guest applies to all
+//! routes. One that cannot be enforced, or is stricter than that of the host, closes only the paths
+//! of the guest's namespace.
 
 use std::sync::Arc;
 
@@ -157,8 +159,8 @@ impl Builder<'_> {
                 continue;
             };
 
-            let consequence = "requires client certificates for the paths of the owner too. If that is intended, \
-                               move it to an object of the owner";
+            let consequence = "requires client certificates for the paths of the owner too. If \
+                               that is intended, move it to an object of the owner";
             self.report_guest(guest, AUTH_TLS_SECRET, Severity::Warning, consequence);
 
             // It would send the clients of the owner to a page of the guest.
@@ -194,7 +196,8 @@ impl Builder<'_> {
         }
 
         let message = format!(
-            "The {}{} configures client certificates for host {}; the annotation has no effect there.",
+            "The {}{} configures client certificates for host {}; the annotation has no effect \
+             there.",
             if is_older { "" } else { "older " },
             first.object(),
             ownership.host
@@ -203,8 +206,8 @@ impl Builder<'_> {
         self.report(other, name_of(required), finding);
     }
 
-    /// Without a CA, clients cannot be verified: an annotation that restricts access closes the host, or the paths of a
-    /// guest.
+    /// Without a CA, clients cannot be verified: an annotation that restricts access closes the
+    /// host, or the paths of a guest.
     fn report_missing_authorities(&mut self, set: &RouteSet) {
         let required = certificates_of(set);
         // Its CA is not used, because the owner has closed the host or passes it through.
@@ -240,8 +243,8 @@ impl Builder<'_> {
             Ok(subject) => subject,
             Err(error) => {
                 let message = format!(
-                    "auth-tls-match-cn must be a regular expression without lookaround and backreferences: {error}; \
-                     {closed}."
+                    "auth-tls-match-cn must be a regular expression without lookaround and \
+                     backreferences: {error}; {closed}."
                 );
                 let finding = Finding::error(Reason::InvalidAnnotation, message);
                 self.report(set, "auth-tls-match-cn", finding);
@@ -252,8 +255,9 @@ impl Builder<'_> {
 
         let verify = required.verify.unwrap_or_default();
         if verify == VerifyClient::OptionalNoCa {
-            let message = "Clients can authenticate with self-signed certificates. The backend must check the header \
-                           ssl-client-verify; auth-tls-match-cn gives no protection.";
+            let message = "Clients can authenticate with self-signed certificates. The backend \
+                           must check the header ssl-client-verify; auth-tls-match-cn gives no \
+                           protection.";
             let finding = Finding::warning(Reason::UnverifiedClients, message);
             self.report(set, "auth-tls-verify-client", finding);
         }
@@ -342,7 +346,8 @@ impl Builder<'_> {
 
         if authorities.has_expired_list(now) {
             let message = format!(
-                "A revocation list of Secret {secret} has expired: clients with certificates of its issuer are rejected."
+                "A revocation list of Secret {secret} has expired: clients with certificates of \
+                 its issuer are rejected."
             );
             warn(Severity::Error, Reason::RevocationListExpired, message);
         }
@@ -351,13 +356,15 @@ impl Builder<'_> {
             (0, _) => {}
             (_, true) => {
                 let message = format!(
-                    "No certificate in ca.crt of Secret {secret} is currently valid: all clients are rejected."
+                    "No certificate in ca.crt of Secret {secret} is currently valid: all clients \
+                     are rejected."
                 );
                 warn(Severity::Error, Reason::ClientCaExpired, message);
             }
             (ended, false) => {
                 let message = format!(
-                    "{ended} of the certificates in ca.crt of Secret {secret} are expired or not yet valid."
+                    "{ended} of the certificates in ca.crt of Secret {secret} are expired or not \
+                     yet valid."
                 );
                 warn(Severity::Warning, Reason::ClientCaExpired, message);
             }

@@ -1,6 +1,8 @@
-//! Lists the CA certificates, revocation lists and client certificates in use, and reports them before they expire.
+//! Lists the CA certificates, revocation lists and client certificates in use, and reports them
+//! before they expire.
 //!
-//! A change of such an object also changes the objects that refer to it, so only the sources of those are read again.
+//! A change of such an object also changes the objects that refer to it, so only the sources of
+//! those are read again.
 
 use std::collections::BTreeSet;
 
@@ -26,8 +28,8 @@ use crate::phase::{Input, Output};
 use crate::report::Subject;
 use crate::routing::gateways::GatewayState;
 
-/// Certificates or lists of one object. A longer bundle is a public one, which always has some that end soon: only its
-/// last one counts.
+/// Certificates or lists of one object. A longer bundle is a public one, which always has some that
+/// end soon: only its last one counts.
 const MAX_LISTED: usize = 16;
 
 /// The sources that are in use, and the objects that use them.
@@ -305,7 +307,8 @@ fn diagnose(
     now: Timestamp,
 ) -> Option<Diagnostic> {
     let is_expired = now >= item.expiry_time();
-    // The trust of the mesh and the hosts with `auth-tls-secret` report these, with their consequences.
+    // The trust of the mesh and the hosts with `auth-tls-secret` report these, with their
+    // consequences.
     let is_reported = match role {
         Role::MeshIdentity => true,
         Role::MeshRoot => is_expired && item.subject.is_some(),

@@ -1,7 +1,8 @@
 //! Updates the certificates of a host in the snapshot, from the route sets that may provide them.
 //!
-//! The certificate of a guest, or a leftover, is only used if the host would otherwise get one that does not cover it. That depends on
-//! the certificate of its wildcard and on the default one, so such hosts are compiled again when those change.
+//! The certificate of a guest, or a leftover, is only used if the host would otherwise get one that
+//! does not cover it. That depends on the certificate of its wildcard and on the default one, so
+//! such hosts are compiled again when those change.
 
 use std::sync::Arc;
 

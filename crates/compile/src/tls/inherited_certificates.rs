@@ -1,5 +1,6 @@
-//! Handover of last good certificates. They are in use, but the current objects no longer provide them, because a
-//! Secret is invalid or deleted. The next generation starts with them as its previous result.
+//! Handover of last good certificates. They are in use, but the current objects no longer provide
+//! them, because a Secret is invalid or deleted. The next generation starts with them as its
+//! previous result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

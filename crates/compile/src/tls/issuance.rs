@@ -19,14 +19,15 @@ pub struct Requester {
     pub field: String,
 }
 
-/// Name of the Secret that represents an issued certificate. It has no namespace, so no object can refer to it.
+/// Name of the Secret that represents an issued certificate. It has no namespace, so no object can
+/// refer to it.
 pub fn issued_secret(host: &HostPattern) -> ObjectName {
     ObjectName::new("", format!("issued:{host}"))
 }
 
 impl Compiled {
-    /// The objects that have no certificate for `host`, except an issued one. Ingresses come first, and among them
-    /// those of the owner.
+    /// The objects that have no certificate for `host`, except an issued one. Ingresses come first,
+    /// and among them those of the owner.
     pub fn certificate_requesters(
         &self,
         store: &Store,
@@ -88,8 +89,9 @@ impl Compiled {
         .collect()
     }
 
-    /// Whether a valid certificate covers `host`, other than the one that was issued for it. The Secret of an Ingress counts
-    /// only in the namespace `owner`, or any tenant could displace an issued certificate with a wildcard.
+    /// Whether a valid certificate covers `host`, other than the one that was issued for it. The
+    /// Secret of an Ingress counts only in the namespace `owner`, or any tenant could displace an
+    /// issued certificate with a wildcard.
     pub fn has_certificate(
         &self,
         store: &Store,

@@ -63,13 +63,15 @@ fn of_verdict(verdict: Verdict, status: Option<&RevocationStatus>) -> Option<Fin
                 .map(|url| format!(" (see {url})"))
                 .unwrap_or_default();
             let message = format!(
-                "the CA requests an early renewal, so it has revoked the certificate or is about to{see}: replace it now"
+                "the CA requests an early renewal, so it has revoked the certificate or is about \
+                 to{see}: replace it now"
             );
             Finding::error(Reason::RevocationAnnounced, message)
         }
         Verdict::RenewalOverdue => {
             let message = format!(
-                "the CA requested a renewal by {}: renew the certificate, and check its ACME client",
+                "the CA requested a renewal by {}: renew the certificate, and check its ACME \
+                 client",
                 date(ari?.window.end)
             );
             Finding::warning(Reason::RenewalOverdue, message)

@@ -1,7 +1,7 @@
 //! Certificates in use, with their OCSP staples and revocation status.
 //!
-//! Maintains both in the snapshot, and the [`Demand`] for their sources. All are updated incrementally when hosts or
-//! statuses change.
+//! Maintains both in the snapshot, and the [`Demand`] for their sources. All are updated
+//! incrementally when hosts or statuses change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,8 +49,8 @@ impl Demand {
     }
 }
 
-/// Certificates in use, except the generated one, by leaf. Copies share structure; a hash trie would take twice the
-/// memory.
+/// Certificates in use, except the generated one, by leaf. Copies share structure; a hash trie
+/// would take twice the memory.
 #[derive(Clone, Default)]
 pub(crate) struct Leaves(OrdMap<Fingerprint, Arc<[Use]>>);
 
@@ -372,8 +372,9 @@ fn staple_finding(used: &Use, status: &OcspStatus) -> Option<Finding> {
             Finding::error(Reason::MustStapleUnstapled, message)
         }
         OcspState::IssuerUnknown => {
-            let message =
-                "there is no OCSP staple because the chain lacks the issuer: add its certificate to the Secret".to_owned();
+            let message = "there is no OCSP staple because the chain lacks the issuer: add its \
+                           certificate to the Secret"
+                .to_owned();
             Finding::info(Reason::OcspIssuerUnknown, message)
         }
         OcspState::Error => Finding::warning(

@@ -1,4 +1,5 @@
-//! Session ticket keys that all replicas share, from a Secret. Invalid or missing keys keep the last good ones in use.
+//! Session ticket keys that all replicas share, from a Secret. Invalid or missing keys keep the
+//! last good ones in use.
 
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
 use portcullis_settings::Settings;

@@ -7,7 +7,8 @@ use http_body::Body;
 use http_body_util::BodyExt;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// In bytes: twice the largest object that etcd stores, because an update carries the old version too.
+/// In bytes: twice the largest object that etcd stores, because an update carries the old version
+/// too.
 pub(super) const MAX_SIZE: usize = 3 << 20;
 /// Bodies up to this size never wait, so that large ones cannot keep ordinary reviews out.
 const SMALL: usize = 64 << 10;

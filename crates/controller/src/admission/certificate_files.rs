@@ -1,5 +1,5 @@
-//! TLS certificate of the admission webhook, read from files. Deployments of ingress-nginx mount one that their
-//! ValidatingWebhookConfiguration trusts already.
+//! TLS certificate of the admission webhook, read from files. Deployments of ingress-nginx mount
+//! one that their ValidatingWebhookConfiguration trusts already.
 
 use std::io;
 use std::path::{Path, PathBuf};

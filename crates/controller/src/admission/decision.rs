@@ -1,8 +1,9 @@
 //! Decision on an Ingress that is about to be created or updated.
 //!
-//! The webhook denies invalid values, paths that another Ingress has, and hosts whose other paths would become regular
-//! expressions. It does so only for new problems: an update that leaves old ones unchanged, or repairs some of them,
-//! is allowed. Everything else, such as a missing Secret, is a warning.
+//! The webhook denies invalid values, paths that another Ingress has, and hosts whose other paths
+//! would become regular expressions. It does so only for new problems: an update that leaves old
+//! ones unchanged, or repairs some of them, is allowed. Everything else, such as a missing Secret,
+//! is a warning.
 
 mod secrets;
 

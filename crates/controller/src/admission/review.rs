@@ -1,4 +1,5 @@
-//! `AdmissionReview` of `admission.k8s.io/v1`: the fields of the request that the gateway reads, and the response.
+//! `AdmissionReview` of `admission.k8s.io/v1`: the fields of the request that the gateway reads,
+//! and the response.
 
 use std::borrow::Cow;
 

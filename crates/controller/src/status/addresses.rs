@@ -1,5 +1,6 @@
-//! Public addresses of the gateway, for the status of Ingresses: from the setting `publish-status-address`, otherwise
-//! from the Service in `publish-service`, otherwise from the nodes of its pods.
+//! Public addresses of the gateway, for the status of Ingresses: from the setting
+//! `publish-status-address`, otherwise from the Service in `publish-service`, otherwise from the
+//! nodes of its pods.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -107,12 +108,12 @@ impl Addresses {
 
         let why = match (&last.origin, &last.refusal) {
             (Origin::Service(name), Some(refusal)) => format!(
-                "Service {name} of publish-service cannot be read: {refusal}. Correct that, or remove the setting to \
-                 publish the addresses of the nodes"
+                "Service {name} of publish-service cannot be read: {refusal}. Correct that, or \
+                 remove the setting to publish the addresses of the nodes"
             ),
             (Origin::Service(name), None) => format!(
-                "Service {name} has none yet. Without a load balancer, remove publish-service or set \
-                 publish-status-address"
+                "Service {name} has none yet. Without a load balancer, remove publish-service or \
+                 set publish-status-address"
             ),
             (Origin::Nodes { .. }, Some(refusal)) => {
                 format!("the nodes of the gateway cannot be read: {refusal}. Check the RBAC rules")

@@ -11,8 +11,8 @@ pub(super) const MANAGER: &str = "portcullis";
 /// Timeout of a request.
 pub(super) const REQUEST: Duration = Duration::from_secs(5);
 
-/// Untyped access to the objects in `namespace`, which is empty for cluster-scoped kinds. The deserializers of
-/// `k8s-openapi` take long to compile.
+/// Untyped access to the objects in `namespace`, which is empty for cluster-scoped kinds. The
+/// deserializers of `k8s-openapi` take long to compile.
 pub(super) fn objects(
     client: &Client,
     resource: &ApiResource,

@@ -84,7 +84,8 @@ impl StatusCondition {
         })
     }
 
-    /// Returns the entry of type `name`. The transition time of `before` is kept if the status is the same.
+    /// Returns the entry of type `name`. The transition time of `before` is kept if the status is
+    /// the same.
     pub fn to_json(&self, name: &str, before: Option<&Self>) -> Value {
         let unchanged = before.filter(|before| before.holds == self.holds);
         let since = unchanged.and_then(|before| before.since);

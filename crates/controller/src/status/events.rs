@@ -1,9 +1,9 @@
 //! Reports diagnostics and new certificates as Kubernetes Events, shown by `kubectl describe`.
 //!
-//! An Event is created if a diagnostic lasts for a moment, because the next object of a `kubectl apply` may resolve
-//! it. API servers delete Events after an hour, so lasting diagnostics are reported again before. Names are derived
-//! from the content, the period and the object's uid, so that replicas and restarts create no duplicates.
-//! Namespaces take turns in the limited rate.
+//! An Event is created if a diagnostic lasts for a moment, because the next object of a
+//! `kubectl apply` may resolve it. API servers delete Events after an hour, so lasting diagnostics
+//! are reported again before. Names are derived from the content, the period and the object's uid,
+//! so that replicas and restarts create no duplicates. Namespaces take turns in the limited rate.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -50,7 +50,8 @@ pub(super) struct EventWriter {
     observed: DiagnosticSet,
     diagnostics: HashMap<Diagnostic, Tracked>,
     bucket: Bucket,
-    /// The last request of each namespace with pending Events. Turns must outlast a pass, which often has one token.
+    /// The last request of each namespace with pending Events. Turns must outlast a pass, which
+    /// often has one token.
     last_turns: HashMap<Arc<str>, Instant>,
     missing: MissingPermissions,
     pub rotations: PendingRotations,
@@ -135,7 +136,8 @@ impl EventWriter {
         }
     }
 
-    /// Writes Events for lasting diagnostics while `leader` is true. Returns whether some are left for later.
+    /// Writes Events for lasting diagnostics while `leader` is true. Returns whether some are left
+    /// for later.
     pub async fn write(
         &mut self,
         client: &Client,
@@ -261,7 +263,8 @@ fn pending_events(
     pending
 }
 
-/// Returns the number of the period. Periods of different diagnostics start at different times, to spread the Events.
+/// Returns the number of the period. Periods of different diagnostics start at different times, to
+/// spread the Events.
 fn period(diagnostic: &Diagnostic, now: Timestamp) -> u64 {
     (now.since_epoch().as_secs() + hash_of(diagnostic) % PERIOD) / PERIOD
 }
@@ -274,7 +277,8 @@ fn lasting(diagnostic: &Diagnostic) -> Duration {
     }
 }
 
-/// The uid of the object, which `kubectl describe` uses to find Events. It is requested unless it is `known`.
+/// The uid of the object, which `kubectl describe` uses to find Events. It is requested unless it
+/// is `known`.
 async fn uid_of(client: &Client, about: &ObjectRef, known: Option<Arc<str>>) -> Option<String> {
     if let Some(uid) = known {
         return Some(uid.to_string());

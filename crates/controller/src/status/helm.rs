@@ -1,7 +1,7 @@
 //! Records the Helm release as the owner of GatewayClasses that a user has created in its place.
 //!
-//! The chart cannot create a class before the CRDs exist, and `helm upgrade` refuses an object of the same name that
-//! lacks these marks.
+//! The chart cannot create a class before the CRDs exist, and `helm upgrade` refuses an object of
+//! the same name that lacks these marks.
 
 use std::collections::HashSet;
 use std::sync::Arc;

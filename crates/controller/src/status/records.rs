@@ -1,8 +1,9 @@
-//! Status writer for all kinds of objects: compares the observed status with the desired one, writes the difference
-//! and waits until the watch delivers the result.
+//! Status writer for all kinds of objects: compares the observed status with the desired one,
+//! writes the difference and waits until the watch delivers the result.
 //!
-//! Each write has the `resourceVersion` that was compared, so it never overwrites an unobserved change. After a
-//! conflict, the object is compared again when its new version arrives. Several controllers can therefore share a list.
+//! Each write has the `resourceVersion` that was compared, so it never overwrites an unobserved
+//! change. After a conflict, the object is compared again when its new version arrives. Several
+//! controllers can therefore share a list.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -29,7 +30,8 @@ use super::rights::{MissingPermissions, general_warning, pause};
 
 /// Limit for concurrent requests.
 const CONCURRENT: usize = 8;
-/// Writes for one namespace and kind in a pass. Changes of other namespaces wait for the end of the pass.
+/// Writes for one namespace and kind in a pass. Changes of other namespaces wait for the end of the
+/// pass.
 pub(super) const WRITES_PER_PASS: usize = 128;
 /// A write is repeated if its result is not observed within this time.
 const RETRY: Duration = Duration::from_secs(30);
@@ -40,8 +42,9 @@ const CONTESTED: u32 = 4;
 
 /// Our part of the status of one kind of object.
 pub(super) trait Status: Clone + PartialEq + Hash + 'static {
-    /// Whether to take over fields that another field manager owns. An Ingress or a Gateway has one controller, so
-    /// fields of others are outdated; the parents of a route are an atomic list, whose last writer owns all entries.
+    /// Whether to take over fields that another field manager owns. An Ingress or a Gateway has one
+    /// controller, so fields of others are outdated; the parents of a route are an atomic list,
+    /// whose last writer owns all entries.
     const FORCE: bool = true;
     /// Reason of the diagnostic about a missing permission.
     const FORBIDDEN: Reason = Reason::StatusForbidden;
@@ -152,8 +155,8 @@ impl<S> Default for StatusWriter<S> {
 }
 
 impl<S: Status> StatusWriter<S> {
-    /// Writes each status that differs from `wanted` while `leader` is true. `wanted` returns `None` to skip an object.
-    /// Returns whether another pass must follow.
+    /// Writes each status that differs from `wanted` while `leader` is true. `wanted` returns
+    /// `None` to skip an object. Returns whether another pass must follow.
     pub async fn write<'w>(
         &mut self,
         client: &Client,
@@ -320,7 +323,8 @@ impl<S: Status> StatusWriter<S> {
         let contested = first(|attempt| attempt.count >= CONTESTED && attempt.is_recent_success());
         if let Some((name, _)) = contested {
             let message = format!(
-                "Another controller overwrites {}, such as {name}. Check that only one controller serves the class.",
+                "Another controller overwrites {}, such as {name}. Check that only one controller \
+                 serves the class.",
                 S::WHAT
             );
             diagnostics.push(general_warning(Reason::StatusContested, message));
@@ -438,7 +442,8 @@ fn log_failure(kind: Kind, name: &ObjectName, error: Error) -> WriteOutcome {
     }
 }
 
-/// Applies `wanted` to all `records` that have another status, regardless of their version. Returns their number.
+/// Applies `wanted` to all `records` that have another status, regardless of their version. Returns
+/// their number.
 pub(super) async fn overwrite<S: Status>(
     client: &Client,
     records: impl Iterator<Item = &Arc<Record<S>>>,

@@ -98,7 +98,8 @@ fn selector(labels: &BTreeMap<String, String>) -> String {
         .join(",")
 }
 
-/// Returns the external address. Returns the internal one if there is no other or `internal` is set.
+/// Returns the external address. Returns the internal one if there is no other or `internal` is
+/// set.
 fn address_of(node: &Value, internal: bool) -> Option<String> {
     let of = |kind: &str| {
         let entries = items(&node["status"]["addresses"])

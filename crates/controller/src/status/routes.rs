@@ -1,5 +1,5 @@
-//! `status.parents` of routes and `status.ancestors` of BackendTLSPolicies. Entries of other controllers are preserved,
-//! and so are their conditions in our entries.
+//! `status.parents` of routes and `status.ancestors` of BackendTLSPolicies. Entries of other
+//! controllers are preserved, and so are their conditions in our entries.
 
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -31,7 +31,8 @@ struct Entry {
     controller: Box<str>,
     parent: ParentRef,
     conditions: StatusConditions,
-    /// JSON from the API server. Empty if the other fields reproduce it, as they do for our own entries.
+    /// JSON from the API server. Empty if the other fields reproduce it, as they do for our own
+    /// entries.
     written: Box<str>,
 }
 

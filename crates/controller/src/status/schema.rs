@@ -1,5 +1,6 @@
-//! Detects whether the installed CRD of GatewayClasses has `status.supportedFeatures`. The API server rejects a write
-//! with a field that the CRD lacks. The OpenAPI document needs no permission, unlike the CRD.
+//! Detects whether the installed CRD of GatewayClasses has `status.supportedFeatures`. The API
+//! server rejects a write with a field that the CRD lacks. The OpenAPI document needs no
+//! permission, unlike the CRD.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Creates, updates and deletes the LoadBalancer Services of Gateways (`gateway-addresses: service`).
+//! Creates, updates and deletes the LoadBalancer Services of Gateways
+//! (`gateway-addresses: service`).
 //!
 //! `publish-service` is their template and their owner, so they are deleted with the installation.
 

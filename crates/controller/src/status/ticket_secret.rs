@@ -1,6 +1,8 @@
-//! Creates the Secret with the first session ticket key, so that replicas share sessions before the first rotation.
+//! Creates the Secret with the first session ticket key, so that replicas share sessions before the
+//! first rotation.
 //!
-//! Only `portcullis tickets rotate` changes the Secret afterwards. The gateway has no permission to do so.
+//! Only `portcullis tickets rotate` changes the Secret afterwards. The gateway has no permission to
+//! do so.
 
 use aws_lc_rs::rand;
 use k8s_openapi::ByteString;
@@ -15,7 +17,8 @@ use tokio::time::{Instant, timeout};
 use super::api::{REQUEST, api_resource, objects};
 use super::rights::pause;
 
-/// Rotations name their keys by date. This name sorts before all of them, even if the clock of this node is ahead.
+/// Rotations name their keys by date. This name sorts before all of them, even if the clock of this
+/// node is ahead.
 const KEY_NAME: &str = "0-first";
 /// The size in bytes of a key for AES-256 in the format of nginx.
 const KEY_SIZE: usize = 80;
@@ -46,7 +49,8 @@ impl TicketSecretWriter {
             return;
         }
 
-        // The diagnostic `SecretNotFound` already reports the effect of a failure. The log adds the cause.
+        // The diagnostic `SecretNotFound` already reports the effect of a failure. The log adds the
+        // cause.
         if let Err(error) = create(client, name).await {
             tracing::warn!(
                 secret = %name,
@@ -55,7 +59,8 @@ impl TicketSecretWriter {
             );
         }
 
-        // A success is followed by a delay too, because a gateway that may not watch the Secret never sees it.
+        // A success is followed by a delay too, because a gateway that may not watch the Secret
+        // never sees it.
         self.attempts = self.attempts.saturating_add(1);
         self.next_attempt = Some(Instant::now() + pause(self.attempts));
     }

@@ -53,7 +53,8 @@ impl Config {
         self.store.take_changes()
     }
 
-    /// Compiles `changes`, and returns the previous result. Returns `None` if that is still current.
+    /// Compiles `changes`, and returns the previous result. Returns `None` if that is still
+    /// current.
     pub fn compile(&mut self, changes: &Changes, settings: &Arc<Settings>) -> Option<Compiled> {
         let now = now();
         if self.compiled.is_current(changes, settings, now) {

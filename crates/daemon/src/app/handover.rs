@@ -66,8 +66,8 @@ impl Handover {
         }
     }
 
-    /// Sends the state for the next generation to the supervisor. Until this generation serves, the supervisor uses
-    /// that of the previous one.
+    /// Sends the state for the next generation to the supervisor. Until this generation serves, the
+    /// supervisor uses that of the previous one.
     pub fn send_successor_state(&mut self, settings: &Settings) {
         if self.serving {
             self.successor_state.send(&self.link, settings);

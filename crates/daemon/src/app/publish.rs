@@ -1,5 +1,6 @@
 //! From a batch of events to a published snapshot: the store is updated, its changes are compiled,
-//! and the result goes to the workers, the background tasks, the API server and the next generation.
+//! and the result goes to the workers, the background tasks, the API server and the next
+//! generation.
 
 use std::sync::Arc;
 

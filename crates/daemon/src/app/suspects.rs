@@ -1,4 +1,5 @@
-//! The object to blame if the generation dies in a compile, wherever the compiler has no more precise mark.
+//! The object to blame if the generation dies in a compile, wherever the compiler has no more
+//! precise mark.
 
 use portcullis_base::crash_marks::{self, Blame, Content, Mark};
 use portcullis_settings::Settings;

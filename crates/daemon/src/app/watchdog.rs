@@ -1,7 +1,8 @@
 //! Detects a generation that hangs. Probes cannot, because they do not wait for the control loop.
 //!
-//! A hang while an object is applied ends the process, and the next one refuses the object. Any other, such as on an
-//! unresponsive file system, only fails `/healthz`: the workers still serve, and a new generation might not start.
+//! A hang while an object is applied ends the process, and the next one refuses the object. Any
+//! other, such as on an unresponsive file system, only fails `/healthz`: the workers still serve,
+//! and a new generation might not start.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

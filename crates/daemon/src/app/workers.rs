@@ -88,8 +88,8 @@ impl Workers {
         !self.threads.is_empty()
     }
 
-    /// Starts to listen, and spawns the worker threads. Later calls do nothing. `quic` has, for each
-    /// address, one socket per worker.
+    /// Starts to listen, and spawns the worker threads. Later calls do nothing. `quic` has, for
+    /// each address, one socket per worker.
     pub fn start(&mut self, mut quic: Vec<Vec<EndpointSocket>>) -> anyhow::Result<()> {
         if self.listeners.is_empty() {
             return Ok(());
@@ -99,7 +99,8 @@ impl Workers {
         let files = FileLimit::of_process().of_worker(self.stats.len());
         let pools = ProcessPools::new(files, self.stats.len());
 
-        // All sockets listen before the first worker starts, so that connections to any of them are accepted soon.
+        // All sockets listen before the first worker starts, so that connections to any of them are
+        // accepted soon.
         for listeners in &self.listeners {
             sockets::start(listeners)?;
         }
@@ -130,7 +131,8 @@ impl Workers {
                 providers: self.providers.clone(),
                 untrusted_peers: self.untrusted_peers.clone(),
                 spool: spool.clone(),
-                // As in ingress-nginx, backend certificates are only verified if an annotation requires it.
+                // As in ingress-nginx, backend certificates are only verified if an annotation
+                // requires it.
                 upstream_tls: ClientTls::unverified(),
                 mesh_tls: self.mesh_tls.clone(),
                 api_server: self.api_server.clone(),

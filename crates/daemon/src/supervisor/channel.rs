@@ -1,9 +1,9 @@
-//! Message channel between the supervisor and a generation: a pair of connected Unix sockets that preserve
-//! message boundaries (`SOCK_SEQPACKET`) and pass file descriptors.
+//! Message channel between the supervisor and a generation: a pair of connected Unix sockets that
+//! preserve message boundaries (`SOCK_SEQPACKET`) and pass file descriptors.
 //!
-//! Each message is one JSON document. A message that is too long for the socket is written to anonymous memory, whose
-//! descriptor is sent instead. Sending never blocks, because the receiver may be stuck. Buffers are wiped, because they
-//! can contain session ticket keys.
+//! Each message is one JSON document. A message that is too long for the socket is written to
+//! anonymous memory, whose descriptor is sent instead. Sending never blocks, because the receiver
+//! may be stuck. Buffers are wiped, because they can contain session ticket keys.
 
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -32,7 +32,8 @@ pub const MAX_MESSAGE_SIZE: usize = 64 * 1024 * 1024;
 /// Maximum file descriptors of one message. The kernel allows 253.
 pub const MAX_DESCRIPTORS: usize = 128;
 
-/// Sent instead of a message that is in the memory of the first descriptor. No JSON starts with this byte.
+/// Sent instead of a message that is in the memory of the first descriptor. No JSON starts with
+/// this byte.
 const IN_MEMORY: &[u8] = &[0];
 
 /// One descriptor more than a message may have, for the memory of a long message.
@@ -57,7 +58,8 @@ pub enum ChannelError {
     #[error("the other process does not read its messages")]
     Full,
     #[error(
-        "a message is longer than {MAX_MESSAGE_SIZE} bytes or carries more than {MAX_DESCRIPTORS} descriptors"
+        "a message is longer than {MAX_MESSAGE_SIZE} bytes or carries more than {MAX_DESCRIPTORS} \
+         descriptors"
     )]
     TooLarge,
     #[error("invalid message ({0:?} error in column {1})")]

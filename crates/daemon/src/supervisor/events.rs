@@ -18,8 +18,8 @@ use super::messages::{
 };
 use super::retry::RestartRetry;
 
-/// How long a generation that is ready waits for the traffic state. The serving one may hang, or be of a version that
-/// sends none.
+/// How long a generation that is ready waits for the traffic state. The serving one may hang, or be
+/// of a version that sends none.
 const TRAFFIC_STATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Supervisor {

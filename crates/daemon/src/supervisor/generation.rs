@@ -92,8 +92,8 @@ impl Generation {
         self.channel.send(&ToGeneration::Start(start), &descriptors)
     }
 
-    /// Sends a message. Errors are only logged: a generation that cannot receive is stuck or has exited, which the
-    /// supervisor notices by itself.
+    /// Sends a message. Errors are only logged: a generation that cannot receive is stuck or has
+    /// exited, which the supervisor notices by itself.
     pub fn send(&self, message: &ToGeneration) {
         self.send_with(message, None);
     }
@@ -161,7 +161,8 @@ impl Generation {
 
     pub fn kill(&self) {
         let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
-        // The process may have exited just now, but it has not been reaped, so its pid is not reused.
+        // The process may have exited just now, but it has not been reaped, so its pid is not
+        // reused.
         if self.exit.is_none()
             && let Some(pid) = pid
         {

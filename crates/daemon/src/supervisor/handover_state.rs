@@ -1,5 +1,6 @@
-//! State that one generation hands over to the next, in anonymous memory that the supervisor holds but never reads:
-//! certificates in use, and what was learned from traffic. The kernel frees it when the last process closes it.
+//! State that one generation hands over to the next, in anonymous memory that the supervisor holds
+//! but never reads: certificates in use, and what was learned from traffic. The kernel frees it
+//! when the last process closes it.
 
 use std::fs::File;
 use std::io;

@@ -1,5 +1,6 @@
-//! The executable of the generations, held open. A crashed generation restarts with the same program even if the file
-//! was replaced, and only an explicit upgrade reads the file again, so a partly written file is not run by accident.
+//! The executable of the generations, held open. A crashed generation restarts with the same
+//! program even if the file was replaced, and only an explicit upgrade reads the file again, so a
+//! partly written file is not run by accident.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -58,8 +59,8 @@ const SUBCOMMAND: &str = "generation";
 /// Environment variables that describe the descriptors with which this process started.
 const INHERITED_DESCRIPTORS: [&str; 4] = ["LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES", UPGRADED];
 
-/// This variable is set if standard input has the state of the previous supervisor. With the prefix `PORTCULLIS_` it
-/// would be read as a setting.
+/// This variable is set if standard input has the state of the previous supervisor. With the prefix
+/// `PORTCULLIS_` it would be read as a setting.
 pub const UPGRADED: &str = "UPGRADED_PORTCULLIS_SUPERVISOR";
 
 impl Image {
@@ -78,7 +79,8 @@ impl Image {
         Ok(Self(File::open(path)?))
     }
 
-    /// Starts a generation with the arguments of `serve` and `channel` as its standard input. Returns its process ID.
+    /// Starts a generation with the arguments of `serve` and `channel` as its standard input.
+    /// Returns its process ID.
     pub fn start(&self, arguments: &[OsString], channel: Channel) -> io::Result<u32> {
         let mut command = self.command(channel);
         command
@@ -97,7 +99,8 @@ impl Image {
         }
     }
 
-    /// Runs this executable in place of the supervisor, with the same command line. Returns only if that fails.
+    /// Runs this executable in place of the supervisor, with the same command line. Returns only if
+    /// that fails.
     pub fn replace_supervisor(&self, state: Channel) -> io::Error {
         let mut arguments = std::env::args_os();
         let name = arguments.next().unwrap_or_default();

@@ -1,9 +1,9 @@
-//! State machine of the generations: which one starts, serves, drains or is killed. It takes events and returns
-//! actions, which the supervisor executes.
+//! State machine of the generations: which one starts, serves, drains or is killed. It takes events
+//! and returns actions, which the supervisor executes.
 //!
-//! Invariants for every order of events: except at shutdown, no generation drains before another one accepts
-//! connections. Once a generation has served, there is always one that serves, a replacement that is starting, or a
-//! start that is scheduled.
+//! Invariants for every order of events: except at shutdown, no generation drains before another
+//! one accepts connections. Once a generation has served, there is always one that serves, a
+//! replacement that is starting, or a start that is scheduled.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -27,7 +27,8 @@ pub struct Lifecycle {
     /// Consecutive crashes.
     crashes: u32,
     stopping: bool,
-    /// A restart was requested while the only generation was starting; it follows when that one is ready.
+    /// A restart was requested while the only generation was starting; it follows when that one is
+    /// ready.
     restart_requested: bool,
     /// Why the last candidate failed.
     restart_error: Option<String>,
@@ -91,8 +92,8 @@ pub struct Ended {
 }
 
 impl Lifecycle {
-    /// Continues the work of another supervisor, whose only generation is `serving`. `last` is the highest number
-    /// that it has used.
+    /// Continues the work of another supervisor, whose only generation is `serving`. `last` is the
+    /// highest number that it has used.
     pub fn resume(serving: u64, last: u64, restart_error: Option<String>, now: Instant) -> Self {
         let generations = BTreeMap::from([(
             serving,
@@ -119,9 +120,10 @@ impl Lifecycle {
         vec![self.start_next(Role::First)]
     }
 
-    /// Starts a new generation that takes over. A candidate that is still starting is killed, because it may have
-    /// read outdated settings. If no generation serves and one is starting, the new one follows after it. During the
-    /// delay after a crash the new one starts immediately, because it may fix the cause.
+    /// Starts a new generation that takes over. A candidate that is still starting is killed,
+    /// because it may have read outdated settings. If no generation serves and one is starting, the
+    /// new one follows after it. During the delay after a crash the new one starts immediately,
+    /// because it may fix the cause.
     pub fn restart(&mut self) -> Vec<Action> {
         if self.stopping {
             return Vec::new();
@@ -195,7 +197,8 @@ impl Lifecycle {
         actions
     }
 
-    /// The candidate was not ready in time. Generations that take over from no other one have no time limit.
+    /// The candidate was not ready in time. Generations that take over from no other one have no
+    /// time limit.
     pub fn timed_out(&mut self, number: u64, reason: String) -> Vec<Action> {
         match self.generations.get_mut(&number) {
             Some(state @ State::Starting(Role::Candidate)) => *state = State::Abandoned,

@@ -1,5 +1,5 @@
-//! Connection of a generation to its supervisor. The generation requests sockets and reports its state; the
-//! supervisor replies when to serve and when to drain.
+//! Connection of a generation to its supervisor. The generation requests sockets and reports its
+//! state; the supervisor replies when to serve and when to drain.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -148,7 +148,8 @@ impl Link {
         }
     }
 
-    /// Sends a message. Errors are only logged: [`Messages::next`] reports a supervisor that has exited.
+    /// Sends a message. Errors are only logged: [`Messages::next`] reports a supervisor that has
+    /// exited.
     pub fn send(&self, message: &FromGeneration) {
         match self.channel.send(message, &[]) {
             Ok(()) => {}
@@ -164,8 +165,8 @@ impl Link {
         self.state.as_ref()
     }
 
-    /// Sends state for the next generation, which replaces the state sent with the same message before. Returns
-    /// whether it was sent.
+    /// Sends state for the next generation, which replaces the state sent with the same message
+    /// before. Returns whether it was sent.
     pub fn send_state(&self, message: &FromGeneration, state: &impl AsFd) -> bool {
         let sent = self.channel.send(message, &[state.as_fd()]);
         if let Err(error) = &sent {
@@ -174,7 +175,8 @@ impl Link {
         sent.is_ok()
     }
 
-    /// Records the published snapshot and changes, from which the next generation continues to count.
+    /// Records the published snapshot and changes, from which the next generation continues to
+    /// count.
     pub fn record_progress(&self, progress: &Progress) {
         if let Some(shared) = &self.progress
             && let Err(error) = shared.write(progress)
@@ -194,7 +196,8 @@ impl Link {
 pub struct Messages(AsyncChannel);
 
 impl Messages {
-    /// The next message with its attached state or sockets. `None` if the supervisor has exited. Cancel-safe.
+    /// The next message with its attached state or sockets. `None` if the supervisor has exited.
+    /// Cancel-safe.
     pub async fn next(&self) -> Option<(ToGeneration, Vec<OwnedFd>)> {
         loop {
             match self.0.receive().await {

@@ -1,7 +1,8 @@
 //! The file with the [crash marks](portcullis_base::crash_marks) of one generation.
 //!
-//! It is in the state directory, where it outlives the container, or else in memory. The generation sends its descriptor
-//! to the supervisor, which knows how the generation ended. The file is locked until both have closed it.
+//! It is in the state directory, where it outlives the container, or else in memory. The generation
+//! sends its descriptor to the supervisor, which knows how the generation ended. The file is locked
+//! until both have closed it.
 
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
@@ -25,7 +26,8 @@ const FOLDER: &str = "crash-marks";
 pub struct MarksFile(File);
 
 impl MarksFile {
-    /// Installs the marks of this process. Without `inherited` refusals, they come from the files of earlier processes.
+    /// Installs the marks of this process. Without `inherited` refusals, they come from the files
+    /// of earlier processes.
     pub fn install(
         state_dir: Option<&Path>,
         inherited: Option<&[RefusedVersion]>,

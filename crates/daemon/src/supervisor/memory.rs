@@ -1,5 +1,5 @@
-//! Anonymous memory (`memfd_create(2)`) that is shared by passing its descriptor. The kernel frees it when the last
-//! process closes it.
+//! Anonymous memory (`memfd_create(2)`) that is shared by passing its descriptor. The kernel frees
+//! it when the last process closes it.
 
 use std::fs::File;
 use std::io;

@@ -1,7 +1,7 @@
 //! Messages between the supervisor and its generations.
 //!
-//! After an upgrade the two can have different versions. Unknown messages are ignored, missing fields have their
-//! default, and existing names never change their meaning.
+//! After an upgrade the two can have different versions. Unknown messages are ignored, missing
+//! fields have their default, and existing names never change their meaning.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,15 +14,16 @@ use portcullis_settings::{ChangeCounts, Settings};
 pub use portcullis_telemetry::generations::{Crash, GenerationState, GenerationStatus};
 use serde::{Deserialize, Serialize};
 
-/// The format of the state that a supervisor passes on when it upgrades itself. A change that other versions cannot
-/// read requires a new number.
+/// The format of the state that a supervisor passes on when it upgrades itself. A change that other
+/// versions cannot read requires a new number.
 pub const SUPERVISOR_FORMAT: u32 = 1;
 
 /// A message from a generation to the supervisor.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "says", rename_all = "kebab-case")]
 pub enum FromGeneration {
-    /// Requests sockets. The reply is one or more [`ToGeneration::Sockets`], or [`ToGeneration::Refused`].
+    /// Requests sockets. The reply is one or more [`ToGeneration::Sockets`], or
+    /// [`ToGeneration::Refused`].
     Listen { listeners: Vec<SocketRequest> },
     /// Requests UDP sockets for HTTP/3, if [`Start::has_quic`]. The reply is one or more
     /// [`ToGeneration::QuicSockets`], or [`ToGeneration::Refused`].
@@ -40,18 +41,20 @@ pub enum FromGeneration {
     RestartRequired { keys: Vec<String> },
     /// Session ticket keys for the next generation.
     Tickets { keys: TicketKeys },
-    /// Attached [`HandoverState`](super::handover_state::HandoverState): certificates for the next generation.
+    /// Attached [`HandoverState`](super::handover_state::HandoverState): certificates for the next
+    /// generation.
     #[serde(rename = "keepsake")]
     Certificates,
-    /// Attached [`HandoverState`](super::handover_state::HandoverState): what was learned from traffic, for the next
-    /// generation that serves.
+    /// Attached [`HandoverState`](super::handover_state::HandoverState): what was learned from
+    /// traffic, for the next generation that serves.
     #[serde(rename = "learnt")]
     TrafficState,
     /// Attached [`MarksFile`](super::marks_file::MarksFile) of this generation.
     CrashMarks,
     /// Open connections while it drains.
     Draining { connections: u64 },
-    /// Its program can continue the work of a supervisor that writes one of these [formats](SUPERVISOR_FORMAT).
+    /// Its program can continue the work of a supervisor that writes one of these
+    /// [formats](SUPERVISOR_FORMAT).
     CanSupervise { formats: Vec<u32> },
     /// It exits for this reason.
     Failed { reason: String },
@@ -64,19 +67,20 @@ pub enum FromGeneration {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "says", rename_all = "kebab-case")]
 pub enum ToGeneration {
-    /// The first message. Attached are the [`SharedProgress`](super::progress::SharedProgress) of the generation and
-    /// the certificates of the previous one, if any.
+    /// The first message. Attached are the [`SharedProgress`](super::progress::SharedProgress) of
+    /// the generation and the certificates of the previous one, if any.
     Start(Start),
     /// Sockets of one listener, as file descriptors. `more`: further messages with sockets follow.
     Sockets { listener: SocketRequest, more: bool },
-    /// UDP sockets, as file descriptors. `first` is the number in its group of the first one in this message.
+    /// UDP sockets, as file descriptors. `first` is the number in its group of the first one in
+    /// this message.
     QuicSockets { first: u16, secret: GroupSecret },
     /// The requested sockets are not available. Replies to [`FromGeneration::Listen`], or to
-    /// [`FromGeneration::Ready`] if another process has listened on a port since; older generations ignore the
-    /// latter.
+    /// [`FromGeneration::Ready`] if another process has listened on a port since; older generations
+    /// ignore the latter.
     Refused { reason: String },
-    /// Accept connections; replies to [`FromGeneration::Ready`]. From here on the generation is replaced if it exits.
-    /// Attached is the last state that was learned from traffic.
+    /// Accept connections; replies to [`FromGeneration::Ready`]. From here on the generation is
+    /// replaced if it exits. Attached is the last state that was learned from traffic.
     Serve,
     /// Accept no more connections, finish the open ones and exit.
     Drain { closing: Closing },
@@ -97,9 +101,11 @@ pub struct Start {
     /// Whether another generation serves, and uses the admin port, until this one is ready.
     #[serde(rename = "succeeds")]
     pub takes_over: bool,
-    /// The settings of the crashed generation that this one replaces. `None`: it reads the settings itself.
+    /// The settings of the crashed generation that this one replaces. `None`: it reads the settings
+    /// itself.
     pub settings: Option<Box<Settings>>,
-    /// The settings of the serving generation, from which a candidate takes values that are invalid now.
+    /// The settings of the serving generation, from which a candidate takes values that are invalid
+    /// now.
     pub in_force: Option<Box<Settings>>,
     pub tickets: Option<TicketKeys>,
     /// Revision of the last published snapshot, to continue from.
@@ -109,7 +115,8 @@ pub struct Start {
     pub changes: ChangeCounts,
     /// Whether the supervisor replies to [`FromGeneration::ListenQuic`].
     pub has_quic: bool,
-    /// Versions of objects that earlier generations died of. `None`: it reads them from the state directory.
+    /// Versions of objects that earlier generations died of. `None`: it reads them from the state
+    /// directory.
     pub refusals: Option<Vec<RefusedVersion>>,
 }
 
@@ -160,7 +167,8 @@ pub struct Status {
 pub type TicketKeys = Arc<SecretText>;
 
 impl Port {
-    /// Whether clients of the routes connect to it. Such a port listens only once a generation can serve.
+    /// Whether clients of the routes connect to it. Such a port listens only once a generation can
+    /// serve.
     pub const fn is_for_traffic(self) -> bool {
         match self {
             Self::HttpPort
@@ -194,7 +202,8 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Checks that each line is understood, and that all its fields are sent again with the same names and values.
+    /// Checks that each line is understood, and that all its fields are sent again with the same
+    /// names and values.
     pub fn assert_compatible<M: Serialize + DeserializeOwned>(lines: &str) {
         for line in lines.lines() {
             let old: Value = serde_json::from_str(line).unwrap();
@@ -217,7 +226,8 @@ pub(super) mod tests {
         }
     }
 
-    /// The files have every message of commit c660d07. Their lines must never change: an upgrade mixes versions.
+    /// The files have every message of commit c660d07. Their lines must never change: an upgrade
+    /// mixes versions.
     #[test]
     fn messages_of_older_versions_keep_their_format() {
         assert_compatible::<FromGeneration>(include_str!(

@@ -1,8 +1,9 @@
-//! Progress of a generation, in memory that it shares with the supervisor. Updating it takes one write and
-//! wakes no process; a message would cost as much as the rest of a small configuration change.
+//! Progress of a generation, in memory that it shares with the supervisor. Updating it takes one
+//! write and wakes no process; a message would cost as much as the rest of a small configuration
+//! change.
 //!
-//! The supervisor creates one for each generation, sends it with the start message, and reads it when the next
-//! generation starts, also after a crash. The numbers never decrease.
+//! The supervisor creates one for each generation, sends it with the start message, and reads it
+//! when the next generation starts, also after a crash. The numbers never decrease.
 
 use std::fs::File;
 use std::io;

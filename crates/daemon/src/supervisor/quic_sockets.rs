@@ -1,6 +1,6 @@
-//! UDP sockets for HTTP/3. Generations cannot share them like listening sockets, because a datagram must reach the
-//! process that has its connection. So each generation leases its own sockets in the group of an address, and new
-//! connections are [steered](steering) to those of the serving one.
+//! UDP sockets for HTTP/3. Generations cannot share them like listening sockets, because a datagram
+//! must reach the process that has its connection. So each generation leases its own sockets in the
+//! group of an address, and new connections are [steered](steering) to those of the serving one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -29,7 +29,8 @@ struct Group<Socket = UdpSocket> {
     sockets: Vec<Socket>,
     /// The numbers of the sockets of each generation.
     leases: BTreeMap<u64, Range<u16>>,
-    /// The first socket of the generation that served last, even if it has crashed. `None` if that has none here.
+    /// The first socket of the generation that served last, even if it has crashed. `None` if that
+    /// has none here.
     accepting: Option<u16>,
     secret: GroupSecret,
 }
@@ -150,8 +151,8 @@ impl Group {
         })
     }
 
-    /// Prefers the sockets of a crashed generation: its clients then get a stateless reset instead of a timeout, and
-    /// new connections that have queued meanwhile are served.
+    /// Prefers the sockets of a crashed generation: its clients then get a stateless reset instead
+    /// of a timeout, and new connections that have queued meanwhile are served.
     fn find_free(&self, count: u16) -> Option<Range<u16>> {
         let free_from = |start: u16| {
             let end = start.checked_add(count)?;

@@ -1,5 +1,5 @@
-//! Schedule for repeating a failed restart that changed settings require. The cause may be temporary, for example a
-//! port that another process uses, or an API server that is restarting.
+//! Schedule for repeating a failed restart that changed settings require. The cause may be
+//! temporary, for example a port that another process uses, or an API server that is restarting.
 
 use std::time::Duration;
 

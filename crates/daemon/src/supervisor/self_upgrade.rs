@@ -1,8 +1,8 @@
-//! The last step of an upgrade: the supervisor executes the new program, and keeps its process ID, its child and its
-//! sockets (`docs/adr/0077-the-supervisor-upgrades-itself.md`).
+//! The last step of an upgrade: the supervisor executes the new program, and keeps its process ID,
+//! its child and its sockets (`docs/adr/0077-the-supervisor-upgrades-itself.md`).
 //!
-//! It writes its state into a channel and makes the other end its standard input. The kernel keeps the messages and
-//! their descriptors across `exec`, and the new program reads them at its start.
+//! It writes its state into a channel and makes the other end its standard input. The kernel keeps
+//! the messages and their descriptors across `exec`, and the new program reads them at its start.
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -68,8 +68,8 @@ pub fn is_resuming() -> bool {
 }
 
 impl Supervisor {
-    /// The only generation, if the supervisor should change to its program now. Waiting until nothing else is in
-    /// progress keeps timers and half-finished restarts out of the state.
+    /// The only generation, if the supervisor should change to its program now. Waiting until
+    /// nothing else is in progress keeps timers and half-finished restarts out of the state.
     pub(super) fn upgraded_generation(&self) -> Option<(u64, &Generation)> {
         if !self.is_outdated || self.generations.len() != 1 {
             return None;
@@ -85,7 +85,8 @@ impl Supervisor {
         (is_alive && is_settled && generation.can_supervise).then_some((number, generation))
     }
 
-    /// Executes the program of the serving generation. Returns only if that fails, and does not try it again.
+    /// Executes the program of the serving generation. Returns only if that fails, and does not try
+    /// it again.
     pub(super) fn upgrade_self(&mut self) {
         let Some((number, generation)) = self.upgraded_generation() else {
             return;
@@ -113,7 +114,8 @@ impl Supervisor {
         self.logging.flush();
         let error = self.image.replace_supervisor(receiver.try_clone()?);
 
-        // The channel is standard input by now. Descriptors that stayed in it would keep the ports open forever.
+        // The channel is standard input by now. Descriptors that stayed in it would keep the ports
+        // open forever.
         receive_state(&receiver)?;
         Err(error.into())
     }
@@ -223,7 +225,8 @@ mod tests {
     use super::*;
     use crate::supervisor::messages::tests::assert_compatible;
 
-    /// The lines of this file must never change: a running supervisor of any version from 0.4.0 on writes them.
+    /// The lines of this file must never change: a running supervisor of any version from 0.4.0 on
+    /// writes them.
     #[test]
     fn the_state_keeps_its_format() {
         assert_compatible::<Message>(include_str!(

@@ -8,8 +8,8 @@ use portcullis_net::signal_mask;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
-/// Without a handler, each of these would end the process at once. Scripts that were written for nginx send the last
-/// three.
+/// Without a handler, each of these would end the process at once. Scripts that were written for
+/// nginx send the last three.
 const HANDLED: [Signal; 6] = [
     Signal::TERM,
     Signal::INT,
@@ -47,7 +47,8 @@ impl Signals {
     }
 }
 
-/// Makes the kernel keep the signals until [`resume`], also across `exec`. Threads that start meanwhile never get them.
+/// Makes the kernel keep the signals until [`resume`], also across `exec`. Threads that start
+/// meanwhile never get them.
 pub fn postpone() {
     signal_mask::block(&HANDLED);
 }

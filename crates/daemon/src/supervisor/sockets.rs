@@ -1,13 +1,13 @@
-//! Listening sockets of the gateway. The supervisor keeps them open and passes them to the generations, so that a
-//! restart does not have to bind them again.
+//! Listening sockets of the gateway. The supervisor keeps them open and passes them to the
+//! generations, so that a restart does not have to bind them again.
 //!
-//! All are bound at the start, so that an address in use is an immediate error. Traffic ports listen only when a
-//! generation can serve: a load balancer that checks them by connecting then sends no clients to a gateway that is
-//! not ready.
+//! All are bound at the start, so that an address in use is an immediate error. Traffic ports
+//! listen only when a generation can serve: a load balancer that checks them by connecting then
+//! sends no clients to a gateway that is not ready.
 //!
-//! A group of `SO_REUSEPORT` sockets only grows. A new socket gets no connections before a generation listens on it.
-//! With fewer workers the sockets stay open and some workers accept from several, because closing a socket would
-//! reset the connections in its queue.
+//! A group of `SO_REUSEPORT` sockets only grows. A new socket gets no connections before a
+//! generation listens on it. With fewer workers the sockets stay open and some workers accept from
+//! several, because closing a socket would reset the connections in its queue.
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
@@ -63,19 +63,19 @@ fn advice(port: Port, address: &SocketAddr, error: &std::io::Error) -> String {
 
     match error.kind() {
         ErrorKind::PermissionDenied if number < 1024 => format!(
-            "; ports below 1024 require the capability CAP_NET_BIND_SERVICE: grant it (sudo setcap \
-             cap_net_bind_service=p PROGRAM), or use port {}",
+            "; ports below 1024 require the capability CAP_NET_BIND_SERVICE: grant it (sudo \
+             setcap cap_net_bind_service=p PROGRAM), or use port {}",
             number + 8000
         ),
         ErrorKind::AddrInUse => {
             format!(
-                "; stop the program that uses it (see ss -ltnp sport = :{number}), or choose another port{flag}"
+                "; stop the program that uses it (see ss -ltnp sport = :{number}), or choose \
+                 another port{flag}"
             )
         }
-        ErrorKind::AddrNotAvailable => {
-            "; this machine does not have that address: use one from `ip address`, or :: for all"
-                .into()
-        }
+        ErrorKind::AddrNotAvailable => "; this machine does not have that address: use one from \
+                                        `ip address`, or :: for all"
+            .into(),
         _ => String::new(),
     }
 }
@@ -88,8 +88,8 @@ impl Sockets {
         }
     }
 
-    /// Binds the sockets of `wanted` that are not open yet. After an error, those already bound stay open until
-    /// [`Sockets::keep`].
+    /// Binds the sockets of `wanted` that are not open yet. After an error, those already bound
+    /// stay open until [`Sockets::keep`].
     pub fn open(&mut self, wanted: &[SocketRequest]) -> Result<(), OpenError> {
         for listener in wanted {
             self.open_one(listener)
@@ -102,8 +102,9 @@ impl Sockets {
         )
     }
 
-    /// Listens on the first socket of each listener, which reserves the port. The generation that serves listens on the
-    /// others, because it must accept from exactly the sockets that it was given.
+    /// Listens on the first socket of each listener, which reserves the port. The generation that
+    /// serves listens on the others, because it must accept from exactly the sockets that it was
+    /// given.
     pub fn listen<'a>(
         &self,
         wanted: impl IntoIterator<Item = &'a SocketRequest>,
@@ -238,8 +239,9 @@ impl Sockets {
         }
     }
 
-    /// Whether the gateway already listens on an overlapping address with the same port, such as `::` and
-    /// `127.0.0.1`. Then no other process can use the port, and [`claim`] would fail because of our own socket.
+    /// Whether the gateway already listens on an overlapping address with the same port, such as
+    /// `::` and `127.0.0.1`. Then no other process can use the port, and [`claim`] would fail
+    /// because of our own socket.
     fn listens_beside(&self, address: SocketAddr) -> bool {
         let listening = |socket: &&TcpListener| socket_acceptconn(socket).unwrap_or(false);
         let firsts = self

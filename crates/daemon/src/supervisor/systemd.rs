@@ -1,5 +1,5 @@
-//! State notifications to systemd (`sd_notify(3)`, `Type=notify` and `notify-reload`). Without systemd they have no
-//! effect.
+//! State notifications to systemd (`sd_notify(3)`, `Type=notify` and `notify-reload`). Without
+//! systemd they have no effect.
 
 use sd_notify::NotifyState;
 

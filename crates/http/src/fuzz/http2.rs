@@ -13,7 +13,8 @@ use crate::response_stream::ResponseStream as _;
 use crate::response_stream::StreamEnd;
 use crate::testing::encoding::frame;
 
-/// Frames of a client after the preface. The server responds to each request with its headers and body.
+/// Frames of a client after the preface. The server responds to each request with its headers and
+/// body.
 pub fn http2_frames(bytes: &[u8]) {
     let limits = http2::ReceiveLimits {
         streams: 10,

@@ -13,8 +13,8 @@ use crate::http3::quota::Quota;
 /// Up to this length no input exceeds the budget for control frames, which counts packets.
 const WITHIN_BUDGET: usize = 500;
 
-/// Reads the bytes as a request stream and as a unidirectional stream. The results must not depend on how they are
-/// split into packets.
+/// Reads the bytes as a request stream and as a unidirectional stream. The results must not depend
+/// on how they are split into packets.
 pub fn http3_frames(bytes: &[u8]) {
     let [whole, split] = [usize::MAX, 1].map(|size| {
         let packets = || bytes.chunks(size).map(Bytes::copy_from_slice);

@@ -1,8 +1,10 @@
-//! Limits control frames from clients: PING, SETTINGS, PRIORITY, RST_STREAM, WINDOW_UPDATE and empty DATA. Thousands
-//! of them would overload the server (CVE-2019-9512, -9515, -9518 and similar).
+//! Limits control frames from clients: PING, SETTINGS, PRIORITY, RST_STREAM, WINDOW_UPDATE and
+//! empty DATA. Thousands of them would overload the server (CVE-2019-9512, -9515, -9518 and
+//! similar).
 //!
-//! The limit grows with the requests and the data on a connection, because some clients, such as Go and gRPC,
-//! acknowledge all data with small window updates and send a PING to measure each round trip.
+//! The limit grows with the requests and the data on a connection, because some clients, such as Go
+//! and gRPC, acknowledge all data with small window updates and send a PING to measure each round
+//! trip.
 
 use std::time::Duration;
 
@@ -15,8 +17,8 @@ const ALLOWANCE: u32 = 1000;
 const PERIOD: Duration = Duration::from_secs(10);
 /// Control frames that a request earns, for its window updates, reset and priorities.
 const PER_REQUEST: u32 = 20;
-/// Control frames that a DATA frame to the client earns. Envoy uses the same ratio; Go needs 8 per 16 KiB, and gRPC 3
-/// for the smallest message.
+/// Control frames that a DATA frame to the client earns. Envoy uses the same ratio; Go needs 8 per
+/// 16 KiB, and gRPC 3 for the smallest message.
 const PER_DATA_SENT: u32 = 10;
 
 /// Control frames that a connection may still send.

@@ -16,7 +16,8 @@ pub struct Config {
     pub windows: Windows,
 }
 
-/// Flow-control windows for request bodies, in bytes. Those of distant clients [grow further](portcullis_net::windows).
+/// Flow-control windows for request bodies, in bytes. Those of distant clients [grow
+/// further](portcullis_net::windows).
 #[derive(Clone, Copy, Debug)]
 pub struct Windows {
     /// What each stream has, whatever the others hold.
@@ -28,8 +29,8 @@ pub struct Windows {
 }
 
 impl Config {
-    /// Covers the windows of all streams, so that those which are not read block no other. The rest is for credit
-    /// that is not yet returned.
+    /// Covers the windows of all streams, so that those which are not read block no other. The rest
+    /// is for credit that is not yet returned.
     pub fn connection_window(&self) -> u32 {
         let Windows {
             initial,

@@ -26,10 +26,11 @@ use super::state::{Http2State, MAX_QUEUED};
 
 /// Bytes that are read before the streams run.
 const READ_BUDGET: usize = 64 * 1024;
-/// If the client has not read this much output, the server stops reading. Larger than what streams may buffer.
+/// If the client has not read this much output, the server stops reading. Larger than what streams
+/// may buffer.
 const MAX_UNREAD: usize = 128 * 1024;
-/// After the last response: the shortest pause in which a client must close the connection, and how many pauses it
-/// can make.
+/// After the last response: the shortest pause in which a client must close the connection, and how
+/// many pauses it can make.
 const LINGER: Duration = Duration::from_secs(5);
 const LINGER_PAUSES: u32 = 6;
 /// How long a client that may still be reading can send the first FIN.
@@ -70,7 +71,8 @@ pub struct Http2Connection<S: SendQueue> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shutdown {
     None,
-    /// A GOAWAY that allows all streams was sent, with a PING whose reply shows that the client has read it.
+    /// A GOAWAY that allows all streams was sent, with a PING whose reply shows that the client has
+    /// read it.
     Announced,
     /// The GOAWAY with the last stream was sent.
     Final,
@@ -122,7 +124,8 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
             Poll::Ready(Err(_)) => Poll::Ready(End::Lost),
             // The client does not read, so no more requests are accepted.
             Poll::Pending if self.state.borrow().output.len() >= MAX_UNREAD => Poll::Pending,
-            // Continue to read while some output is unsent. Otherwise both sides could wait for each other.
+            // Continue to read while some output is unsent. Otherwise both sides could wait for
+            // each other.
             _ => with_scratch(|buffer| self.poll_receive(cx, buffer, &mut accept)),
         };
 
@@ -156,7 +159,8 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
             state.measure(self.unsent);
         }
 
-        // Only a write that blocks makes the socket report when it has room again, so one frame is always allowed.
+        // Only a write that blocks makes the socket report when it has room again, so one frame is
+        // always allowed.
         let room = MAX_QUEUED
             .saturating_sub(self.unsent as usize)
             .max(frame::MAX_PAYLOAD);
@@ -242,8 +246,8 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
         self.receiver.ends_with_block()
     }
 
-    /// Graceful shutdown: closes the connection after its streams. Streams that the client opens before it has read
-    /// the GOAWAY are served.
+    /// Graceful shutdown: closes the connection after its streams. Streams that the client opens
+    /// before it has read the GOAWAY are served.
     pub fn finish(&mut self) {
         if self.shutdown == Shutdown::None {
             self.shutdown = Shutdown::Announced;
@@ -282,12 +286,12 @@ impl<S: AsyncRead + AsyncWrite + SendQueue + Unpin> Http2Connection<S> {
             .frame(frame::GOAWAY, 0, 0, &payload);
     }
 
-    /// Sends the remaining output, then discards input until the client closes the connection. Without this, late
-    /// frames would cause a TCP reset, and the client could lose responses or the GOAWAY. Ends early if the client does
-    /// not read for `pause_limit`.
+    /// Sends the remaining output, then discards input until the client closes the connection.
+    /// Without this, late frames would cause a TCP reset, and the client could lose responses or
+    /// the GOAWAY. Ends early if the client does not read for `pause_limit`.
     ///
-    /// A graceful end leaves the first FIN to a client that may still be reading, because Node discards the data that
-    /// its application has not taken when the connection closes.
+    /// A graceful end leaves the first FIN to a client that may still be reading, because Node
+    /// discards the data that its application has not taken when the connection closes.
     pub async fn linger(
         &mut self,
         deadlines: &Deadlines,

@@ -1,4 +1,5 @@
-//! Tracks how much of the DATA of a connection has left the gateway. Positions count the DATA bytes of all streams.
+//! Tracks how much of the DATA of a connection has left the gateway. Positions count the DATA bytes
+//! of all streams.
 
 use portcullis_net::send_queue::UNTRACKED;
 use portcullis_net::stall::MIN_PROGRESS;
@@ -8,7 +9,8 @@ use portcullis_net::stall::MIN_PROGRESS;
 pub struct Delivery {
     /// Written to the output buffer.
     pub queued: u64,
-    /// Sent by the kernel, as of the last measurement. A lower bound, because the queue has frame headers too.
+    /// Sent by the kernel, as of the last measurement. A lower bound, because the queue has frame
+    /// headers too.
     sent: u64,
     /// Returned by the client as credit of the connection, which shows that it reads.
     credited: u64,
@@ -46,7 +48,8 @@ impl Delivery {
         self.sent.min(position) + self.credited.min(position)
     }
 
-    /// Bytes before `position` that were not sent. A few may be the headers of later frames, and do not count.
+    /// Bytes before `position` that were not sent. A few may be the headers of later frames, and do
+    /// not count.
     #[inline]
     pub fn missing(&self, position: u64) -> u64 {
         let missing = position.saturating_sub(self.sent);

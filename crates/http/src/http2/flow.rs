@@ -58,7 +58,8 @@ impl SendWindow {
         Ok(())
     }
 
-    /// Sets the window of new streams. Returns the difference, which must be applied to open streams.
+    /// Sets the window of new streams. Returns the difference, which must be applied to open
+    /// streams.
     pub fn set_initial(&mut self, initial: u32) -> i64 {
         let change = i64::from(initial) - self.initial;
         self.initial = i64::from(initial);
@@ -115,7 +116,8 @@ impl ReceiveWindow {
         growth
     }
 
-    /// Lets the window of a distant client follow its reader, which has taken `length` bytes. Returns the change.
+    /// Lets the window of a distant client follow its reader, which has taken `length` bytes.
+    /// Returns the change.
     pub fn follow(&mut self, growth: &mut Growth, length: usize, round_trip: Duration) -> i64 {
         let change = growth.follow(length, self.size, round_trip);
         self.resize(change);

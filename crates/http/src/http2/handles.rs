@@ -39,13 +39,15 @@ impl RequestStream {
         }
     }
 
-    /// Returns the next data. The flow-control window is returned to the client by [`Self::release`].
+    /// Returns the next data. The flow-control window is returned to the client by
+    /// [`Self::release`].
     #[inline]
     pub fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, frame::Reset>>> {
         self.state.borrow_mut().poll_data(self.key, cx)
     }
 
-    /// Like [`Self::poll_data`], but a reset does not overtake the data and END_STREAM that preceded it.
+    /// Like [`Self::poll_data`], but a reset does not overtake the data and END_STREAM that
+    /// preceded it.
     pub fn poll_data_in_order(
         &mut self,
         cx: &mut Context<'_>,
@@ -78,7 +80,8 @@ impl RequestStream {
         self.state.borrow_mut().release(self.key, length);
     }
 
-    /// A position in bytes that grows while the client takes the responses that precede its credit for this stream.
+    /// A position in bytes that grows while the client takes the responses that precede its credit
+    /// for this stream.
     #[inline]
     pub fn progress(&self) -> u64 {
         let state = self.state.borrow();
@@ -122,7 +125,8 @@ impl ResponseStream {
         self.state.borrow_mut().reset(self.key, code);
     }
 
-    /// Resets the stream because of a malformed request, even after a complete response (RFC 9113, section 8.1.1).
+    /// Resets the stream because of a malformed request, even after a complete response (RFC 9113,
+    /// section 8.1.1).
     pub fn reject(&mut self) {
         self.state.borrow_mut().reject(self.key);
     }
@@ -207,7 +211,8 @@ impl response_stream::ResponseStream for ResponseStream {
             .map(|_| Reset)
     }
 
-    /// Waits for a client that is still sending, because some clients discard the response after a reset.
+    /// Waits for a client that is still sending, because some clients discard the response after a
+    /// reset.
     #[inline]
     fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.state.borrow_mut().poll_closed(self.key, cx)

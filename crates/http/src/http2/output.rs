@@ -1,5 +1,5 @@
-//! Output buffer of a connection. Frames are collected in one buffer, so that several responses fit into one TLS
-//! record. Only large DATA frames are not copied.
+//! Output buffer of a connection. Frames are collected in one buffer, so that several responses fit
+//! into one TLS record. Only large DATA frames are not copied.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -82,7 +82,8 @@ impl Output {
         self.large.push_back((self.text.len(), data));
     }
 
-    /// Appends a HEADERS frame with the block that `encode` writes. Adds CONTINUATION frames if it is long.
+    /// Appends a HEADERS frame with the block that `encode` writes. Adds CONTINUATION frames if it
+    /// is long.
     pub fn headers(&mut self, flags: u8, stream: u32, encode: impl FnOnce(&mut Vec<u8>)) {
         // The block is encoded in place, and the frame header is filled in when its length is
         // known.

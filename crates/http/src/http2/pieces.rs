@@ -15,7 +15,8 @@ pub struct Pieces {
 }
 
 impl Pieces {
-    /// Smaller pieces are copied: each would need a handle, and could keep a read buffer of 120 KiB allocated.
+    /// Smaller pieces are copied: each would need a handle, and could keep a read buffer of 120 KiB
+    /// allocated.
     pub const SHARED: usize = 8 << 10;
     /// Smaller frames are copied into a common buffer, to avoid a separate allocation for each.
     const SEPARATE: usize = 4 << 10;

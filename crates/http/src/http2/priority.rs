@@ -1,4 +1,5 @@
-//! The priority signals of RFC 9218, which HTTP/2 and HTTP/3 share: the `priority` field and PRIORITY_UPDATE frames.
+//! The priority signals of RFC 9218, which HTTP/2 and HTTP/3 share: the `priority` field and
+//! PRIORITY_UPDATE frames.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ pub const EMPTY: Priority = Priority {
     incremental: false,
 };
 
-/// Applies the members of one field line to `priority`. Those that are unknown or out of range have no effect.
+/// Applies the members of one field line to `priority`. Those that are unknown or out of range have
+/// no effect.
 pub fn parse(value: &[u8], mut priority: Priority) -> Priority {
     for member in value.split(|byte| *byte == b',') {
         let without_parameters = member
@@ -30,7 +32,8 @@ pub fn parse(value: &[u8], mut priority: Priority) -> Priority {
     priority
 }
 
-/// Updates by stream ID. They can arrive before their stream, and then replace its field (RFC 9218, section 7).
+/// Updates by stream ID. They can arrive before their stream, and then replace its field (RFC 9218,
+/// section 7).
 #[derive(Default)]
 pub struct Updates(BTreeMap<u64, Priority>);
 

@@ -148,7 +148,8 @@ impl Receiver {
         self.handle_frame(head, frame.get(HEADER_LENGTH..).unwrap_or_default(), state)
     }
 
-    /// Moves bytes from `input` to `partial` up to this length. Returns `false` if more input is needed.
+    /// Moves bytes from `input` to `partial` up to this length. Returns `false` if more input is
+    /// needed.
     fn fill(&mut self, input: &mut &[u8], length: usize) -> bool {
         let missing = length.saturating_sub(self.partial.len());
         let (piece, rest) = input.split_at_checked(missing).unwrap_or((input, &[]));
@@ -269,8 +270,8 @@ impl Receiver {
             block.fragments.len()
         };
 
-        // The encoded block is smaller than the size of its fields, unless a client uses Huffman coding for
-        // unsuitable text.
+        // The encoded block is smaller than the size of its fields, unless a client uses Huffman
+        // coding for unsuitable text.
         if block.fragments.len() > 2 * self.config.header_bytes as usize + MAX_PAYLOAD {
             return Err(Violation::flood("header block too large"));
         }
@@ -282,7 +283,8 @@ impl Receiver {
         Ok(None)
     }
 
-    /// Processes a complete header block. It must always be decoded, because it can change the dynamic table.
+    /// Processes a complete header block. It must always be decoded, because it can change the
+    /// dynamic table.
     fn finish_block(
         &mut self,
         id: u32,

@@ -19,14 +19,16 @@ pub struct RequestHead {
     pub method: Method,
     /// Original path. Empty for CONNECT without `:protocol`.
     pub path: Bytes,
-    /// Contains `:authority` as Host, and `:protocol` as Upgrade, which clients cannot send themselves.
+    /// Contains `:authority` as Host, and `:protocol` as Upgrade, which clients cannot send
+    /// themselves.
     pub headers: Fields,
     /// Host field in addition to `:authority`. It must contain the same host.
     pub second_host: Option<HeaderValue>,
     /// The value of Content-Length.
     pub length: Option<u64>,
     pub priority: Priority,
-    /// Whitespace was removed around a value, which makes the request malformed (RFC 9113, section 8.2.1).
+    /// Whitespace was removed around a value, which makes the request malformed (RFC 9113, section
+    /// 8.2.1).
     pub was_padded: bool,
 }
 

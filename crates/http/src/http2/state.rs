@@ -1,5 +1,5 @@
-//! State that a connection shares with the handles of its streams. Everything runs on one thread, so a
-//! [`RefCell`](std::cell::RefCell) is sufficient.
+//! State that a connection shares with the handles of its streams. Everything runs on one thread,
+//! so a [`RefCell`](std::cell::RefCell) is sufficient.
 
 mod sending;
 
@@ -28,8 +28,8 @@ use super::output::Output;
 use super::stream::{Stream, register_waker};
 use crate::response_stream::StreamEnd;
 
-/// Maximum number of streams per connection that the server refuses or resets because of client errors
-/// (CVE-2025-8671).
+/// Maximum number of streams per connection that the server refuses or resets because of client
+/// errors (CVE-2025-8671).
 const MAX_ERRORS: u32 = 1000;
 /// Number of reset streams whose late frames are ignored.
 const RECENT_RESETS: usize = 256;
@@ -91,7 +91,8 @@ impl Http2State {
         }
     }
 
-    /// Called when the connection is polled. It sends everything that is written until [`Self::end_poll`].
+    /// Called when the connection is polled. It sends everything that is written until
+    /// [`Self::end_poll`].
     #[inline]
     pub fn register_waker(&mut self, cx: &Context<'_>) {
         register_waker(&mut self.task, cx);

@@ -79,7 +79,8 @@ impl Stream {
         }
     }
 
-    /// Estimated bytes. The start of a request may wait for its backend, in the gateway or in the kernel.
+    /// Estimated bytes. The start of a request may wait for its backend, in the gateway or in the
+    /// kernel.
     pub fn held(&self) -> usize {
         let response = if self.place.wanted > 0 {
             BLOCKED_BYTES

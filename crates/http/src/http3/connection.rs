@@ -82,7 +82,8 @@ impl Http3Connection {
         connection
     }
 
-    /// Handles received packets, and calls `serve` for each new request. [`Self::flush`] must follow.
+    /// Handles received packets, and calls `serve` for each new request. [`Self::flush`] must
+    /// follow.
     pub fn receive(
         &mut self,
         cx: &Context<'_>,
@@ -178,7 +179,8 @@ impl Http3Connection {
         self.unsent = unsent.into();
     }
 
-    /// Asks the client to send no more requests. Those in transit are still accepted (RFC 9114, section 5.2).
+    /// Asks the client to send no more requests. Those in transit are still accepted (RFC 9114,
+    /// section 5.2).
     pub fn announce_end(&mut self) {
         self.send_frame(GOAWAY, &[MAX_REQUEST_ID]);
     }
@@ -211,7 +213,8 @@ impl Http3Connection {
 
 impl Drop for Http3Connection {
     fn drop(&mut self) {
-        // No kernel does this for a process that exits. After a panic, the client gets a stateless reset instead.
+        // No kernel does this for a process that exits. After a panic, the client gets a stateless
+        // reset instead.
         if !std::thread::panicking() {
             self.quic.close(ErrorCode::NoError.into(), "");
         }

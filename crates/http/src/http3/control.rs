@@ -1,5 +1,5 @@
-//! Reads the unidirectional streams of a client (RFC 9114, section 6.2). Only priorities change the behavior of a
-//! server that neither pushes nor has a dynamic QPACK table.
+//! Reads the unidirectional streams of a client (RFC 9114, section 6.2). Only priorities change the
+//! behavior of a server that neither pushes nor has a dynamic QPACK table.
 
 use std::mem;
 

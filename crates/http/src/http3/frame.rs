@@ -1,5 +1,5 @@
-//! Frames (RFC 9114, section 7) and their variable-length integers (RFC 9000, section 16). The input may end at any
-//! byte, and payloads are never buffered.
+//! Frames (RFC 9114, section 7) and their variable-length integers (RFC 9000, section 16). The
+//! input may end at any byte, and payloads are never buffered.
 
 use bytes::{Buf, Bytes};
 
@@ -127,8 +127,8 @@ pub fn write_integer(value: u64, output: &mut Vec<u8>) {
     }
 }
 
-/// Appends a frame whose payload is shorter than 1 GiB. Its length always takes four bytes, so that the payload can
-/// be written in place.
+/// Appends a frame whose payload is shorter than 1 GiB. Its length always takes four bytes, so that
+/// the payload can be written in place.
 pub fn write(kind: u64, output: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
     write_integer(kind, output);
     output.extend([0; 4]);

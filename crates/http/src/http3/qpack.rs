@@ -1,4 +1,5 @@
-//! Header compression (RFC 9204) with the static table only. Without a dynamic table, streams never block each other.
+//! Header compression (RFC 9204) with the static table only. Without a dynamic table, streams never
+//! block each other.
 
 mod recent;
 pub(super) mod static_table;

@@ -9,8 +9,8 @@ use super::error::{ErrorCode, Violation};
 use super::qpack::RecentFields;
 use crate::http2::Budget;
 
-/// Incomplete header blocks may together be as large as this many of the maximum size. Unlike in HTTP/2, all streams
-/// can send one at the same time.
+/// Incomplete header blocks may together be as large as this many of the maximum size. Unlike in
+/// HTTP/2, all streams can send one at the same time.
 const BUFFERED_BLOCKS: usize = 32;
 /// Ignored data of this length counts as one control frame.
 const IGNORED_BYTES: usize = 1024;

@@ -101,8 +101,9 @@ impl IncomingRequest {
     }
 }
 
-/// A HEADERS frame does not say whether a body follows, and the end of the stream may be in a later packet. Without
-/// waiting for it, a plain GET would reach the backend with a chunked body and could not be retried.
+/// A HEADERS frame does not say whether a body follows, and the end of the stream may be in a later
+/// packet. Without waiting for it, a plain GET would reach the backend with a chunked body and
+/// could not be retried.
 fn probably_ends(head: &RequestHead) -> bool {
     matches!(
         head.method,

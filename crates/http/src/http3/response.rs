@@ -1,7 +1,7 @@
 //! The sending side of a request stream.
 //!
-//! Header blocks and small data are collected in one buffer, which is passed to QUIC when the task is about to sleep:
-//! in `poll_reset`, `poll_delivered` or `poll_closed`.
+//! Header blocks and small data are collected in one buffer, which is passed to QUIC when the task
+//! is about to sleep: in `poll_reset`, `poll_delivered` or `poll_closed`.
 
 use std::cell::Cell;
 use std::mem;
@@ -20,8 +20,8 @@ use super::frame::{self, DATA, HEADERS};
 use super::qpack;
 use crate::response_stream::{self, Abort, Reset, ResponseStream as _, StreamEnd};
 
-/// Data up to this length is copied. QUIC keeps it until it is acknowledged, and with it the whole buffer of which
-/// it is a slice.
+/// Data up to this length is copied. QUIC keeps it until it is acknowledged, and with it the whole
+/// buffer of which it is a slice.
 const MAX_COPIED: usize = 4096;
 const MAX_COLLECTED: usize = 16 * 1024;
 /// Enough for a response that fits into one packet.

@@ -98,10 +98,11 @@ impl Accounts {
         &self.0
     }
 
-    /// Positions of the account with the longest domain that contains `subject`, and of its fallback.
+    /// Positions of the account with the longest domain that contains `subject`, and of its
+    /// fallback.
     ///
-    /// The domain of the fallback must be at least as long, so that a public CA never learns the names of a private
-    /// one by default.
+    /// The domain of the fallback must be at least as long, so that a public CA never learns the
+    /// names of a private one by default.
     pub fn of(&self, subject: &Subject) -> Vec<usize> {
         let Some((length, first)) = self.longest_match(subject, |account| !account.fallback) else {
             return Vec::new();
@@ -186,7 +187,8 @@ impl AccountConfig {
         Ok(self)
     }
 
-    /// Key of the stored credentials. A binding can often be used only once, so it outlives a change of the address.
+    /// Key of the stored credentials. A binding can often be used only once, so it outlives a
+    /// change of the address.
     pub fn id(&self) -> String {
         format!(
             "{} {}",
@@ -239,7 +241,8 @@ mod tests {
     fn an_account_has_its_own_key_type() {
         let account = |fields| {
             parse(&format!(
-                "- {{ domains: [example], email: a@b, directory: 'https://ca.example/', {fields} }}"
+                "- {{ domains: [example], email: a@b, directory: 'https://ca.example/', {fields} \
+                 }}"
             ))
             .map(|accounts| accounts[0].key_type)
         };

@@ -107,7 +107,8 @@ pub struct Pem {
 }
 
 impl Pem {
-    /// `text` is in the order of [`KeyPair::to_pem`]. For any text, [`Self::join`] returns it again.
+    /// `text` is in the order of [`KeyPair::to_pem`]. For any text, [`Self::join`] returns it
+    /// again.
     pub fn split(text: &str) -> Self {
         let (chain, key) = text.split_at(text.rfind("-----BEGIN ").unwrap_or(0));
         let (leaf, rest) =

@@ -10,7 +10,8 @@ const MAX_ALTERNATES: usize = 8;
 
 /// Returns the chain whose top issuer has the common name `wanted`, or else `default`.
 ///
-/// Must follow the download of `default`. Never fails, because any chain is better than no certificate.
+/// Must follow the download of `default`. Never fails, because any chain is better than no
+/// certificate.
 pub async fn prefer(
     session: &Session<'_>,
     host: &Subject,

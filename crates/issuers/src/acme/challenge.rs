@@ -56,8 +56,8 @@ impl Solver {
         Some((self.dns.as_ref().ok()?.of(domain)?, domain))
     }
 
-    /// The proofs for `subject`, in the order in which they are tried. A name that may use DNS-01 uses nothing else,
-    /// because the CA may not be able to reach it.
+    /// The proofs for `subject`, in the order in which they are tried. A name that may use DNS-01
+    /// uses nothing else, because the CA may not be able to reach it.
     pub(super) fn proofs<'a>(
         &'a self,
         subject: &'a Subject,
@@ -116,8 +116,9 @@ impl Proof<'_> {
         }
     }
 
-    /// Returns when the CA may validate. The key authorization is in the shared state already, and the lease is
-    /// extended for as long as this takes. A resumed order publishes the same proof again.
+    /// Returns when the CA may validate. The key authorization is in the shared state already, and
+    /// the lease is extended for as long as this takes. A resumed order publishes the same proof
+    /// again.
     pub async fn publish(self, key_authorization: &str) -> anyhow::Result<()> {
         match self {
             Self::Inbound(_) => tokio::time::sleep(PROPAGATION).await,
@@ -134,7 +135,9 @@ impl Proof<'_> {
     /// The start of the message if the validation fails.
     pub fn failure(self, subject: &Subject) -> String {
         let Self::Inbound(kind) = self else {
-            return "dns-01 failed (if the CA misses the record, set delay or resolvers in acme-dns)".into();
+            return "dns-01 failed (if the CA misses the record, set delay or resolvers in \
+                    acme-dns)"
+                .into();
         };
         let port = if kind == AcmeChallenge::Http01 {
             80

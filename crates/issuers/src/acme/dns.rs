@@ -1,4 +1,5 @@
-//! DNS-01 (RFC 8555, section 8.4) with the providers in the file `acme-dns` (`docs/adr/0053-names-beyond-ingress-hosts.md`).
+//! DNS-01 (RFC 8555, section 8.4) with the providers in the file `acme-dns`
+//! (`docs/adr/0053-names-beyond-ingress-hosts.md`).
 
 mod hook;
 mod propagation;

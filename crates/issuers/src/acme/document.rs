@@ -1,7 +1,8 @@
 //! The shared state as a main document and a fixed set of shards, each small enough for a Secret.
 //!
-//! Names go into the main document, which earlier releases can read, until it is full. From then on new names go into
-//! the shard of their hash. That switch is a change of the main document, so no two writers place a name differently.
+//! Names go into the main document, which earlier releases can read, until it is full. From then on
+//! new names go into the shard of their hash. That switch is a change of the main document, so no
+//! two writers place a name differently.
 
 mod room;
 #[cfg(test)]
@@ -190,8 +191,9 @@ impl Document {
         is_current
     }
 
-    /// Grants the lease if the certificate will fit, and this document still has the record `expected`. That differs
-    /// from the record that the claimant saw if the name moves here from the main document.
+    /// Grants the lease if the certificate will fit, and this document still has the record
+    /// `expected`. That differs from the record that the claimant saw if the name moves here from
+    /// the main document.
     pub fn claim(
         &mut self,
         claim: &Claim<'_>,
@@ -273,8 +275,8 @@ impl Stored {
         self.at(self.home(subject)).get(subject)
     }
 
-    /// The document with the valid record of `subject`. A name is in two if it has moved to its shard, or if an
-    /// earlier release has ordered it again.
+    /// The document with the valid record of `subject`. A name is in two if it has moved to its
+    /// shard, or if an earlier release has ordered it again.
     pub fn home(&self, subject: &Subject) -> Place {
         if !self.is_sharded() {
             return Place::Main;

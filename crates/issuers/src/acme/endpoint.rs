@@ -1,5 +1,6 @@
-//! An HTTP service of the operator: the DNS hook, or the one that approves customer domains. Only the status of its
-//! responses counts. Errors omit the path and the query, which may contain a token.
+//! An HTTP service of the operator: the DNS hook, or the one that approves customer domains. Only
+//! the status of its responses counts. Errors omit the path and the query, which may contain a
+//! token.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

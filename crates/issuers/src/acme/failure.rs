@@ -28,8 +28,8 @@ pub enum Cause {
     Processing,
     /// An error that may pass, for this name only. The order is resumed.
     Interrupted,
-    /// The CA denies that it has the order, or its response cannot be parsed. The order is resumed once, because a
-    /// lagging database replica or the page of a proxy looks the same.
+    /// The CA denies that it has the order, or its response cannot be parsed. The order is resumed
+    /// once, because a lagging database replica or the page of a proxy looks the same.
     Unreadable,
     /// The CA refused the order.
     Refused,
@@ -70,8 +70,8 @@ impl Cause {
         matches!(self, Self::Refused | Self::Validation | Self::Unusable)
     }
 
-    /// For an interruption: how often an order is resumed before a new one replaces it. The order may have a
-    /// certificate already, and CAs limit those.
+    /// For an interruption: how often an order is resumed before a new one replaces it. The order
+    /// may have a certificate already, and CAs limit those.
     pub fn resumptions(&self) -> Option<usize> {
         match self {
             Self::Unreadable => Some(1),
@@ -90,8 +90,8 @@ pub fn shorten(text: &mut String, bytes: usize) {
 }
 
 impl Scope {
-    /// RFC 8555 has no field for the scope of a limit, so it is read from the `detail` of the problem. A limit that
-    /// mentions no name holds back the whole account.
+    /// RFC 8555 has no field for the scope of a limit, so it is read from the `detail` of the
+    /// problem. A limit that mentions no name holds back the whole account.
     pub fn of(detail: &str, subject: &Subject) -> Self {
         let detail = detail.to_lowercase();
         let name = subject.domain().map_or("", HostName::as_str);

@@ -34,8 +34,8 @@ pub async fn renew(
     check_brake(&before)?;
     ensure!(
         storage.request_renewal(subject).await?,
-        "ACME has no certificate or order for it there: check the name, --state-dir and --acme-secret, and see \
-         portcullis problems for a CA that does not accept its first order"
+        "ACME has no certificate or order for it there: check the name, --state-dir and \
+         --acme-secret, and see portcullis problems for a CA that does not accept its first order"
     );
 
     let old_fingerprint = before.newest().map(|old| old.fingerprint);
@@ -69,7 +69,8 @@ fn check_brake(record: &Record) -> anyhow::Result<()> {
         && let Some(until) = brake.holds_until(now())
     {
         bail!(
-            "it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that: try again in {} hours",
+            "it was replaced early {EARLY_PER_WEEK} times within a week, and CAs limit that: try \
+             again in {} hours",
             until.abs_diff(now()).div_ceil(3600)
         );
     }

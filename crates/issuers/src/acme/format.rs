@@ -1,8 +1,9 @@
 //! The JSON of a document.
 //!
-//! A shard is a [`Content`]. The main document is an [`Envelope`], the format of earlier releases, which share it
-//! during an upgrade and use it again after a rollback. They drop unknown fields when they write, but keep all
-//! accounts. So the rest of the state is a `Content` under a key of `accounts` that no account has.
+//! A shard is a [`Content`]. The main document is an [`Envelope`], the format of earlier releases,
+//! which share it during an upgrade and use it again after a rollback. They drop unknown fields
+//! when they write, but keep all accounts. So the rest of the state is a `Content` under a key of
+//! `accounts` that no account has.
 
 #[cfg(test)]
 mod tests;
@@ -123,8 +124,8 @@ pub fn encode(document: &Document) -> serde_json::Result<Zeroizing<Vec<u8>>> {
 
 /// Parses a document, or returns `None` if it is damaged.
 ///
-/// `previous` is the last version of the document, whose certificates need no parsing. Returns no reason, because
-/// the error of the parser can quote a key.
+/// `previous` is the last version of the document, whose certificates need no parsing. Returns no
+/// reason, because the error of the parser can quote a key.
 pub fn decode(json: &[u8], previous: &Document) -> Option<Document> {
     let mut document = previous.blank();
     if json.is_empty() {
@@ -210,8 +211,9 @@ impl Content {
     }
 }
 
-/// Returns `record` in the form of earlier releases, and removes from it what need not be stored twice. If there are
-/// certificates of several CAs, all stay: an earlier release overwrites one that is not of its CA.
+/// Returns `record` in the form of earlier releases, and removes from it what need not be stored
+/// twice. If there are certificates of several CAs, all stay: an earlier release overwrites one
+/// that is not of its CA.
 fn mirror(record: &mut Record) -> Host {
     let certificate = record
         .certificates()

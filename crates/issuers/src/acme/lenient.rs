@@ -1,7 +1,7 @@
 //! Rewrites the JSON of a CA to the form that `instant_acme` can parse.
 //!
-//! CAs write `null` or `{}` for a field without a value, and omit fields that have no use in the current status. The
-//! library rejects the whole response for that, and the status is lost with it.
+//! CAs write `null` or `{}` for a field without a value, and omit fields that have no use in the
+//! current status. The library rejects the whole response for that, and the status is lost with it.
 
 use serde_json::{Value, json};
 
@@ -10,7 +10,8 @@ pub fn normalize(body: &[u8]) -> Option<Vec<u8>> {
     let mut json: Value = serde_json::from_slice(body).ok()?;
     remove_empty_fields(&mut json);
     let fields = json.as_object_mut()?;
-    // The library ignores the fields of other resources, so orders and authorizations need not be told apart.
+    // The library ignores the fields of other resources, so orders and authorizations need not be
+    // told apart.
     for (name, empty) in [
         ("authorizations", json!([])),
         ("finalize", json!("")),

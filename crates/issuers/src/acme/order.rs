@@ -1,4 +1,5 @@
-//! Runs the jobs of the planner. Each step of an order is stored before the next begins, so any process can resume it.
+//! Runs the jobs of the planner. Each step of an order is stored before the next begins, so any
+//! process can resume it.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -31,14 +32,15 @@ const HEARTBEAT: Duration = Duration::from_secs(LEASE.unsigned_abs() / 3);
 const SAVE_RETRY: Duration = Duration::from_secs(5);
 /// Interruptions after which `replaces` is left out, in case the CA fails on it without saying so.
 const MAX_ATTEMPTS_WITH_REPLACES: usize = 4;
-/// Failed renewals of a customer domain after which a refusal ends it. They take hours, so that a short fault of the
-/// service costs no customer the certificate.
+/// Failed renewals of a customer domain after which a refusal ends it. They take hours, so that a
+/// short fault of the service costs no customer the certificate.
 const MAX_REFUSALS: usize = 6;
 /// Tolerance for `notBefore`, in seconds.
 const CLOCK_SKEW: i64 = 300;
 /// Maximum size of the URLs and tokens of a CA that are stored, in bytes.
 const MAX_STORED_TEXT: usize = 512;
-const BAD_KEY: &str = "the CA refused the CSR (if it requires another key, set acme-key-type, or key-type in acme-accounts)";
+const BAD_KEY: &str = "the CA refused the CSR (if it requires another key, set acme-key-type, or \
+                       key-type in acme-accounts)";
 
 /// The state that all jobs of this process share.
 pub struct Client {
@@ -509,7 +511,8 @@ impl Attempt<'_> {
 
     /// Checks that the issued certificate can be served.
     ///
-    /// `date` is the time at the CA. Our own clock may be wrong, so it decides only if that keeps a valid certificate.
+    /// `date` is the time at the CA. Our own clock may be wrong, so it decides only if that keeps a
+    /// valid certificate.
     fn accept(
         &self,
         chain: &str,
@@ -632,7 +635,8 @@ impl Attempt<'_> {
     }
 }
 
-/// A CA with lagging database replicas denies an order that it has just created, so a refusal must be repeated.
+/// A CA with lagging database replicas denies an order that it has just created, so a refusal must
+/// be repeated.
 fn retry_once(error: RequestError) -> RequestError {
     if error.failure.cause == Cause::Refused {
         error.because(Cause::Unreadable)

@@ -1,7 +1,9 @@
-//! Decides what happens next, for all names. No I/O and no clock: the caller reports events and runs the jobs.
+//! Decides what happens next, for all names. No I/O and no clock: the caller reports events and
+//! runs the jobs.
 //!
-//! A name is considered when its record changes or its time on the agenda has come, so the cost grows with what
-//! changes. What it needs then waits in a queue of its issuer, in which namespaces take turns.
+//! A name is considered when its record changes or its time on the agenda has come, so the cost
+//! grows with what changes. What it needs then waits in a queue of its issuer, in which namespaces
+//! take turns.
 
 mod issuer;
 mod name;

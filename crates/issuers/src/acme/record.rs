@@ -14,9 +14,11 @@ pub const WEEK: i64 = 7 * DAY;
 
 /// In seconds. The holder extends it while it works.
 pub const LEASE: i64 = 30;
-/// Seconds after consecutive failures. Let's Encrypt allows five failed validations per name and hour.
+/// Seconds after consecutive failures. Let's Encrypt allows five failed validations per name and
+/// hour.
 const RETRY_DELAYS: [i64; 7] = [5, 60, 600, 1800, HOUR, 3 * HOUR, 6 * HOUR];
-/// Let's Encrypt issues five certificates per name and week. One is the regular one, and one stays in reserve.
+/// Let's Encrypt issues five certificates per name and week. One is the regular one, and one stays
+/// in reserve.
 pub const EARLY_PER_WEEK: usize = 3;
 /// The directory of a failure from an earlier release, which did not record the CA.
 pub const UNKNOWN_CA: &str = "";
@@ -34,7 +36,8 @@ pub struct Record {
     /// Response to the pending challenge (RFC 8555, section 8.1). It is public.
     #[serde(skip_serializing_if = "is_default")]
     pub key_authorization: Option<String>,
-    /// Selects the challenge type. It advances with each failed validation, so renewals use the type that worked.
+    /// Selects the challenge type. It advances with each failed validation, so renewals use the
+    /// type that worked.
     #[serde(skip_serializing_if = "is_default")]
     pub challenge_turn: usize,
     #[serde(skip_serializing_if = "is_default")]
@@ -66,7 +69,8 @@ pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// A start and a duration instead of a deadline, so that a reader with another clock can still observe it.
+/// A start and a duration instead of a deadline, so that a reader with another clock can still
+/// observe it.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Delay {
     pub from: Timestamp,
@@ -100,7 +104,8 @@ pub struct PendingOrder {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Failure {
     pub count: usize,
-    /// How many of the last failures were interruptions, since the start of the order if there is one.
+    /// How many of the last failures were interruptions, since the start of the order if there is
+    /// one.
     pub interruptions: usize,
     pub retry: Delay,
     /// The CA set the delay, so nothing shortens it.
@@ -108,8 +113,8 @@ pub struct Failure {
     pub message: String,
 }
 
-/// Limits successful orders, whatever causes them. Times after the present stem from a wrong clock: they hold
-/// nothing back, but count as recent at the next certificate.
+/// Limits successful orders, whatever causes them. Times after the present stem from a wrong clock:
+/// they hold nothing back, but count as recent at the next certificate.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Brake {

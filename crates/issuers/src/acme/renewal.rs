@@ -1,4 +1,5 @@
-//! Renewal times, from the lifetime of a certificate or the renewal information of its CA (ARI, RFC 9773).
+//! Renewal times, from the lifetime of a certificate or the renewal information of its CA (ARI,
+//! RFC 9773).
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::digests::Fingerprint;
@@ -44,7 +45,8 @@ impl Renewal {
         }
     }
 
-    /// An early renewal is delayed, so that a window that is always in the past does not use up the brake at once.
+    /// An early renewal is delayed, so that a window that is always in the past does not use up the
+    /// brake at once.
     pub fn of_new(certificate: &StoredCertificate, now: Timestamp) -> Self {
         Self {
             earliest: now + interval(certificate).min(HOUR),
@@ -52,8 +54,8 @@ impl Renewal {
         }
     }
 
-    /// When the renewal is due. To a clock that is ahead every certificate looks old, so a regular renewal also waits
-    /// for the time that has passed since the last one.
+    /// When the renewal is due. To a clock that is ahead every certificate looks old, so a regular
+    /// renewal also waits for the time that has passed since the last one.
     pub fn due(
         &self,
         certificate: &StoredCertificate,

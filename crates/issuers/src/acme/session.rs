@@ -202,7 +202,8 @@ impl<'a> Session<'a> {
 
     /// Creates the order for this session's name.
     ///
-    /// Gives up `replaces`, which exempts the order from rate limits, only if the CA refuses that field.
+    /// Gives up `replaces`, which exempts the order from rate limits, only if the CA refuses that
+    /// field.
     pub async fn new_order(
         &self,
         profile: Option<&str>,
@@ -252,12 +253,14 @@ impl<'a> Session<'a> {
             offered.join(", ")
         };
         let message = format!(
-            "the CA has no profile {profile}: set acme-profile, or profile in acme-accounts, to one of its own ({offered})"
+            "the CA has no profile {profile}: set acme-profile, or profile in acme-accounts, to \
+             one of its own ({offered})"
         );
         Err(OrderFailure::new(Cause::Refused, &message))
     }
 
-    /// The CA has no ARI or ignores the field, or another account ordered or replaced the certificate.
+    /// The CA has no ARI or ignores the field, or another account ordered or replaced the
+    /// certificate.
     fn refuses_replaces(&self, RequestError { failure, kind }: &RequestError) -> bool {
         let mentions_it = ["replace", "given certificate"]
             .iter()
@@ -284,8 +287,8 @@ impl<'a> Session<'a> {
         self.call(self.account.order(url.to_owned())).await
     }
 
-    /// POST-as-GET (RFC 8555, section 6.3). The library has that only for orders, so its failure to parse one is
-    /// expected.
+    /// POST-as-GET (RFC 8555, section 6.3). The library has that only for orders, so its failure to
+    /// parse one is expected.
     pub async fn fetch(&self, url: &str) -> Result<Exchange, RequestError> {
         let request = async {
             match self.account.order(url.to_owned()).await {

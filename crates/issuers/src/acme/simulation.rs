@@ -1,6 +1,8 @@
-//! A year of three replicas and 1,000 names, with the real planner and the real transitions of the shared state.
+//! A year of three replicas and 1,000 names, with the real planner and the real transitions of the
+//! shared state.
 //!
-//! The CAs check what they receive (`ca`), and this module checks the results. `ACME_SEEDS=100` runs more years.
+//! The CAs check what they receive (`ca`), and this module checks the results. `ACME_SEEDS=100`
+//! runs more years.
 
 mod ca;
 mod replica;
@@ -33,7 +35,8 @@ const CAS: [(&str, i64, bool); 6] = [
     ("staging", 90 * DAY, false),
 ];
 
-/// Namespace and domain, number of names, and the position of the CA. Each large domain has several registered ones.
+/// Namespace and domain, number of names, and the position of the CA. Each large domain has several
+/// registered ones.
 const TENANTS: [(&str, usize, usize); 6] = [
     ("backed", 55, 0),
     ("many", 900, 2),

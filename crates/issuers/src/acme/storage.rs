@@ -1,5 +1,5 @@
-//! The documents in files or Secrets, and a copy of them in memory. Updates are compare-and-swap, so that no writer
-//! overwrites another.
+//! The documents in files or Secrets, and a copy of them in memory. Updates are compare-and-swap,
+//! so that no writer overwrites another.
 
 mod file;
 mod secret;
@@ -127,8 +127,8 @@ impl Storage {
         })
     }
 
-    /// Has the next replica that can order a new certificate, without the delay of earlier failures. Returns `false`
-    /// if nothing is stored for `subject`.
+    /// Has the next replica that can order a new certificate, without the delay of earlier
+    /// failures. Returns `false` if nothing is stored for `subject`.
     pub(super) async fn request_renewal(&self, subject: &Subject) -> anyhow::Result<bool> {
         self.refresh_record(subject).await?;
         let place = self.stored().home(subject);
@@ -218,7 +218,8 @@ impl Storage {
         }
     }
 
-    /// Takes the lease of a name and returns the document that has it, or `None` if that must be tried again.
+    /// Takes the lease of a name and returns the document that has it, or `None` if that must be
+    /// tried again.
     ///
     /// # Errors
     /// The certificate could not be stored.
@@ -272,7 +273,8 @@ impl Storage {
 
     /// Marks the main document as sharded, once it is known that shards can be written.
     ///
-    /// A Role may name only the main Secret, so a shard is read, created and changed before any name depends on it.
+    /// A Role may name only the main Secret, so a shard is read, created and changed before any
+    /// name depends on it.
     async fn enable_shards(&self, subject: &Subject) -> Result<(), String> {
         let mut failed = self.sharding.lock().await;
         if self.stored().is_sharded() {
@@ -314,7 +316,8 @@ impl Storage {
         self.update(place, |_| false).await.map(drop)
     }
 
-    /// Applies `change` to the latest version, again after each conflict. Writes nothing if it returns `false`.
+    /// Applies `change` to the latest version, again after each conflict. Writes nothing if it
+    /// returns `false`.
     pub(super) async fn update(
         &self,
         place: Place,

@@ -270,7 +270,8 @@ impl AcmeTask {
                 .is_none()
     }
 
-    /// Runs the planner, spawns its jobs and publishes changes. Returns the time until the next plan.
+    /// Runs the planner, spawns its jobs and publishes changes. Returns the time until the next
+    /// plan.
     fn start_jobs(&mut self) -> Duration {
         let now = now();
         let plan = self.planner.plan(now);

@@ -1,4 +1,5 @@
-//! Values for the tests of the pure parts. Their certificates have realistic sizes, but cannot be parsed.
+//! Values for the tests of the pure parts. Their certificates have realistic sizes, but cannot be
+//! parsed.
 
 use std::cell::Cell;
 

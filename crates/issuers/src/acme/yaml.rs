@@ -1,4 +1,5 @@
-//! The files of the operator. Errors do not quote them, because a secret may have been pasted into one.
+//! The files of the operator. Errors do not quote them, because a secret may have been pasted into
+//! one.
 
 use serde::de::DeserializeOwned;
 use serde_saphyr::UserMessageFormatter;

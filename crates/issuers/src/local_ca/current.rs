@@ -1,4 +1,5 @@
-//! The local CA of a running gateway, which follows repairs of its files and corrections of the clock.
+//! The local CA of a running gateway, which follows repairs of its files and corrections of the
+//! clock.
 
 use std::path::PathBuf;
 
@@ -40,7 +41,8 @@ impl CurrentCa {
     /// Reads the CA again. Returns whether the problem changed.
     pub fn refresh(&mut self) -> bool {
         let folder = state_files::folder(self.state_dir.as_deref());
-        // Clients still trust the root of a working CA whose files were deleted, and would not trust a new one.
+        // Clients still trust the root of a working CA whose files were deleted, and would not
+        // trust a new one.
         let is_working = self.ca.is_some() && self.problem.is_none();
         if is_working && folder.as_ref().is_ok_and(|folder| !LocalCa::exists(folder)) {
             return false;

@@ -1,7 +1,8 @@
-//! Requests the renewal information of certificates that other ACME clients renew. It needs no account.
+//! Requests the renewal information of certificates that other ACME clients renew. It needs no
+//! account.
 //!
-//! A certificate does not name the directory of its CA, so the issuer's name selects one from `ari-directories` or
-//! from [`PUBLIC_CAS`].
+//! A certificate does not name the directory of its CA, so the issuer's name selects one from
+//! `ari-directories` or from [`PUBLIC_CAS`].
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -46,7 +47,8 @@ const PUBLIC_CAS: [(&str, &str); 3] = [
 pub const REQUESTS: usize = 2;
 /// In bytes.
 const MAX_BODY: usize = 64 * 1024;
-/// Any certificate can claim the name of a CA. Requests for such ones must not use up its rate limit.
+/// Any certificate can claim the name of a CA. Requests for such ones must not use up its rate
+/// limit.
 const AFTER_REFUSAL: Duration = Duration::from_secs(30);
 const MIN_INTERVAL: Duration = Duration::from_secs(60);
 /// Without `Retry-After` (RFC 9773, section 4.3.3). Also how long a directory is cached.
@@ -168,7 +170,8 @@ async fn follow(directory: Rc<Directory>, pair: Arc<KeyPair>, namespace: Arc<str
     let interval = (lifetime / 24).clamp(MIN_INTERVAL, INTERVAL);
     let mut failures = 0;
     loop {
-        // Clients must not request it for an expired certificate (RFC 9773, section 4.3). The clock may be wrong.
+        // Clients must not request it for an expired certificate (RFC 9773, section 4.3). The clock
+        // may be wrong.
         if context.now() > validity.end {
             sleep(interval).await;
             continue;

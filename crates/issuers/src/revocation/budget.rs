@@ -1,4 +1,5 @@
-//! Limits the downloads of CRLs in number and in bytes, for each namespace and in total. Namespaces take turns.
+//! Limits the downloads of CRLs in number and in bytes, for each namespace and in total. Namespaces
+//! take turns.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;

@@ -15,7 +15,8 @@ use super::metrics::RevocationMetrics;
 use super::options::{Options, private_roots};
 use super::results::Results;
 
-/// Waiters in a queue. Each certificate has at most one in each; beyond the limit, they try again later.
+/// Waiters in a queue. Each certificate has at most one in each; beyond the limit, they try again
+/// later.
 pub const MAX_WAITERS: usize = 200_000;
 
 /// The state that the tasks share. A change of the options replaces it.

@@ -1,5 +1,5 @@
-//! Downloads each CRL for all certificates that refer to it. Only their entries are kept, so a certificate that is
-//! added later needs a new download.
+//! Downloads each CRL for all certificates that refer to it. Only their entries are kept, so a
+//! certificate that is added later needs a new download.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
@@ -124,10 +124,9 @@ impl Lists {
                 issuer: issuer.clone(),
                 aliases: facts.crl_aliases.clone(),
             }),
-            None => {
-                Err("the chain lacks the issuer, which signs the CRL: add its certificate to the Secret"
-                    .into())
-            }
+            None => Err("the chain lacks the issuer, which signs the CRL: add its \
+                             certificate to the Secret"
+                .into()),
         };
         self.context
             .results
@@ -234,7 +233,8 @@ impl ListCheck {
         members.values().any(|member| member.not_after >= now)
     }
 
-    /// The first turn of any namespace with a member, so that one which has used up its budget delays no other.
+    /// The first turn of any namespace with a member, so that one which has used up its budget
+    /// delays no other.
     async fn turn(&self) -> Turn {
         let budget = &self.downloader.budget;
         let mut queued = HashSet::new();
@@ -298,7 +298,8 @@ impl ListCheck {
             .collect();
         let scope = self.list.scope.clone();
         let now = self.context.now();
-        // The turn limits the bodies in memory, so it ends with this one, also if the task is aborted.
+        // The turn limits the bodies in memory, so it ends with this one, also if the task is
+        // aborted.
         let verify = move || (crl::verify(&body, &scope, &serials, now), serials, turn);
         let (excerpt, serials, _) = spawn_blocking(verify)
             .await

@@ -83,8 +83,8 @@ impl RenewalInfo {
         })
     }
 
-    /// ARI has no field for a revocation: a CA announces one by moving the window forward. Regular windows are at two
-    /// thirds of the lifetime, or at half of it for short-lived certificates.
+    /// ARI has no field for a revocation: a CA announces one by moving the window forward. Regular
+    /// windows are at two thirds of the lifetime, or at half of it for short-lived certificates.
     pub fn answer(&self, validity: &Range<Timestamp>, now: Timestamp) -> AriAnswer {
         let ends_before = |percent: i64| {
             self.window.end < validity.start + (validity.end - validity.start) * percent / 100

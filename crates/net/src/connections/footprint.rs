@@ -1,4 +1,5 @@
-//! Estimates the memory that a client connection holds, to select those that are closed at the memory limit.
+//! Estimates the memory that a client connection holds, to select those that are closed at the
+//! memory limit.
 
 use std::cell::RefCell;
 use std::os::fd::{BorrowedFd, RawFd};
@@ -11,7 +12,8 @@ use crate::send_queue::quiet_time;
 
 /// Estimates in bytes: an open connection or stream, with its task and its connection to a backend.
 pub const OPEN_BYTES: usize = 16 << 10;
-/// What waits behind a direction that is blocked: a read buffer, and a queue of the socket to the backend.
+/// What waits behind a direction that is blocked: a read buffer, and a queue of the socket to the
+/// backend.
 pub const BLOCKED_BYTES: usize = 256 << 10;
 
 /// A connection of this rank has a few requests at most, and little waits on it.
@@ -21,7 +23,8 @@ const SMALL: usize = 4 * OPEN_BYTES;
 const STALLED: Duration = Duration::from_secs(2);
 /// A socket that has sent or received data within this time is moving.
 const MOVING: Duration = Duration::from_millis(200);
-/// The most that the queues of such a socket add to its rank, because those of a fast download are long.
+/// The most that the queues of such a socket add to its rank, because those of a fast download are
+/// long.
 const MOVING_RANK: usize = 64 << 10;
 
 /// The server of a protocol.
@@ -41,7 +44,8 @@ impl<T: HoldsMemory> HoldsMemory for RefCell<T> {
 pub struct Footprint {
     pub bytes: usize,
     pub is_stalled: bool,
-    /// The connection with the highest one is closed first, of those that have stalled and of the others.
+    /// The connection with the highest one is closed first, of those that have stalled and of the
+    /// others.
     pub rank: usize,
 }
 
@@ -74,9 +78,11 @@ impl Footprint {
     }
 }
 
-/// Makes closing the socket discard its send queue, which the kernel would otherwise keep for minutes.
+/// Makes closing the socket discard its send queue, which the kernel would otherwise keep for
+/// minutes.
 pub(super) fn discard_at_close(socket: RawFd) {
-    // SAFETY: The task of a connection owns its socket, and removes the connection before it yields without one.
+    // SAFETY: The task of a connection owns its socket, and removes the connection before it yields
+    // without one.
     let socket = unsafe { BorrowedFd::borrow_raw(socket) };
     // Fails only if the connection is already closed.
     let _ = SockRef::from(&socket).set_linger(Some(Duration::ZERO));

@@ -29,7 +29,8 @@ pub(super) fn observe<S>(stream: S) -> (ObservedStream<S>, Activity) {
 }
 
 impl Activity {
-    /// Completes when no byte has passed for [`LAST_REQUEST`] and the client does not wait for a response.
+    /// Completes when no byte has passed for [`LAST_REQUEST`] and the client does not wait for a
+    /// response.
     pub async fn idle(&mut self) {
         loop {
             let responded = self.0.wait_for(|last| *last == LastSender::Server);

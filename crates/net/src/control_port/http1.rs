@@ -33,7 +33,8 @@ pub struct Timeouts {
     pub lifetime: Option<Duration>,
 }
 
-/// Serves requests until the connection closes. While it drains, the next response has `Connection: close`.
+/// Serves requests until the connection closes. While it drains, the next response has
+/// `Connection: close`.
 pub async fn serve<F, B>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     timeouts: Timeouts,

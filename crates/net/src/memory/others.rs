@@ -1,7 +1,8 @@
 //! The memory of the supervisor and of the other generations.
 //!
-//! A process cannot measure the sockets of another. So each generation writes its own figure into an anonymous file,
-//! which the others open through `/proc`. Where that is not permitted, only resident memory counts.
+//! A process cannot measure the sockets of another. So each generation writes its own figure into
+//! an anonymous file, which the others open through `/proc`. Where that is not permitted, only
+//! resident memory counts.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -102,7 +103,8 @@ impl Process {
     }
 }
 
-/// The file that a process writes. Those of others, which it has opened for reading, have the same name.
+/// The file that a process writes. Those of others, which it has opened for reading, have the same
+/// name.
 fn published_by(id: u32) -> Option<File> {
     let mut descriptors = fs::read_dir(format!("/proc/{id}/fd"))
         .ok()?

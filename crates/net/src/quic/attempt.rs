@@ -12,8 +12,8 @@ use super::connection::QuicConnection;
 use super::limits::TransportLimits;
 use super::router::Router;
 
-/// The first congestion window, in bytes: 32 packets, as in Chrome and quic-go. With the 10 of RFC 9002, a page takes two
-/// more round trips.
+/// The first congestion window, in bytes: 32 packets, as in Chrome and quic-go. With the 10 of
+/// RFC 9002, a page takes two more round trips.
 const INITIAL_WINDOW: u64 = 32 * 1200;
 
 /// A client's attempt to connect. If it is dropped without an answer, the client repeats it.

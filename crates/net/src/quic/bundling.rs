@@ -1,13 +1,13 @@
-//! Lets acknowledgments and stream credit wait for the next response, which saves packets. They wait only shortly after
-//! a request, and only if the client does not need them to continue.
+//! Lets acknowledgments and stream credit wait for the next response, which saves packets. They
+//! wait only shortly after a request, and only if the client does not need them to continue.
 
 use std::mem;
 use std::time::{Duration, Instant};
 
 /// Below `max_ack_delay`, after which the client would repeat its packet.
 const MAX_WAIT: Duration = Duration::from_millis(20);
-/// In bytes. A datagram with PATH_CHALLENGE is at least this long, and must be answered at once (RFC 9000, section
-/// 8.2.2). It is also far below the congestion window of the client.
+/// In bytes. A datagram with PATH_CHALLENGE is at least this long, and must be answered at once
+/// (RFC 9000, section 8.2.2). It is also far below the congestion window of the client.
 const MAX_RECEIVED: usize = 1200;
 
 /// Decides whether the pending packets of a connection are sent now or with the next response.
@@ -34,7 +34,8 @@ impl Bundling {
 
     /// Returns until when pending packets can wait.
     ///
-    /// `has_data`: a stream has unacknowledged data, of which more may fit into the congestion window now.
+    /// `has_data`: a stream has unacknowledged data, of which more may fit into the congestion
+    /// window now.
     pub fn may_wait(&mut self, now: Instant, has_data: bool, stream_limit: u64) -> Option<Instant> {
         if mem::take(&mut self.has_requests) && !self.is_waiting {
             self.deadline = Some(now + MAX_WAIT);

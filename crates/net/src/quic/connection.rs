@@ -1,5 +1,5 @@
-//! Timers and outgoing datagrams of a connection. Each time its task wakes, it calls [`QuicConnection::update`], then
-//! uses the connection, and ends with [`QuicConnection::flush`].
+//! Timers and outgoing datagrams of a connection. Each time its task wakes, it calls
+//! [`QuicConnection::update`], then uses the connection, and ends with [`QuicConnection::flush`].
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -207,7 +207,8 @@ impl QuicConnection {
         Some(SendStream::new(&self.state, id))
     }
 
-    /// Whether a unidirectional stream was opened, stopped or has received data since the last call.
+    /// Whether a unidirectional stream was opened, stopped or has received data since the last
+    /// call.
     pub fn take_uni_event(&self) -> bool {
         mem::take(&mut self.state.borrow_mut().has_uni_event)
     }
@@ -275,8 +276,8 @@ impl QuicConnection {
         self.send(now);
     }
 
-    /// Waits for the end of the closing period, in which a lost CONNECTION_CLOSE is repeated (RFC 9000, section
-    /// 10.2).
+    /// Waits for the end of the closing period, in which a lost CONNECTION_CLOSE is repeated
+    /// (RFC 9000, section 10.2).
     pub async fn drained(&mut self) {
         poll_fn(|cx| {
             // Always reports that the connection is closed.

@@ -22,14 +22,16 @@ use super::socket::{DatagramBatch, Socket};
 use super::steering::Ids;
 
 const VERSION_1: u32 = 1;
-/// After a crash, each client needs a stateless reset. A reset is shorter than the packet that causes it.
+/// After a crash, each client needs a stateless reset. A reset is shorter than the packet that
+/// causes it.
 const RESET_INTERVAL: Duration = Duration::from_micros(100);
-/// For the datagrams that follow the first one while an [`Attempt`] waits. Clients repeat those that are dropped.
+/// For the datagrams that follow the first one while an [`Attempt`] waits. Clients repeat those
+/// that are dropped.
 const EARLY_BYTES: u64 = 16 << 10;
 /// The limit of those bytes for all attempts of an endpoint together.
 const ALL_EARLY_BYTES: u64 = 2 << 20;
-/// Read without a pause while they start handshakes, which would otherwise run before the packets of open connections
-/// are found.
+/// Read without a pause while they start handshakes, which would otherwise run before the packets
+/// of open connections are found.
 const BATCHES_IN_A_WAVE: usize = 8;
 
 /// A socket of a group (see [`steering`](super::steering)).
@@ -39,8 +41,9 @@ pub struct EndpointSocket {
     pub secret: GroupSecret,
 }
 
-/// Source of the keys for stateless resets and Retry tokens. Each group has its own: another group with the same
-/// secret would answer a copied packet with the token that closes the connection (RFC 9000, section 21.11).
+/// Source of the keys for stateless resets and Retry tokens. Each group has its own: another group
+/// with the same secret would answer a copied packet with the token that closes the connection
+/// (RFC 9000, section 21.11).
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct GroupSecret([u8; 32]);
@@ -134,7 +137,8 @@ impl QuicEndpoint {
         })
     }
 
-    /// Handles the next datagrams. `admit` decides on each new connection, and returns whether its handshake starts.
+    /// Handles the next datagrams. `admit` decides on each new connection, and returns whether its
+    /// handshake starts.
     pub async fn receive(&mut self, admit: impl Fn(Attempt) -> bool) -> io::Result<Losses> {
         let mut losses = Losses::default();
         for _ in 0..BATCHES_IN_A_WAVE {

@@ -6,7 +6,8 @@ use std::os::fd::AsRawFd;
 
 use libc::{c_int, sock_filter, sock_fprog, socklen_t};
 
-/// Sets the classic BPF program that selects a socket of the `SO_REUSEPORT` group. Requires no privileges.
+/// Sets the classic BPF program that selects a socket of the `SO_REUSEPORT` group. Requires no
+/// privileges.
 pub fn attach_to_group(socket: &UdpSocket, program: &mut [sock_filter]) -> io::Result<()> {
     let len = u16::try_from(program.len()).map_err(io::Error::other)?;
     let program = sock_fprog {

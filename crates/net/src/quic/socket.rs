@@ -64,7 +64,8 @@ impl Socket {
     pub fn new(socket: UdpSocket) -> io::Result<Self> {
         let state = UdpSocketState::new((&socket).into())?;
         if state.gro_segments() > 1 {
-            // It merges datagrams by address before they are steered, including those of different connections.
+            // It merges datagrams by address before they are steered, including those of different
+            // connections.
             options::disable_receive_offload(&socket)?;
         }
         let dropped = Cell::new(udp::dropped(&socket).unwrap_or_default());

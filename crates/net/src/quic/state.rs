@@ -12,8 +12,8 @@ use crate::buffers;
 use crate::connections::{BLOCKED_BYTES, HoldsMemory, OPEN_BYTES};
 use crate::turns::{Place, Priority, Turns};
 
-/// Bounds of the data that is buffered until the client acknowledges it. Between them the buffer follows the
-/// congestion window, like that of a TCP socket.
+/// Bounds of the data that is buffered until the client acknowledges it. Between them the buffer
+/// follows the congestion window, like that of a TCP socket.
 pub const MIN_SEND_BUFFER: u64 = 256 << 10;
 const MAX_SEND_BUFFER: u64 = 4 << 20;
 
@@ -24,7 +24,8 @@ pub struct QuicState {
     pub task: Option<Waker>,
     pub readers: AHashMap<StreamId, Waker>,
     pub writers: AHashMap<StreamId, Writer>,
-    /// Streams whose own window was open since their last sample of progress, so that they only waited for their turn.
+    /// Streams whose own window was open since their last sample of progress, so that they only
+    /// waited for their turn.
     pub writable: AHashSet<StreamId>,
     pub turns: Turns,
     /// Priorities that the client has changed.
@@ -50,7 +51,8 @@ pub struct Writer {
     pub place: Place,
 }
 
-/// quinn-proto does not report its buffers. A stream that waits for the client's data holds none of it.
+/// quinn-proto does not report its buffers. A stream that waits for the client's data holds none of
+/// it.
 impl HoldsMemory for QuicState {
     fn held(&self) -> usize {
         let blocked = self

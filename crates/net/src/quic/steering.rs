@@ -1,8 +1,9 @@
-//! Leads each datagram to the worker that has its connection, even if the client address changes or another
-//! generation has started.
+//! Leads each datagram to the worker that has its connection, even if the client address changes or
+//! another generation has started.
 //!
-//! All sockets of an address are one `SO_REUSEPORT` group, which the kernel numbers in the order of binding. A
-//! connection ID contains the number of its socket, and a classic BPF program on the group reads it:
+//! All sockets of an address are one `SO_REUSEPORT` group, which the kernel numbers in the order of
+//! binding. A connection ID contains the number of its socket, and a classic BPF program on the
+//! group reads it:
 //!
 //! ```text
 //! mark (4 bytes) | socket number (2) | random (8)
@@ -22,8 +23,8 @@ use quinn_proto::{ConnectionId, ConnectionIdGenerator, InvalidCid};
 use super::options;
 use crate::listen::{PortUse, bind_udp};
 
-/// Distinguishes these IDs from the random ones in the first packets of clients. The layout of IDs must never
-/// change: a supervisor also steers for generations of later versions.
+/// Distinguishes these IDs from the random ones in the first packets of clients. The layout of IDs
+/// must never change: a supervisor also steers for generations of later versions.
 const MARK: [u8; 4] = [0xa7, 0x3c, 0x51, 0xe9];
 const ID_LENGTH: usize = 14;
 const LONG_HEADER: u8 = 0x80;
@@ -33,14 +34,14 @@ const ID_IN_LONG_HEADER: u32 = 6;
 /// Requested size of both socket buffers. The usual default holds less than 100 first packets.
 pub const BUFFER: usize = 4 << 20;
 
-/// Fails if any socket is bound to `address`. With `SO_REUSEPORT`, sockets of another process would become part of
-/// the group and shift its numbers.
+/// Fails if any socket is bound to `address`. With `SO_REUSEPORT`, sockets of another process would
+/// become part of the group and shift its numbers.
 pub fn check_unused(address: SocketAddr) -> io::Result<()> {
     bind_udp(address, PortUse::Exclusive).map(drop)
 }
 
-/// Binds the next socket of the group. It must stay open as long as the group is used, because the kernel gives the
-/// number of a closed socket to the last one.
+/// Binds the next socket of the group. It must stay open as long as the group is used, because the
+/// kernel gives the number of a closed socket to the last one.
 pub fn join(address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = bind_udp(address, PortUse::Shared)?;
     socket.set_recv_buffer_size(BUFFER)?;
@@ -48,7 +49,8 @@ pub fn join(address: SocketAddr) -> io::Result<UdpSocket> {
     Ok(socket.into())
 }
 
-/// Leads new connections to the sockets with the numbers `accepting`. `member` is any socket of the group.
+/// Leads new connections to the sockets with the numbers `accepting`. `member` is any socket of the
+/// group.
 pub fn steer(member: &UdpSocket, accepting: Range<u16>) -> io::Result<()> {
     let short = select_socket(ID_IN_SHORT_HEADER, &accepting);
     let long = select_socket(ID_IN_LONG_HEADER, &accepting);
@@ -136,7 +138,8 @@ impl ConnectionIdGenerator for Ids {
         ConnectionId::new(&id)
     }
 
-    /// An ID of another socket gets no stateless reset, which would reveal the token that closes its connection.
+    /// An ID of another socket gets no stateless reset, which would reveal the token that closes
+    /// its connection.
     fn validate(&self, id: &ConnectionId) -> Result<(), InvalidCid> {
         if socket_of(id) == Some(self.0) {
             Ok(())

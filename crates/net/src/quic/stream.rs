@@ -1,5 +1,5 @@
-//! The two directions of a stream. Their owner must read, finish or abort them: only the application knows the error
-//! codes.
+//! The two directions of a stream. Their owner must read, finish or abort them: only the
+//! application knows the error codes.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,7 +12,8 @@ use quinn_proto::{Dir, ReadError, StreamId, VarInt, WriteError};
 use super::state::{MIN_SEND_BUFFER, QuicState, Writer};
 use crate::turns::{Place, Priority, SMALL};
 
-/// The data of several packets is merged up to this length, so that it can be forwarded in one system call.
+/// The data of several packets is merged up to this length, so that it can be forwarded in one
+/// system call.
 const MAX_READ: usize = 16 * 1024;
 /// The QUIC priority of responses that are not small. Streams start with 0, which is sent first.
 const BULK_PRIORITY: i32 = -1;
@@ -53,8 +54,8 @@ impl RecvStream {
         self.is_finished
     }
 
-    /// Makes room in the window of the connection, so that this stream blocks no other while it is not read. Must be
-    /// called at most once.
+    /// Makes room in the window of the connection, so that this stream blocks no other while it is
+    /// not read. Must be called at most once.
     pub fn reserve_window(&mut self) {
         let mut state = self.state.borrow_mut();
         self.holds_window = true;
@@ -183,8 +184,9 @@ impl SendStream {
     ) -> Poll<Result<usize, Aborted>> {
         let mut state = self.state.borrow_mut();
 
-        // QUIC sends small responses first, and all others in turns. It must not know their urgencies, because the
-        // data of a stream that never gets a turn would stay in the send buffer.
+        // QUIC sends small responses first, and all others in turns. It must not know their
+        // urgencies, because the data of a stream that never gets a turn would stay in the send
+        // buffer.
         self.place.wanted = data.len();
         let outgrows_small = self.place.sent <= SMALL && !self.place.is_small();
         if outgrows_small {
@@ -219,8 +221,8 @@ impl SendStream {
         }
     }
 
-    /// A position in bytes that grows while the client takes the data that this stream waits for: that of all streams
-    /// if it waits for its turn, else what shares the send buffer with its own.
+    /// A position in bytes that grows while the client takes the data that this stream waits for:
+    /// that of all streams if it waits for its turn, else what shares the send buffer with its own.
     pub fn progress(&mut self) -> u64 {
         let mut state = self.state.borrow_mut();
         if state.writable.remove(&self.id) {

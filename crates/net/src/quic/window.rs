@@ -1,5 +1,5 @@
-//! The receive window of a connection. It grows with the streams whose data is not read at once, so that they block no
-//! other stream. QUIC cannot take credit back, so it does not shrink.
+//! The receive window of a connection. It grows with the streams whose data is not read at once, so
+//! that they block no other stream. QUIC cannot take credit back, so it does not shrink.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -7,7 +7,8 @@ use std::rc::Rc;
 use super::limits::TransportLimits;
 use crate::buffers;
 
-/// Total growth of the connections of an endpoint, in bytes. Beyond it, their streams share the windows that they have.
+/// Total growth of the connections of an endpoint, in bytes. Beyond it, their streams share the
+/// windows that they have.
 const MAX_GROWTH: u64 = 256 << 20;
 
 /// The growth of all connections of an endpoint.

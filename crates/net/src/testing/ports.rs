@@ -1,7 +1,8 @@
-//! Free ports for programs in tests. They are part of a command line, so nothing else may take them before the program
-//! binds them, or while it is stopped.
+//! Free ports for programs in tests. They are part of a command line, so nothing else may take them
+//! before the program binds them, or while it is stopped.
 //!
-//! A process claims a block of ports by listening on the first one until it exits, and returns each other port once.
+//! A process claims a block of ports by listening on the first one until it exits, and returns each
+//! other port once.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
@@ -15,7 +16,8 @@ const RANGE: Range<u16> = 10_000..32_000;
 const BLOCK: u16 = 100;
 const BLOCKS: u16 = (RANGE.end - RANGE.start) / BLOCK;
 
-/// Returns ports of 127.0.0.1 that are free for TCP and UDP, and that no other call in any running process returns.
+/// Returns ports of 127.0.0.1 that are free for TCP and UDP, and that no other call in any running
+/// process returns.
 pub fn free<const N: usize>() -> [u16; N] {
     static ALLOCATOR: Mutex<Option<Allocator>> = Mutex::new(None);
     let mut allocator = ALLOCATOR.lock().unwrap_or_else(PoisonError::into_inner);

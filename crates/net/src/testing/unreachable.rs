@@ -4,7 +4,8 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-/// A loopback port with a full accept queue, for which the kernel drops all further SYN packets. Closed on drop.
+/// A loopback port with a full accept queue, for which the kernel drops all further SYN packets.
+/// Closed on drop.
 pub struct Unreachable {
     listener: TcpListener,
     _queued: Vec<TcpStream>,

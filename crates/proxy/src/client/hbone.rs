@@ -1,10 +1,11 @@
-//! The HBONE port: accepts tunnels from the node proxies of an ambient mesh (HTTP/2 CONNECT over TLS).
+//! The HBONE port: accepts tunnels from the node proxies of an ambient mesh (HTTP/2 CONNECT over
+//! TLS).
 //!
-//! `:authority` names a port of a pod or a Service. The gateway responds with 400 if it does not exist, with
-//! 401 if its policies deny the client, with 503 if it cannot connect, and with 200 when the tunnel is open. The
-//! identity of the client was verified in the TLS handshake. A tunnel is registered with
-//! [`ExchangeRegistry`](crate::exchange::guards::ExchangeRegistry) before its first authorization, so that a
-//! later policy change can close it.
+//! `:authority` names a port of a pod or a Service. The gateway responds with 400 if it does not
+//! exist, with 401 if its policies deny the client, with 503 if it cannot connect, and with 200
+//! when the tunnel is open. The identity of the client was verified in the TLS handshake. A tunnel
+//! is registered with [`ExchangeRegistry`](crate::exchange::guards::ExchangeRegistry) before its
+//! first authorization, so that a later policy change can close it.
 
 mod detect;
 mod refusal;

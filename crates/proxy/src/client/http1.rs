@@ -1,8 +1,8 @@
 //! HTTP/1 server.
 //!
-//! The gateway has its own server because hyper accepts ambiguous framing and needs one system call per request for
-//! its timers (`docs/adr/0004-http1-server.md`). A connection runs in a single task without locks; its deadlines are
-//! coarse and shared.
+//! The gateway has its own server because hyper accepts ambiguous framing and needs one system call
+//! per request for its timers (`docs/adr/0004-http1-server.md`). A connection runs in a single task
+//! without locks; its deadlines are coarse and shared.
 
 pub mod connection;
 pub(crate) mod head;
@@ -33,16 +33,18 @@ use crate::exchange::in_place::pin_in_place;
 
 /// Maximum size, in bytes, of an unread request body that is discarded to keep the connection open.
 const DISCARD: usize = 256 * 1024;
-/// How long a client may continue to send after the last response on a connection, and how long it may pause.
+/// How long a client may continue to send after the last response on a connection, and how long it
+/// may pause.
 const LINGER: Duration = Duration::from_secs(30);
 const LINGER_PAUSE: Duration = Duration::from_secs(5);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The start of the HTTP/2 connection preface (RFC 9113, section 3.4), which looks like an HTTP/1 head.
+/// The start of the HTTP/2 connection preface (RFC 9113, section 3.4), which looks like an HTTP/1
+/// head.
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\n";
 
-/// Serves one connection until it ends. Returns it, with the bytes that were read, if a client without TLS starts
-/// HTTP/2.
+/// Serves one connection until it ends. Returns it, with the bytes that were read, if a client
+/// without TLS starts HTTP/2.
 pub async fn serve(
     stream: ClientStream,
     service: &impl Service,
@@ -129,7 +131,8 @@ pub async fn serve(
 enum Next<T> {
     Request,
     Close,
-    /// Wait until the client has finished sending, then close. Otherwise it could lose the response.
+    /// Wait until the client has finished sending, then close. Otherwise it could lose the
+    /// response.
     Linger,
     /// The response is incomplete.
     Abort,
@@ -170,8 +173,8 @@ async fn next_head(
             Poll::Ready(read) => Poll::Ready(Some(read)),
             Poll::Pending if deadline.poll_passed(cx).is_ready() => Poll::Ready(None),
             Poll::Pending if drain.connection.is_evicted() => Poll::Ready(None),
-            // A keep-alive connection stays open for a moment: if it closed at once, a request that is in transit
-            // would be lost. A new connection gets the usual time.
+            // A keep-alive connection stays open for a moment: if it closed at once, a request that
+            // is in transit would be lost. A new connection gets the usual time.
             Poll::Pending
                 if !has_started
                     && !is_first
@@ -288,8 +291,8 @@ fn request(connection: &Rc<Http1Connection>, head: Head) -> Request<RequestBody>
     request
 }
 
-/// Waits for the response. Returns `None` if the client closes the connection; this drops the request and cancels it
-/// at the backend.
+/// Waits for the response. Returns `None` if the client closes the connection; this drops the
+/// request and cancels it at the backend.
 async fn response_of<B>(
     connection: &Http1Connection,
     mut call: Pin<&mut impl Future<Output = Response<B>>>,
@@ -353,8 +356,9 @@ async fn refuse(
     .await;
 }
 
-/// Discards input until the client has everything, and for some time longer if it may still be sending. Otherwise the
-/// kernel would reset the connection, and the client could lose the response (RFC 9112, section 9.6).
+/// Discards input until the client has everything, and for some time longer if it may still be
+/// sending. Otherwise the kernel would reset the connection, and the client could lose the response
+/// (RFC 9112, section 9.6).
 async fn linger(
     connection: &Http1Connection,
     client_may_send: bool,

@@ -1,5 +1,5 @@
-//! HTTP/2 server. One task drives the connection and one task serves each stream, all on the same worker. The
-//! protocol implementation is in [`portcullis_http::http2`].
+//! HTTP/2 server. One task drives the connection and one task serves each stream, all on the same
+//! worker. The protocol implementation is in [`portcullis_http::http2`].
 
 pub mod abuse;
 pub mod activity;

@@ -147,7 +147,8 @@ impl<S: Service + 'static> Server<S> {
     }
 }
 
-/// Waits for the rest of the head. Until then, the stream does not keep the connection from being idle.
+/// Waits for the rest of the head. Until then, the stream does not keep the connection from being
+/// idle.
 async fn start_later<S: Service + 'static>(
     connection: Rc<ServedConnection<S>>,
     mut request: IncomingRequest,

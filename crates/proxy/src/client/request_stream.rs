@@ -14,8 +14,8 @@ pub trait RequestStream {
     /// Returns the next data, and its flow-control window to the client.
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, RequestBodyError>>>;
 
-    /// The same for a WebSocket. Its last messages must reach the backend also if a reset follows them at once. QUIC
-    /// discards such data.
+    /// The same for a WebSocket. Its last messages must reach the backend also if a reset follows
+    /// them at once. QUIC discards such data.
     fn poll_tunnel_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Reset>>> {
         self.poll_data(cx).map_err(|_| Reset)
     }
@@ -25,7 +25,8 @@ pub trait RequestStream {
 
     fn is_end(&self) -> bool;
 
-    /// A position in bytes that grows while the client takes the responses that precede its credit for this stream.
+    /// A position in bytes that grows while the client takes the responses that precede its credit
+    /// for this stream.
     fn progress(&self) -> u64;
 }
 

@@ -56,12 +56,12 @@ pub trait DownloadBody: Body<Data = Bytes, Error: Error> + Unpin {
     /// Returns the tunnel of a 101 response.
     fn take_tunnel(&mut self) -> Option<Self::Tunnel>;
 
-    /// Called while the client does not read the response. Sends the rest of the request body, because some clients
-    /// send the whole request first, and fills the buffer of the response.
+    /// Called while the client does not read the response. Sends the rest of the request body,
+    /// because some clients send the whole request first, and fills the buffer of the response.
     fn drive_upload(&mut self, cx: &mut Context<'_>);
 
-    /// Called when the whole body is queued for the client, if the server then waits for its delivery. Releases what
-    /// the request holds.
+    /// Called when the whole body is queued for the client, if the server then waits for its
+    /// delivery. Releases what the request holds.
     fn set_queued(&mut self) {}
 
     /// Records that the last `bytes` which the body has returned did not leave the gateway.

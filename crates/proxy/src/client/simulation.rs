@@ -1,8 +1,9 @@
-//! Seeded simulation of one connection with streams of different speeds. A client of another implementation talks to
-//! the HTTP/2 or HTTP/3 server, whose requests go to a simulated backend.
+//! Seeded simulation of one connection with streams of different speeds. A client of another
+//! implementation talks to the HTTP/2 or HTTP/3 server, whose requests go to a simulated backend.
 //!
-//! Every stream that both ends serve must complete with the right bytes. Stalled streams stay stalled until all others
-//! have ended, so those cannot depend on them. `PORTCULLIS_SEEDS=100..5000` runs other seeds.
+//! Every stream that both ends serve must complete with the right bytes. Stalled streams stay
+//! stalled until all others have ended, so those cannot depend on them.
+//! `PORTCULLIS_SEEDS=100..5000` runs other seeds.
 
 mod backend;
 mod http2;
@@ -188,7 +189,8 @@ impl World {
     }
 }
 
-/// Runs `simulate` for each seed in a runtime of its own, and fails with all faults that it returns.
+/// Runs `simulate` for each seed in a runtime of its own, and fails with all faults that it
+/// returns.
 fn for_seeds(default: Range<u64>, is_paused: bool, simulate: impl AsyncFn(u64) -> Vec<String>) {
     let seeds = std::env::var("PORTCULLIS_SEEDS").map_or(default, |range| {
         let (start, end) = range

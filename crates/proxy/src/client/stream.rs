@@ -97,7 +97,8 @@ impl ClientStream {
         }
     }
 
-    /// Sends a TCP reset when the stream is dropped. With TLS, a missing `close_notify` is sufficient.
+    /// Sends a TCP reset when the stream is dropped. With TLS, a missing `close_notify` is
+    /// sufficient.
     pub fn reset_at_end(&self) {
         let stream = match self {
             Self::Plain(stream) => stream,

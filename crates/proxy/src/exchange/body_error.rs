@@ -1,4 +1,5 @@
-//! Errors of request bodies. They occur on the client side, and determine the response status on the backend side.
+//! Errors of request bodies. They occur on the client side, and determine the response status on
+//! the backend side.
 
 use std::io;
 

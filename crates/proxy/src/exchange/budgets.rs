@@ -1,5 +1,5 @@
-//! What the exchanges of one worker may take together: open files, memory, encoders, mirrors and buffers
-//! (`docs/limits.md`, ADR 45). A plain request writes only counters of its worker.
+//! What the exchanges of one worker may take together: open files, memory, encoders, mirrors and
+//! buffers (`docs/limits.md`, ADR 45). A plain request writes only counters of its worker.
 
 mod backends;
 mod files;
@@ -31,7 +31,8 @@ use self::shares::{Capacity, Share, Shares};
 const MIB: usize = 1 << 20;
 /// Memory that a worker needs for each socket that has the kernel's long send queue of up to 4 MiB.
 const PER_LONG_QUEUE: usize = 16 * MIB;
-/// The memory of a worker, divided by its requests and by this, is the size of a queue. A transfer fills up to six.
+/// The memory of a worker, divided by its requests and by this, is the size of a queue. A transfer
+/// fills up to six.
 const QUEUE_FRACTION: usize = 32;
 /// The sizes of the pools of the process, as fractions of the memory limit.
 const WINDOW_FRACTION: usize = 8;
@@ -40,7 +41,8 @@ const MIRROR_FRACTION: usize = 8;
 const BODY_FRACTION: usize = 16;
 /// Requests of a backend that the memory limit never refuses.
 const MIN_REQUESTS: usize = 16;
-/// The most that one worker takes from those pools, however high the limit is. A namespace gets 80 % of each.
+/// The most that one worker takes from those pools, however high the limit is. A namespace gets 80
+/// % of each.
 const MAX_ENCODERS: usize = 112 * MIB;
 const MAX_MIRRORS: usize = 125;
 const MAX_MIRRORED: usize = 32 * MIB;
@@ -123,13 +125,15 @@ impl Budgets {
         }
     }
 
-    /// `pressure` can be lower than that of `reading`, if the connections of this worker are not its cause.
+    /// `pressure` can be lower than that of `reading`, if the connections of this worker are not
+    /// its cause.
     pub fn set_memory(&self, reading: MemoryUsage, pressure: Pressure) {
         self.memory.set(reading);
         self.pressure.set(pressure);
         windows::set_budget(reading.fraction(WINDOW_FRACTION));
 
-        // Queues are divided in advance, because every request has them. A short one refuses nothing.
+        // Queues are divided in advance, because every request has them. A short one refuses
+        // nothing.
         self.long_queues.set(reading.share() / PER_LONG_QUEUE);
         self.queue.set(reading.share() / QUEUE_FRACTION);
         self.size_queues();
@@ -211,7 +215,8 @@ impl Budgets {
         backend.has_room(free, usable.min(max_connections), max_connections)
     }
 
-    /// Borrows files, or else closes an idle connection. Returns whether `backend` may have another request then.
+    /// Borrows files, or else closes an idle connection. Returns whether `backend` may have another
+    /// request then.
     #[cold]
     fn find_slot(&self, backend: &Backend, open: usize, max_connections: usize) -> bool {
         self.files.grow_for(open);
@@ -236,7 +241,8 @@ impl Budgets {
             && requests >= (memory.room() / BLOCKED_BYTES).max(MIN_REQUESTS)
     }
 
-    /// Records the estimated memory of all requests, so that only the backends that hold much are refused.
+    /// Records the estimated memory of all requests, so that only the backends that hold much are
+    /// refused.
     pub fn set_held<'a>(&self, requests: impl Iterator<Item = (&'a InFlight, usize)>) {
         self.backends.set_held(requests);
     }
@@ -302,8 +308,8 @@ impl Budgets {
         }
     }
 
-    /// Returns borrowed files, and reports the backends that are at their limit. Must be called about every second
-    /// until [`Self::is_empty`].
+    /// Returns borrowed files, and reports the backends that are at their limit. Must be called
+    /// about every second until [`Self::is_empty`].
     pub fn sweep(&self) {
         let open = self.size_queues();
         self.files.shrink_for(open);

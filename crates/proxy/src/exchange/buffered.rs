@@ -1,4 +1,5 @@
-//! A body that can be read ahead of its receiver. What was read waits in a file, and its newest part in memory.
+//! A body that can be read ahead of its receiver. What was read waits in a file, and its newest
+//! part in memory.
 
 #[cfg(test)]
 mod tests;
@@ -76,8 +77,8 @@ impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
         }
     }
 
-    /// Requires that [`Self::poll_fill`] has reached the end of the source, and that nothing was read. Drops the
-    /// trailers.
+    /// Requires that [`Self::poll_fill`] has reached the end of the source, and that nothing was
+    /// read. Drops the trailers.
     pub fn into_stored(self) -> Stored {
         let Queue {
             file,
@@ -106,7 +107,8 @@ impl<B: Body<Data = Bytes, Error = E> + Unpin, E> Buffered<B, E> {
         self.queue.length
     }
 
-    /// Reads ahead. Ready at the end of the source, or if there is no room. Nothing is lost in either case.
+    /// Reads ahead. Ready at the end of the source, or if there is no room. Nothing is lost in
+    /// either case.
     pub fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Overflow>> {
         while let Some(source) = &mut self.source {
             ready!(self.queue.poll_room(cx))?;

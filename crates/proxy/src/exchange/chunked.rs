@@ -1,7 +1,8 @@
-//! Decoder for chunked bodies (RFC 9112, section 7.1) of requests and responses. Data is not copied, and extensions
-//! are dropped.
+//! Decoder for chunked bodies (RFC 9112, section 7.1) of requests and responses. Data is not
+//! copied, and extensions are dropped.
 //!
-//! The decoder is strict, because different interpretations of a chunk size allow request smuggling.
+//! The decoder is strict, because different interpretations of a chunk size allow request
+//! smuggling.
 
 use bytes::{Buf, Bytes, BytesMut};
 use http::header::{HeaderMap, HeaderName, HeaderValue};
@@ -30,7 +31,8 @@ pub struct ChunkDecoder {
     extensions: usize,
     /// Bytes of the trailer section that were already searched for its end.
     searched: usize,
-    /// Fields that `Connection` names. They are removed from the trailers (RFC 9110, section 7.6.1).
+    /// Fields that `Connection` names. They are removed from the trailers (RFC 9110, section
+    /// 7.6.1).
     hop_by_hop: Box<[HeaderName]>,
 }
 
@@ -94,7 +96,8 @@ impl ChunkDecoder {
         }
     }
 
-    /// Decodes the end of the body, with its trailers, if `input` starts with it. Leaves data in `input`.
+    /// Decodes the end of the body, with its trailers, if `input` starts with it. Leaves data in
+    /// `input`.
     pub fn decode_end(
         &mut self,
         input: &mut BytesMut,
@@ -220,7 +223,8 @@ fn parse_size(digits: &[u8]) -> Option<u64> {
     let size = u64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?;
     (size < MAX_CHUNK).then_some(size)
 }
-/// Whether `rest` is a valid chunk extension. Whitespace is allowed before the `;` (RFC 9112, section 7.1.1).
+/// Whether `rest` is a valid chunk extension. Whitespace is allowed before the `;` (RFC 9112,
+/// section 7.1.1).
 fn is_extension(rest: &[u8], padded: bool) -> bool {
     let is_clean = rest
         .iter()

@@ -1,5 +1,5 @@
-//! The case of field names over HTTP/1 (`preserve-header-case`). Header maps hold names in lower case, so a head gets
-//! its spelling after it is encoded.
+//! The case of field names over HTTP/1 (`preserve-header-case`). Header maps hold names in lower
+//! case, so a head gets its spelling after it is encoded.
 
 use bytes::Bytes;
 
@@ -16,7 +16,8 @@ const USUAL: [&str; 5] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedHead(pub Bytes);
 
-/// Spells the names in the encoded `head` as `received` does, and capitalizes the words of the others.
+/// Spells the names in the encoded `head` as `received` does, and capitalizes the words of the
+/// others.
 #[cold]
 pub fn respell(head: &mut [u8], received: Option<&ReceivedHead>) {
     let is_line_end = |byte: &u8| *byte == b'\n';

@@ -1,8 +1,8 @@
 //! Authorization of the open exchanges on one worker.
 //!
-//! An exchange is a request, a tunnel or a mesh connection. It must be registered before its first authorization:
-//! otherwise a policy change between the two could leave a denied exchange open. Always authorize against the newest
-//! snapshot, even if the request started under an older one.
+//! An exchange is a request, a tunnel or a mesh connection. It must be registered before its first
+//! authorization: otherwise a policy change between the two could leave a denied exchange open.
+//! Always authorize against the newest snapshot, even if the request started under an older one.
 
 mod grants;
 mod service;
@@ -396,7 +396,8 @@ pub struct ExchangeGuard {
 }
 
 impl ExchangeGuard {
-    /// Makes later authorizations include the waypoint of the Service. `request` is `None` without HTTP.
+    /// Makes later authorizations include the waypoint of the Service. `request` is `None` without
+    /// HTTP.
     pub fn set_service(&self, tunnel: &Rc<ServiceTunnel>, request: Option<RequestAttributes>) {
         if let Some(exchange) = self.registry.0.exchanges.borrow_mut().get_mut(self.key) {
             exchange.service = Some(Box::new(ServiceExchange {

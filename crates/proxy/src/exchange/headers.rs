@@ -1,5 +1,5 @@
-//! Header fields of forwarded requests and responses. Hop-by-hop fields are removed. Fields about the client are set
-//! by the gateway, and taken from the client only if its address is trusted.
+//! Header fields of forwarded requests and responses. Hop-by-hop fields are removed. Fields about
+//! the client are set by the gateway, and taken from the client only if its address is trusted.
 
 pub mod client_fields;
 pub mod forwarded;
@@ -53,8 +53,8 @@ enum Handling {
     Decided,
 }
 
-/// Fields that the gateway sets. Variants of their names with `_` or `.` are removed, and they are not allowed in
-/// trailers. The new name of a renamed field must be listed before the field.
+/// Fields that the gateway sets. Variants of their names with `_` or `.` are removed, and they are
+/// not allowed in trailers. The new name of a renamed field must be listed before the field.
 const MANAGED: [(HeaderName, Handling); 18] = [
     (X_ORIGINAL_FORWARDED_FOR, Handling::Dropped),
     (X_ORIGINAL_FORWARDED_HOST, Handling::Dropped),
@@ -79,8 +79,8 @@ const MANAGED: [(HeaderName, Handling); 18] = [
     (HOST, Handling::Decided),
 ];
 
-/// Removes hop-by-hop fields (RFC 9110, section 7.6.1) and fields that only the gateway may set. Returns the protocol
-/// if the client requests an upgrade.
+/// Removes hop-by-hop fields (RFC 9110, section 7.6.1) and fields that only the gateway may set.
+/// Returns the protocol if the client requests an upgrade.
 pub fn strip_request(headers: &mut Fields, underscores: bool) -> Option<HeaderValue> {
     // gRPC clients send `TE: trailers`, which is forwarded.
     let is_kept = |headers: &Fields| headers.get_all(TE).eq(["trailers"]);
@@ -171,7 +171,8 @@ pub fn dashed(name: &str) -> Cow<'_, str> {
     }
 }
 
-/// Whether a backend could take two lower-case names for the same: CGI variables have `_` for all punctuation.
+/// Whether a backend could take two lower-case names for the same: CGI variables have `_` for all
+/// punctuation.
 pub fn is_spelling_of(name: &str, other: &str) -> bool {
     let is_alike =
         |(a, b): (u8, u8)| a == b || !(a.is_ascii_alphanumeric() || b.is_ascii_alphanumeric());
@@ -218,8 +219,8 @@ pub fn join_cookies(headers: &mut Fields) {
     }
 }
 
-/// Removes hop-by-hop fields. `Upgrade` is kept in 101 and 426 responses, where it is meant for the client (RFC 9110,
-/// sections 15.2.2 and 15.5.22).
+/// Removes hop-by-hop fields. `Upgrade` is kept in 101 and 426 responses, where it is meant for the
+/// client (RFC 9110, sections 15.2.2 and 15.5.22).
 pub fn strip_response(headers: &mut Fields, status: StatusCode) {
     headers.remove(TE);
     if !has_hop_by_hop(headers) {
@@ -244,7 +245,8 @@ pub fn keeps_upgrade_field(status: StatusCode) -> bool {
     )
 }
 
-/// Removes the fields that `Connection` names (RFC 9110, section 7.6.1), except those that are always hop-by-hop.
+/// Removes the fields that `Connection` names (RFC 9110, section 7.6.1), except those that are
+/// always hop-by-hop.
 #[inline]
 pub fn strip_named_by_connection(headers: &mut Fields) {
     let is_usual = |value: Value<'_>| value == "keep-alive" || value == "close";
@@ -302,8 +304,8 @@ fn has_token(value: Value<'_>, token: &str) -> bool {
         .any(|part| part.trim_ascii().eq_ignore_ascii_case(token.as_bytes()))
 }
 
-/// Removes fields that backends could take for a field of the gateway: in CGI variables, `x_real_ip` equals
-/// `x-real-ip`.
+/// Removes fields that backends could take for a field of the gateway: in CGI variables,
+/// `x_real_ip` equals `x-real-ip`.
 fn strip_aliases(headers: &mut Fields, underscores: bool) {
     let is_alias = |name: &HeaderName| {
         is_managed(&dashed(name.as_str())) || (!underscores && name.as_str().contains('_'))
@@ -311,8 +313,8 @@ fn strip_aliases(headers: &mut Fields, underscores: bool) {
     headers.remove_if(|name| is_odd(name) && is_alias(name));
 }
 
-/// Whether a request has more than `limit` fields. All `Cookie` fields count as one, because browsers split them in
-/// HTTP/2 (RFC 9113, section 8.2.3).
+/// Whether a request has more than `limit` fields. All `Cookie` fields count as one, because
+/// browsers split them in HTTP/2 (RFC 9113, section 8.2.3).
 pub fn exceeds(headers: &Fields, limit: usize) -> bool {
     if headers.len() <= limit {
         return false;

@@ -1,7 +1,7 @@
 //! Interim responses (1xx) from backends, such as 103 Early Hints.
 //!
-//! The exchange with the backend adds them, and the HTTP server removes them after each poll of the response. Both
-//! run in the same task, so no waker is needed.
+//! The exchange with the backend adds them, and the HTTP server removes them after each poll of the
+//! response. Both run in the same task, so no waker is needed.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

@@ -260,7 +260,8 @@ impl Journal {
             },
             request_id: match &log.request_id {
                 Some(id) => texts.get(id),
-                // Responses without a request ID get one too, so that log lines can be distinguished.
+                // Responses without a request ID get one too, so that log lines can be
+                // distinguished.
                 None => &request_id::random(),
             },
             reason,

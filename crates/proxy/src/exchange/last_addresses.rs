@@ -1,4 +1,5 @@
-//! The last addresses of names, which outlive their backends and the generation. They are used while DNS fails.
+//! The last addresses of names, which outlive their backends and the generation. They are used
+//! while DNS fails.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +13,8 @@ use serde::{Deserialize, Serialize};
 const MAX_NAMES: usize = 4096;
 /// The most addresses that are kept for one name.
 const MAX_ADDRESSES: usize = 16;
-/// Seconds for which a failed lookup counts. Requests repeat it, so after that the name is not in use.
+/// Seconds for which a failed lookup counts. Requests repeat it, so after that the name is not in
+/// use.
 const OUTAGE_LIFE: i64 = 60;
 
 /// The last DNS results, shared by all workers. Only lookups and the monitor take the lock.

@@ -1,9 +1,10 @@
-//! Rate and connection limits per client and Ingress. All workers share one table, because the kernel distributes the
-//! connections of a client over the workers.
+//! Rate and connection limits per client and Ingress. All workers share one table, because the
+//! kernel distributes the connections of a client over the workers.
 //!
-//! The rate limit is the generic cell rate algorithm (GCRA). The table has a fixed size and is set-associative: a new
-//! client replaces another one in its set. Each set has its own lock. Requests to routes without limits do not use the
-//! table. It also decides on limits that replicas share: `limit_sharing` only moves its times forward.
+//! The rate limit is the generic cell rate algorithm (GCRA). The table has a fixed size and is
+//! set-associative: a new client replaces another one in its set. Each set has its own lock.
+//! Requests to routes without limits do not use the table. It also decides on limits that replicas
+//! share: `limit_sharing` only moves its times forward.
 
 pub mod pending;
 mod set;
@@ -181,7 +182,8 @@ impl Limiter {
         })
     }
 
-    /// Counts a connection that has nothing but the address of its `client`, or returns the exceeded limit.
+    /// Counts a connection that has nothing but the address of its `client`, or returns the
+    /// exceeded limit.
     pub fn admit(
         self: &Arc<Self>,
         limits: &Limits,
@@ -216,8 +218,8 @@ impl Limiter {
             .ok_or(ExceededLimit::Connections)
     }
 
-    /// Counts a request for each rate whose key has a value, or for none if one refuses it. With an empty value, it
-    /// counts for the address.
+    /// Counts a request for each rate whose key has a value, or for none if one refuses it. With an
+    /// empty value, it counts for the address.
     pub fn charge<'v>(
         &self,
         limits: &Limits,
@@ -258,7 +260,8 @@ impl Limiter {
             if limit.is_shared
                 && let Some(digest) = *digest
             {
-                // Under the lock of the set, so that `merge` sees the request in both places or in neither.
+                // Under the lock of the set, so that `merge` sees the request in both places or in
+                // neither.
                 self.pending
                     .add(&object.name.namespace, digest, limit.rate, now);
             }
@@ -266,7 +269,8 @@ impl Limiter {
         Ok(())
     }
 
-    /// Counts a request in a zone of `limit_req`. Returns how early it is, or `None` if that exceeds the burst.
+    /// Counts a request in a zone of `limit_req`. Returns how early it is, or `None` if that
+    /// exceeds the burst.
     pub fn charge_zone(
         &self,
         zone: &str,
@@ -285,7 +289,8 @@ impl Limiter {
         Some(Duration::from_nanos(early))
     }
 
-    /// Takes a slot among the requests that wait for their turn in any zone. `None` if all are taken.
+    /// Takes a slot among the requests that wait for their turn in any zone. `None` if all are
+    /// taken.
     pub fn wait(self: &Arc<Self>) -> Option<Slot> {
         self.enter(self.keys.hash_one("waiting"), MAX_WAITING)
     }
@@ -307,8 +312,8 @@ impl Limiter {
         Count { limit, key, digest }
     }
 
-    /// Applies what all replicas have counted: without the requests that are still pending here, the client is idle
-    /// after `ahead`.
+    /// Applies what all replicas have counted: without the requests that are still pending here,
+    /// the client is idle after `ahead`.
     pub fn merge(&self, namespace: &str, digest: Digest, ahead: Duration, now: Instant) {
         let key = self.keys.hash_one(digest);
         let now = self.since_start(now);
@@ -640,7 +645,8 @@ mod tests {
         let batch = fixture.limiter.pending.take();
         let (digest, _) = batch.namespaces["shop"][0];
         assert_eq!(fixture.admitted(&limits, "a", "192.0.2.1", 2), 2);
-        // Three replicas have each allowed a burst. A lower time, as from a restarted server, changes nothing.
+        // Three replicas have each allowed a burst. A lower time, as from a restarted server,
+        // changes nothing.
         for ahead in [30, 0] {
             fixture
                 .limiter

@@ -1,4 +1,5 @@
-//! What the log line of a request needs of its head. The worker reuses the memory, so that a line allocates nothing.
+//! What the log line of a request needs of its head. The worker reuses the memory, so that a line
+//! allocates nothing.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
@@ -131,7 +132,8 @@ impl NamedFields {
             .any(|(name, _)| strip_prefix(name, "cookie_").is_some());
         let names = form.fields().cloned().chain(has_cookie.then_some(COOKIE));
         Self {
-            // These carry credentials on every route, whether the gateway or the backend checks them.
+            // These carry credentials on every route, whether the gateway or the backend checks
+            // them.
             names: names
                 .filter(|name| name != AUTHORIZATION && name != PROXY_AUTHORIZATION)
                 .collect(),

@@ -1,4 +1,5 @@
-//! What the log and the metrics of ingress-nginx need of a request, beyond its [`Record`](super::record::Record).
+//! What the log and the metrics of ingress-nginx need of a request, beyond its
+//! [`Record`](super::record::Record).
 
 use std::sync::Arc;
 use std::time::Duration;

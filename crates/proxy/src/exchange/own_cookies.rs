@@ -10,7 +10,8 @@ use memchr::memchr_iter;
 use memchr::memmem::Finder;
 use portcullis_base::fields::{Fields, Value};
 
-/// Browsers accept such a cookie only over HTTPS and from the host itself, not from another one of its domain.
+/// Browsers accept such a cookie only over HTTPS and from the host itself, not from another one of
+/// its domain.
 pub const PREFIX: &str = "__Host-portcullis-";
 
 /// For cookies that browsers send only to one path, which [`PREFIX`] does not allow.
@@ -104,8 +105,8 @@ fn pairs(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
         })
 }
 
-/// Extension of a response of the gateway: `Set-Cookie` lines that are added after header rules and the log have seen
-/// it.
+/// Extension of a response of the gateway: `Set-Cookie` lines that are added after header rules and
+/// the log have seen it.
 #[derive(Clone, Default)]
 pub struct SetCookies(pub Vec<HeaderValue>);
 
@@ -119,7 +120,8 @@ impl SetCookies {
     pub fn add_for(&mut self, path: &str, name: &str, value: &str, seconds: u64) {
         let prefix = if path == "/" { PREFIX } else { PATH_PREFIX };
         let line = format!(
-            "{prefix}{name}={value}; Max-Age={seconds}; Path={path}; Secure; HttpOnly; SameSite=Lax"
+            "{prefix}{name}={value}; Max-Age={seconds}; Path={path}; Secure; HttpOnly; \
+             SameSite=Lax"
         );
         self.0.extend(HeaderValue::try_from(line));
     }

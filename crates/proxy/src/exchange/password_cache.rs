@@ -1,7 +1,9 @@
-//! Cache of verified passwords, because many password hashes are slow by design. All workers share it. A restarted
-//! gateway receives it from the previous process; otherwise all clients would wait for slow checks at the same time.
+//! Cache of verified passwords, because many password hashes are slow by design. All workers share
+//! it. A restarted gateway receives it from the previous process; otherwise all clients would wait
+//! for slow checks at the same time.
 //!
-//! Entries are a keyed hash of the password and its hash in the Secret, so the cache contains no passwords.
+//! Entries are a keyed hash of the password and its hash in the Secret, so the cache contains no
+//! passwords.
 
 use std::collections::HashSet;
 use std::sync::OnceLock;
@@ -89,7 +91,8 @@ impl PasswordCache {
             .map(PasswordDigest)
     }
 
-    /// Authenticates a nonce of digest authentication. It differs from all entries, because no hash is empty.
+    /// Authenticates a nonce of digest authentication. It differs from all entries, because no hash
+    /// is empty.
     pub fn sign_nonce(&self, nonce: &str) -> Option<[u8; 32]> {
         self.sign([b"", b"\n", nonce.as_bytes()])
     }

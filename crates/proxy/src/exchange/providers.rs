@@ -1,7 +1,7 @@
 //! The documents of identity providers, which all workers share, and when to fetch them.
 //!
-//! Requests drive the fetches, so a provider without traffic costs nothing. Documents stay until valid ones replace
-//! them: an outage of a provider does not end the tokens that it has issued.
+//! Requests drive the fetches, so a provider without traffic costs nothing. Documents stay until
+//! valid ones replace them: an outage of a provider does not end the tokens that it has issued.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -19,7 +19,8 @@ use super::renewals::Renewals;
 
 /// The age at which documents are fetched again, in the background.
 const REFRESH: u64 = 300;
-/// The age from which a request waits for that, because the issuer may have withdrawn a key long ago.
+/// The age from which a request waits for that, because the issuer may have withdrawn a key long
+/// ago.
 const OUTDATED: u64 = 2 * REFRESH;
 /// The pause after a failed fetch.
 const RETRY: u64 = 5;
@@ -111,8 +112,8 @@ pub enum Lookup {
 pub struct Fetch(#[expect(dead_code, reason = "only its drop is observed")] watch::Sender<()>);
 
 impl Providers {
-    /// Returns the documents or a way to wait for them, and a [`Fetch`] if the caller must start one.
-    /// `insufficient` are documents that lack the key of a token.
+    /// Returns the documents or a way to wait for them, and a [`Fetch`] if the caller must start
+    /// one. `insufficient` are documents that lack the key of a token.
     pub fn look_up(
         &self,
         provider: &Provider,

@@ -273,7 +273,8 @@ impl Record {
         Some(&mut self.log.as_mut()?.custom_mut()?.upstreams)
     }
 
-    /// Records that the client gets no response of the current backend. `status` is `None` if that is not at fault.
+    /// Records that the client gets no response of the current backend. `status` is `None` if that
+    /// is not at fault.
     pub fn discard_upstream(&mut self, status: Option<StatusCode>) {
         let address = self.log.as_ref().and_then(|log| log.authorization.endpoint);
         let duration = self.upstream;

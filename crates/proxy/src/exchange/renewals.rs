@@ -1,7 +1,8 @@
 //! The renewals of sessions, which all workers share.
 //!
-//! A provider can end a session whose refresh token is used twice. Requests with the same session therefore wait for
-//! one renewal, and those that a browser sent before it had the new cookie get the same result.
+//! A provider can end a session whose refresh token is used twice. Requests with the same session
+//! therefore wait for one renewal, and those that a browser sent before it had the new cookie get
+//! the same result.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -38,7 +39,8 @@ pub enum Renewal {
 /// The cookies of a renewed session, on their way into a response.
 pub struct RenewedCookies {
     pub cookies: SetCookies,
-    /// After this time, the browser may have a newer session, which a slow response must not replace.
+    /// After this time, the browser may have a newer session, which a slow response must not
+    /// replace.
     pub until: Timestamp,
 }
 
@@ -82,7 +84,8 @@ impl Renewals {
         }
     }
 
-    /// The renewal of a session of `size` bytes. If there is a sender, the caller must ask the provider.
+    /// The renewal of a session of `size` bytes. If there is a sender, the caller must ask the
+    /// provider.
     pub fn join(
         &self,
         key: Sha256,

@@ -1,5 +1,6 @@
-//! Temporary files for buffered bodies. They have no name, so they end with their descriptor, also in a crash.
-//! All workers share one budget, so that the size of an upload does not depend on their number.
+//! Temporary files for buffered bodies. They have no name, so they end with their descriptor, also
+//! in a crash. All workers share one budget, so that the size of an upload does not depend on their
+//! number.
 
 use std::fs::File;
 use std::io;
@@ -16,7 +17,8 @@ use tokio::task::spawn_blocking;
 
 use super::budgets::shares::Held;
 
-/// Concurrent file operations. A slow disk must not take the threads that resolve names and verify passwords.
+/// Concurrent file operations. A slow disk must not take the threads that resolve names and verify
+/// passwords.
 const MAX_OPERATIONS: usize = 16;
 /// The part of a file that was read is freed in steps of this many bytes.
 const FREED: usize = 1 << 20;
@@ -172,8 +174,8 @@ impl SpoolFile {
         async move { Ok(read.await?.data) }
     }
 
-    /// Reads `range`, and frees what lies before it, which must not be read again. The result must be
-    /// passed to [`Self::finish_read`].
+    /// Reads `range`, and frees what lies before it, which must not be read again. The result must
+    /// be passed to [`Self::finish_read`].
     pub fn read(&self, range: Range<usize>) -> impl Future<Output = io::Result<Read>> + use<> {
         let done = Some(self.held.start..range.start / FREED * FREED)
             .filter(|done| self.can_free && !done.is_empty());
@@ -243,7 +245,8 @@ impl Drop for SpoolFile {
 mod tests {
     use super::*;
 
-    /// Returns a file with all that the namespace may write in `pieces`, of which the capacity is 100, and why that is all.
+    /// Returns a file with all that the namespace may write in `pieces`, of which the capacity is
+    /// 100, and why that is all.
     async fn fill(
         spool: &Arc<Spool>,
         folder: &tempfile::TempDir,

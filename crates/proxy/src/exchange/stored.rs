@@ -1,4 +1,5 @@
-//! A request body that has arrived completely. Each attempt and each mirror reads it at its own pace.
+//! A request body that has arrived completely. Each attempt and each mirror reads it at its own
+//! pace.
 
 use std::io;
 use std::rc::Rc;

@@ -1,5 +1,5 @@
-//! What `tolerant-http` accepts in the head of an HTTP/1 message. The gateway encodes each head itself, so a line that it
-//! drops reaches no other parser.
+//! What `tolerant-http` accepts in the head of an HTTP/1 message. The gateway encodes each head
+//! itself, so a line that it drops reaches no other parser.
 
 use bytes::Bytes;
 use http::{HeaderName, StatusCode};
@@ -22,8 +22,9 @@ impl ReasonPhrase {
     }
 }
 
-/// `head` without its lines that lack a colon or a valid name, and with spaces for control characters in values.
-/// `None` if that changes nothing, or if another parser could find other fields or another framing in it.
+/// `head` without its lines that lack a colon or a valid name, and with spaces for control
+/// characters in values. `None` if that changes nothing, or if another parser could find other
+/// fields or another framing in it.
 #[cold]
 pub fn repaired(head: &[u8]) -> Option<Vec<u8>> {
     let mut lines = head.split_inclusive(|byte| *byte == b'\n');
@@ -75,7 +76,8 @@ fn repair_fields<'a>(lines: impl Iterator<Item = &'a [u8]>, repaired: &mut Vec<u
     Some(())
 }
 
-/// Rewrites a status line with further spaces, a subcode of IIS, or control characters in its phrase.
+/// Rewrites a status line with further spaces, a subcode of IIS, or control characters in its
+/// phrase.
 fn status_line(line: &[u8]) -> Option<Vec<u8>> {
     if !line.starts_with(b"HTTP/1.") {
         return None;

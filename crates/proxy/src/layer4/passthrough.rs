@@ -1,7 +1,7 @@
 //! TLS passthrough to backends (`ssl-passthrough`).
 //!
-//! Address lists and limits apply; each connection counts as a request. If a restriction can only be applied to HTTP
-//! requests, the gateway closes the connection.
+//! Address lists and limits apply; each connection counts as a request. If a restriction can only
+//! be applied to HTTP requests, the gateway closes the connection.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -22,7 +22,8 @@ use crate::pipeline::shared::Pipeline;
 
 /// Relays a connection to the backend of a host, if the rules of its route allow the client.
 ///
-/// `sent` was already read from `stream`. `destination` is the original destination, if a load balancer sent it.
+/// `sent` was already read from `stream`. `destination` is the original destination, if a load
+/// balancer sent it.
 pub async fn pass_through(
     pipeline: &Pipeline,
     (stream, sent): (ClientStream, Vec<u8>),
@@ -83,7 +84,8 @@ pub async fn pass_through(
 
 /// Applies the address lists and limits of the Gateway and then of the route.
 ///
-/// Returns the backend, or status and reason for the access log. `clusters` replace those of the snapshot.
+/// Returns the backend, or status and reason for the access log. `clusters` replace those of the
+/// snapshot.
 pub fn admit<'a>(
     pipeline: &Pipeline,
     passthrough: &'a Passthrough,

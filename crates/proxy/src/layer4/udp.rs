@@ -36,7 +36,8 @@ use crate::upstream::admission::admit_relayed;
 use crate::upstream::choice::Choice;
 use crate::upstream::error::FailureReason;
 
-/// Requested size of the buffers of a socket to a backend. The usual default holds less than 100 full datagrams.
+/// Requested size of the buffers of a socket to a backend. The usual default holds less than 100
+/// full datagrams.
 const BACKEND_BUFFER: usize = 1 << 20;
 /// The reason in the access log if the backend refused a datagram.
 const REFUSED: &str = "upstream_connect_refused";
@@ -215,12 +216,13 @@ async fn relay(
     reason
 }
 
-/// Both directions of a session. Each datagram consumes the cooperative budget of the task, so that a busy session
-/// yields to the others.
+/// Both directions of a session. Each datagram consumes the cooperative budget of the task, so that
+/// a busy session yields to the others.
 struct Session<'a> {
     client: &'a UdpClient,
     backend: &'a RelaySocket,
-    /// An endpoint that has refused datagrams, with the start of the session, until it is known to be back.
+    /// An endpoint that has refused datagrams, with the start of the session, until it is known to
+    /// be back.
     in_doubt: Cell<Option<(&'a Choice<'a>, Instant)>>,
     dropped: &'a DroppedDatagrams,
     on_datagram: &'a dyn Fn(),

@@ -18,7 +18,8 @@ const ADD: &str = include_str!("add.lua");
 const ROOT: &str = "portcullis:limits";
 /// The keys of a script must be in one slot.
 const ROOT_IN_CLUSTER: &str = "portcullis:limits:{all}";
-/// What a new connection reads of the clients that are furthest from idle. Namespaces get equal shares.
+/// What a new connection reads of the clients that are furthest from idle. Namespaces get equal
+/// shares.
 const MAX_LOADED_NAMESPACES: usize = 1024;
 const MAX_LOADED_CLIENTS: usize = 65_536;
 

@@ -16,7 +16,8 @@ const KNOWN_ERRORS: [(&str, &str); 10] = [
     ),
     (
         "unknown command",
-        "it lacks a command, such as EVAL: use a server with scripts enabled, or redis+sentinel:// for a Sentinel",
+        "it lacks a command, such as EVAL: use a server with scripts enabled, or \
+         redis+sentinel:// for a Sentinel",
     ),
     (
         "without any password",

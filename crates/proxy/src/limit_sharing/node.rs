@@ -28,7 +28,8 @@ const MAX_PEERS: usize = 8;
 pub type Address = (String, u16);
 
 thread_local! {
-    /// For [`Connect`], to which the client of a cluster passes only an address. It runs on the same thread.
+    /// For [`Connect`], to which the client of a cluster passes only an address. It runs on the
+    /// same thread.
     static CLUSTER: RefCell<Option<Arc<LimitServer>>> = const { RefCell::new(None) };
 }
 
@@ -153,8 +154,8 @@ impl Node {
         Ok(self)
     }
 
-    /// The primary that a Sentinel names. Sentinels have no password, or that of the primary; with `requirepass` they
-    /// have only the default user.
+    /// The primary that a Sentinel names. Sentinels have no password, or that of the primary; with
+    /// `requirepass` they have only the default user.
     async fn primary(
         server: &LimitServer,
         sentinel: &Address,
@@ -184,7 +185,8 @@ impl Node {
             .await
     }
 
-    /// The crate's client for Sentinel takes no stream, and its own TLS would not verify servers as the gateway does.
+    /// The crate's client for Sentinel takes no stream, and its own TLS would not verify servers as
+    /// the gateway does.
     async fn ask_over_tls(
         server: &LimitServer,
         (host, port): &Address,

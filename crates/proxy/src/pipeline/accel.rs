@@ -1,7 +1,8 @@
 //! `X-Accel-Redirect`: a backend lets another path of its host respond.
 //!
-//! That is a new request of the same client, which passes all stages. It has the header of the client, so nothing that
-//! the first route wrote for its backend reaches the access rules or the backend of the second.
+//! That is a new request of the same client, which passes all stages. It has the header of the
+//! client, so nothing that the first route wrote for its backend reaches the access rules or the
+//! backend of the second.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -52,9 +53,11 @@ const ESCAPED: &AsciiSet = &CONTROLS
 /// State of a request that may be redirected, or is the result of a redirect.
 #[derive(Default)]
 pub struct Accel {
-    /// The header of the client, if that of the request for the backend differs in more than the usual fields.
+    /// The header of the client, if that of the request for the backend differs in more than the
+    /// usual fields.
     pub client_fields: Option<Fields>,
-    /// A valid API key, with its field. It is not in `client_fields`, so only a route that checks keys gets it.
+    /// A valid API key, with its field. It is not in `client_fields`, so only a route that checks
+    /// keys gets it.
     pub api_key: Option<(HeaderName, HeaderValue)>,
     /// The cookies of the login, which are not in `client_fields` either.
     pub own_cookies: Option<HeaderValue>,
@@ -80,8 +83,8 @@ pub struct Redirected {
     pub namespace: Arc<str>,
 }
 
-/// Removes the `X-Accel-*` fields that no rule passes on. Returns the redirect, unless a rule ignores it, with all
-/// fields that the backend sent.
+/// Removes the `X-Accel-*` fields that no rule passes on. Returns the redirect, unless a rule
+/// ignores it, with all fields that the backend sent.
 #[inline]
 pub fn strip<'a, R>(
     headers: &mut Fields,
@@ -148,7 +151,8 @@ impl Accel {
         ));
     }
 
-    /// Gives `request` the values of the response that redirected, and the variables of the requests before.
+    /// Gives `request` the values of the response that redirected, and the variables of the
+    /// requests before.
     pub fn pass_variables(
         &mut self,
         request: &mut Request<RequestBody>,
@@ -269,8 +273,8 @@ impl Accel {
             .map(|(_, slot)| slot)
     }
 
-    /// Adds the fields of the responses that redirected. A refusal of the gateway gets only their cookies, so that
-    /// it is neither cached nor saved like the file.
+    /// Adds the fields of the responses that redirected. A refusal of the gateway gets only their
+    /// cookies, so that it is neither cached nor saved like the file.
     pub fn complete(&self, headers: &mut Fields, is_refusal: bool) {
         let is_added = |name: &HeaderName| {
             (!is_refusal || name == SET_COOKIE)

@@ -1,9 +1,10 @@
 //! Stage `access`: the one place that admits a request.
 //!
-//! Each way to authenticate returns a [`RuleOutcome`](outcome::RuleOutcome), and nothing but `Allow` admits. The
-//! blocklists, client certificates and closed routes always apply. The stage `route` checks the first two as soon as it
-//! knows enough, because they also guard what the gateway answers itself, and it stops for the filters of a
-//! [`listener`]. Mesh policies depend on the endpoint and apply in `forward`.
+//! Each way to authenticate returns a [`RuleOutcome`](outcome::RuleOutcome), and nothing but
+//! `Allow` admits. The blocklists, client certificates and closed routes always apply. The stage
+//! `route` checks the first two as soon as it knows enough, because they also guard what the
+//! gateway answers itself, and it stops for the filters of a [`listener`]. Mesh policies depend on
+//! the endpoint and apply in `forward`.
 
 pub mod addresses;
 pub mod api_key;
@@ -232,7 +233,8 @@ fn record_grant(
     }
 }
 
-/// For a client that `satisfy: any` admits by its address: the claims of its token, if that is valid.
+/// For a client that `satisfy: any` admits by its address: the claims of its token, if that is
+/// valid.
 async fn optional_claims(
     request: &ClientRequest<'_>,
     policy: &RoutePolicy,
@@ -284,8 +286,8 @@ pub fn check_without_credentials(
 
 /// Runs the authentication rules until `satisfy` has a result.
 ///
-/// `for_key` is the challenge if no API key was accepted. Large futures are boxed, so that other rules do not pay for
-/// them.
+/// `for_key` is the challenge if no API key was accepted. Large futures are boxed, so that other
+/// rules do not pay for them.
 async fn authenticate(
     request: &ClientRequest<'_>,
     matched: &Matched,

@@ -1,5 +1,5 @@
-//! Shields backends from slow clients (`proxy-request-buffering`, `proxy-buffering`). Only admitted requests get here, so
-//! a stranger cannot fill the buffers of a protected route.
+//! Shields backends from slow clients (`proxy-request-buffering`, `proxy-buffering`). Only admitted
+//! requests get here, so a stranger cannot fill the buffers of a protected route.
 //!
 //! gRPC calls, upgrades and event streams are never buffered: each side may wait for the other.
 
@@ -34,7 +34,8 @@ use crate::upstream::body::ResponseBody;
 
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 const EVENT_STREAM: &[u8] = b"text/event-stream";
-/// A body with this fraction of `request-buffer-limit` has outgrown the buffer, also if others have filled the rest.
+/// A body with this fraction of `request-buffer-limit` has outgrown the buffer, also if others have
+/// filled the rest.
 const LARGE: usize = 16;
 
 /// Whether the body of the request is read before it is forwarded.
@@ -47,8 +48,8 @@ pub fn applies(request: &ClientRequest<'_>, policy: &RoutePolicy) -> bool {
         && !request.headers().contains(UPGRADE)
 }
 
-/// Reads the body before a backend is selected. If it does not fit, it goes on as a stream. Only a small one of
-/// unknown length is refused instead, because its backend may need a `Content-Length`.
+/// Reads the body before a backend is selected. If it does not fit, it goes on as a stream. Only a
+/// small one of unknown length is refused instead, because its backend may need a `Content-Length`.
 pub async fn buffer(
     request: &mut ClientRequest<'_>,
     route: &Route,
@@ -100,7 +101,8 @@ pub async fn buffer(
     Ok(())
 }
 
-/// Lets the body be read while the client does not take it. Must precede the removal of `X-Accel-Buffering`.
+/// Lets the body be read while the client does not take it. Must precede the removal of
+/// `X-Accel-Buffering`.
 #[inline]
 pub fn buffer_response(
     response: &mut Response<ResponseBody<RequestBody>>,
@@ -152,8 +154,9 @@ fn is_buffered<B>(
         && !kind.is_some_and(|kind| kind.eq_ignore_ascii_case(EVENT_STREAM))
 }
 
-/// Reads and drops a body that is on its way. A client that gets a 2xx status earlier must still finish its upload, and
-/// some then hang. A known length was checked against `proxy-body-size`; other bodies may never end.
+/// Reads and drops a body that is on its way. A client that gets a 2xx status earlier must still
+/// finish its upload, and some then hang. A known length was checked against `proxy-body-size`;
+/// other bodies may never end.
 pub async fn discard(request: &mut Request<RequestBody>) {
     if request.body().size_hint().exact().is_some() && !request.headers().contains(EXPECT) {
         while let Some(Ok(_)) = request.body_mut().frame().await {}

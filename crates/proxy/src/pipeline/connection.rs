@@ -182,8 +182,8 @@ impl ClientConnection {
         }
     }
 
-    /// The port to advertise, if this client should use HTTP/3. Hosts with client certificates serve it but do not
-    /// advertise it, because not all browsers present a certificate over QUIC.
+    /// The port to advertise, if this client should use HTTP/3. Hosts with client certificates
+    /// serve it but do not advertise it, because not all browsers present a certificate over QUIC.
     pub fn http3_port(&self, alt_svc: &AltSvc, request: &Fields) -> Option<NonZeroU16> {
         let tls = self
             .tls
@@ -213,8 +213,8 @@ impl ClientConnection {
         }
     }
 
-    /// Returns the header fields about the client. They are cached for requests with the same port, unless they come
-    /// from a trusted proxy.
+    /// Returns the header fields about the client. They are cached for requests with the same port,
+    /// unless they come from a trusted proxy.
     pub fn client_fields(
         &self,
         authority: Option<&HeaderValue>,

@@ -48,7 +48,8 @@ pub struct FilterField {
     pub appends: bool,
 }
 
-/// State of the `ExternalAuth` filters, of the guards of a Gateway, of renewals, and of credentials that can be revoked.
+/// State of the `ExternalAuth` filters, of the guards of a Gateway, of renewals, and of credentials
+/// that can be revoked.
 #[derive(Default)]
 pub struct Filtering {
     /// The guards of the Gateway, once they have allowed the request.

@@ -17,8 +17,8 @@ pub fn session(headers: &Fields, affinity: &Affinity) -> Option<Token> {
     }
 }
 
-/// Returns the values of all cookies with this name, in the order of the request. Browsers send the one with the
-/// longest path first.
+/// Returns the values of all cookies with this name, in the order of the request. Browsers send the
+/// one with the longest path first.
 pub fn all<'a>(headers: &'a Fields, name: &'a str) -> impl Iterator<Item = &'a [u8]> {
     let pairs = headers
         .get_all(COOKIE)
@@ -44,8 +44,8 @@ pub fn in_any_case<'a>(headers: &'a Fields, name: &str) -> Option<&'a [u8]> {
     })
 }
 
-/// One item for each place where some parser finds a cookie with this name: also after a space or a comma, and with
-/// spaces before `=`.
+/// One item for each place where some parser finds a cookie with this name: also after a space or a
+/// comma, and with spaces before `=`.
 pub fn lookalikes<'a>(headers: &'a Fields, name: &'a str) -> impl Iterator<Item = ()> {
     headers.get_all(COOKIE).flat_map(move |field| {
         let bytes = field.as_bytes();

@@ -94,7 +94,8 @@ impl ClientConnection {
         .unwrap_or_else(|| Err(Refusal::matching_limit()));
         let outcome = outcome.map_err(LocalResponse::from);
 
-        // Otherwise the record would export a span, and count the request in the metrics of its route.
+        // Otherwise the record would export a span, and count the request in the metrics of its
+        // route.
         context.record.trace = None;
         let listener_filters = context
             .filtering

@@ -1,5 +1,5 @@
-//! Header fields from the configuration. All of them are written here, so that none makes a message illegal and no
-//! client can send one in the name of the gateway.
+//! Header fields from the configuration. All of them are written here, so that none makes a message
+//! illegal and no client can send one in the name of the gateway.
 
 use std::rc::Rc;
 
@@ -18,7 +18,8 @@ use portcullis_snippets::variables::KEPT_BYTE_COST;
 use crate::exchange::headers::client_fields::ClientFields;
 use crate::exchange::headers::{is_hop_by_hop, is_spelling_of};
 
-/// Whether the configuration may set a field. Those for the connection and for framing belong to the protocol.
+/// Whether the configuration may set a field. Those for the connection and for framing belong to
+/// the protocol.
 pub fn is_configurable(name: &HeaderName) -> bool {
     name != CONTENT_LENGTH && name != EXPECT && !is_hop_by_hop(name.as_str())
 }
@@ -41,13 +42,14 @@ pub const RULE_COST: usize = 1_000;
 /// Work units for comparing two field names.
 const COMPARISON_COST: usize = 10;
 
-/// Charges for `rules` that each compare their name with all `fields`, and can add one. Returns whether to apply them.
+/// Charges for `rules` that each compare their name with all `fields`, and can add one. Returns
+/// whether to apply them.
 pub fn charge_rules(rules: usize, fields: usize) -> bool {
     work::spend(rules.saturating_mul(RULE_COST + COMPARISON_COST * (rules + fields)))
 }
 
-/// The request fields whose values come from the gateway on a route, if it has any for them. `rules` are those of the
-/// host and the route.
+/// The request fields whose values come from the gateway on a route, if it has any for them.
+/// `rules` are those of the host and the route.
 pub fn vouched<'a>(
     policy: &'a RoutePolicy,
     rules: impl Iterator<Item = &'a HeaderRules>,

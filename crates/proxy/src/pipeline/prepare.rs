@@ -1,4 +1,5 @@
-//! Stage `prepare`: selects the backend of an admitted request and turns it into the request for that backend.
+//! Stage `prepare`: selects the backend of an admitted request and turns it into the request for
+//! that backend.
 
 pub mod affinity;
 pub mod balancing;

@@ -37,7 +37,8 @@ pub enum VerifyError {
     Unavailable,
 }
 
-/// [`verify`] for a route or a login, where `iss` can differ from the configured issuer as [`vendors`] describes.
+/// [`verify`] for a route or a login, where `iss` can differ from the configured issuer as
+/// [`vendors`] describes.
 pub async fn verify_for(
     pipeline: &Rc<Pipeline>,
     provider: &Arc<Provider>,
@@ -71,7 +72,8 @@ pub async fn verify(
     token: &str,
     expected: Expected<'_>,
 ) -> Result<Verified, VerifyError> {
-    // Tokens for others must not cause fetches. A decoded token can be large, so none is kept while waiting.
+    // Tokens for others must not cause fetches. A decoded token can be large, so none is kept while
+    // waiting.
     let has_key_id = {
         let token = Token::parse(token)?;
         token.check_purpose(expected)?;

@@ -20,7 +20,8 @@ use super::refusal::Refusal;
 use crate::client::body::RequestBody;
 use crate::exchange::headers::{join_cookies, strip_named_by_connection};
 
-/// Builds the read-only form of a request. The authority is stored in `kept`, for the host to borrow.
+/// Builds the read-only form of a request. The authority is stored in `kept`, for the host to
+/// borrow.
 #[inline]
 pub fn receive<'a, 'c: 'a>(
     head: &'a mut Request<RequestBody>,

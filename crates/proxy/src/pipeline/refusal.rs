@@ -69,8 +69,8 @@ impl Refusal {
         )
     }
 
-    /// Fails once the [`work`] allowance is exhausted: any match or variable since then may be wrong. Must precede
-    /// each step that sends or stores such a result.
+    /// Fails once the [`work`] allowance is exhausted: any match or variable since then may be
+    /// wrong. Must precede each step that sends or stores such a result.
     #[inline]
     pub fn check_work() -> Result<(), Box<Self>> {
         if work::is_exhausted() {
@@ -120,8 +120,8 @@ impl Refusal {
         self.reason == Reason::FixedResponse && self.status().is_success()
     }
 
-    /// Uses the error format of the client, see [`responses::failure`]. A 421 is sent to gRPC clients unchanged,
-    /// because it makes them open a new connection (RFC 9110, section 15.5.20).
+    /// Uses the error format of the client, see [`responses::failure`]. A 421 is sent to gRPC
+    /// clients unchanged, because it makes them open a new connection (RFC 9110, section 15.5.20).
     pub fn into_response(self, grpc: Option<&HeaderValue>) -> Response<Bytes> {
         match self.answer {
             Answer::Error(status, message) => {

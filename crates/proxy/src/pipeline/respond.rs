@@ -1,7 +1,8 @@
-//! Stage `respond`: completes every response for the client, whether a backend or the gateway wrote it.
+//! Stage `respond`: completes every response for the client, whether a backend or the gateway wrote
+//! it.
 //!
-//! A response starts in [`from_backend`], [`refuse`] or [`fail`]. [`replace_error`] and [`redirect`]
-//! can put another one in its place, and each ends in [`finish`].
+//! A response starts in [`from_backend`], [`refuse`] or [`fail`]. [`replace_error`] and
+//! [`redirect`] can put another one in its place, and each ends in [`finish`].
 
 pub mod alt_svc;
 pub mod body;
@@ -91,7 +92,8 @@ pub async fn replace_error(
     }
 }
 
-/// Replaces a response of the gateway with that of `error_page`. The log keeps the reason of the error.
+/// Replaces a response of the gateway with that of `error_page`. The log keeps the reason of the
+/// error.
 #[cold]
 fn apply_error_rule(response: &mut Unfinished, context: &mut RequestContext<'_>) {
     let replies = context.plan.error_replies.take();
@@ -124,8 +126,9 @@ fn append_challenges(error: &Fields, page: &mut Fields) {
     }
 }
 
-/// Ends a request whose backend sent `X-Accel-Redirect`, and returns the next one. Without a redirect that can be
-/// followed, `response` becomes the one for the client. `sent` is the request that the backend got.
+/// Ends a request whose backend sent `X-Accel-Redirect`, and returns the next one. Without a
+/// redirect that can be followed, `response` becomes the one for the client. `sent` is the request
+/// that the backend got.
 #[cold]
 pub fn redirect(
     response: &mut Unfinished,
@@ -204,8 +207,8 @@ fn discard_body(response: &mut Unfinished, connection: &ClientConnection) {
     body.discard(&connection.pipeline.worker.deadlines);
 }
 
-/// Replaces a 2xx response, which the client would take for an open WebSocket (RFC 9110, section 9.3.6). It can come
-/// from a backend, an error page or a snippet.
+/// Replaces a 2xx response, which the client would take for an open WebSocket (RFC 9110, section
+/// 9.3.6). It can come from a backend, an error page or a snippet.
 #[cold]
 fn to_extended_connect(response: &mut Unfinished, context: &mut RequestContext<'_>) {
     let status = response.status();
@@ -219,7 +222,8 @@ fn to_extended_connect(response: &mut Unfinished, context: &mut RequestContext<'
         let refusal = Refusal::new(Reason::WebSocketNotAccepted, message);
         *response = refuse(*refusal, &Fields::new(), context);
     } else if status == StatusCode::MISDIRECTED_REQUEST {
-        // The server refuses the stream instead, and an unsent body would be logged as a broken response.
+        // The server refuses the stream instead, and an unsent body would be logged as a broken
+        // response.
         *response.body_mut() = ResponseBody::Empty;
     }
 }

@@ -1,5 +1,5 @@
-//! Responses that the gateway generates: errors and redirects. Errors are plain text, or a gRPC status for gRPC
-//! clients.
+//! Responses that the gateway generates: errors and redirects. Errors are plain text, or a gRPC
+//! status for gRPC clients.
 
 use bytes::Bytes;
 use http::header::{ALLOW, CONTENT_TYPE, LOCATION};
@@ -55,8 +55,9 @@ pub fn options() -> Response<Bytes> {
     response
 }
 
-/// Returns an error in the format of the client: for gRPC clients status 200 with the matching `grpc-status`, for
-/// others [`plain`]. `grpc` is the content type of gRPC responses, from [`grpc_type`].
+/// Returns an error in the format of the client: for gRPC clients status 200 with the matching
+/// `grpc-status`, for others [`plain`]. `grpc` is the content type of gRPC responses, from
+/// [`grpc_type`].
 pub fn failure(status: StatusCode, reason: &str, grpc: Option<&HeaderValue>) -> Response<Bytes> {
     let Some(content_type) = grpc else {
         return plain(status, reason);
@@ -97,8 +98,8 @@ fn grpc_status(status: StatusCode) -> &'static str {
     }
 }
 
-/// Returns the content type of gRPC responses for a request, or `None` if the client does not use gRPC. gRPC-Web
-/// clients get the type that they sent, because binary and text formats differ.
+/// Returns the content type of gRPC responses for a request, or `None` if the client does not use
+/// gRPC. gRPC-Web clients get the type that they sent, because binary and text formats differ.
 pub fn grpc_type(headers: &Fields) -> Option<HeaderValue> {
     const GRPC: &[u8] = b"application/grpc";
     let sent = headers.get(CONTENT_TYPE)?;

@@ -1,5 +1,6 @@
-//! Stage `route`: selects the route, and responds where the configuration does so before access control: with
-//! redirects, snippets and to preflight requests. [`select`] never waits, and keeps only the route from the snapshot.
+//! Stage `route`: selects the route, and responds where the configuration does so before access
+//! control: with redirects, snippets and to preflight requests. [`select`] never waits, and keeps
+//! only the route from the snapshot.
 //!
 //! Those responses need protection too, so these guards run here and not in the stage `access`:
 //! blocklists, the check for misdirected requests, the guards of a Gateway, the filters of a

@@ -30,7 +30,8 @@ pub struct Scripted {
     pub base: Option<Arc<Route>>,
     /// The variables are those of the namespace of the current route.
     pub assigned: Assigned,
-    /// On the route of a guest: the variables of the host's snippet, and the fields of its `if` blocks.
+    /// On the route of a guest: the variables of the host's snippet, and the fields of its `if`
+    /// blocks.
     pub of_owner: Option<(OwnerVariables, Vec<ResponseRule>)>,
     /// The effects of statements on forwarding, such as a `proxy_pass` in an `if` block.
     pub effects: ScriptEffects,
@@ -40,10 +41,11 @@ pub struct Scripted {
     pub path: Option<String>,
     /// The rewritten path that has selected the route, with its query.
     pub selected_by: Option<String>,
-    /// The target with which a guest has sent the request to another namespace. It is `$request_uri` there, so that no
-    /// guard judges the path of the guest.
+    /// The target with which a guest has sent the request to another namespace. It is
+    /// `$request_uri` there, so that no guard judges the path of the guest.
     pub handed_over: Option<String>,
-    /// The target that `proxy_pass` writes, also without the parts from the request. Variables do not see it.
+    /// The target that `proxy_pass` writes, also without the parts from the request. Variables do
+    /// not see it.
     pub passed_target: Option<(Uri, String)>,
     /// The route's own rewrite does not apply to this path.
     pub is_final: bool,
@@ -51,7 +53,8 @@ pub struct Scripted {
     pub owner: Option<Arc<str>>,
     /// The namespace whose snippet wrote `path`.
     pub rewritten_by: Option<Arc<str>>,
-    /// The route is a guest, and the host denies the request. No option of the route admits it or responds instead.
+    /// The route is a guest, and the host denies the request. No option of the route admits it or
+    /// responds instead.
     pub is_denied_by_host: bool,
     /// The snippet of the host responded, so the rules of the route do not apply.
     pub is_answered_by_host: bool,
@@ -126,7 +129,8 @@ impl Scripted {
         };
     }
 
-    /// Sets the results of the owner aside. The guest starts with the variables of the `common` snippets.
+    /// Sets the results of the owner aside. The guest starts with the variables of the `common`
+    /// snippets.
     pub fn enter_guest(&mut self, common: Vec<Arc<Snippet>>) {
         let of_owner = OwnerVariables {
             assigned: take(&mut self.assigned),
@@ -150,7 +154,8 @@ impl Scripted {
         }
     }
 
-    /// Forgets the results of a namespace, except the target. No other one may read them, or be steered by them.
+    /// Forgets the results of a namespace, except the target. No other one may read them, or be
+    /// steered by them.
     pub fn leave_namespace(&mut self, Checkpoint(assigned, fields): Checkpoint) {
         self.assigned = Assigned {
             target: self.assigned.target.take(),

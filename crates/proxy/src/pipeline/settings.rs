@@ -1,5 +1,5 @@
-//! Settings in the form that requests need, for example as header values. A worker updates them when the settings
-//! change.
+//! Settings in the form that requests need, for example as header values. A worker updates them
+//! when the settings change.
 
 use std::sync::Arc;
 

@@ -1,7 +1,8 @@
 //! Requests of the gateway on behalf of a visitor: for authentication and for mirrors.
 //!
-//! [`Snapshot::resolve`] decides who receives one. If that is a route of the gateway, the subrequest passes all stages
-//! on a connection of its own, which has no more rights than that of the visitor.
+//! [`Snapshot::resolve`] decides who receives one. If that is a route of the gateway, the
+//! subrequest passes all stages on a connection of its own, which has no more rights than that of
+//! the visitor.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -188,7 +189,8 @@ impl Receiver {
                 return by_name().map(Place::Outside);
             };
 
-            // The gateway serves the host. With `Reach::Dns`, that only counts if the name leads here.
+            // The gateway serves the host. With `Reach::Dns`, that only counts if the name leads
+            // here.
             let inside = || connect(request, url, found.target.clone()?, found.reach, outgoing);
             let target = found.target.as_ref().ok();
             match (
@@ -259,7 +261,8 @@ impl Receiver {
     }
 }
 
-/// Sends a request of `peer` to an endpoint of `cluster`. It is in flight until the guard is dropped.
+/// Sends a request of `peer` to an endpoint of `cluster`. It is in flight until the guard is
+/// dropped.
 pub async fn send_to(
     pipeline: &Pipeline,
     peer: Peer,
@@ -308,7 +311,8 @@ pub async fn drain(body: impl Future<Output = ()> + 'static, deadlines: &Deadlin
 }
 
 impl Outside {
-    /// The backend that terminates TLS for a host. `None` if the gateway would close the visitor's connection to it.
+    /// The backend that terminates TLS for a host. `None` if the gateway would close the visitor's
+    /// connection to it.
     fn passed_through(
         request: &ClientRequest<'_>,
         passthrough: &Passthrough,

@@ -23,7 +23,8 @@ pub fn choose_early<'a>(
     }
 }
 
-/// A session stays with its backend regardless of the weights (GEP-1619), as long as that has a usable endpoint.
+/// A session stays with its backend regardless of the weights (GEP-1619), as long as that has a
+/// usable endpoint.
 #[inline(never)]
 pub fn choose<'a>(
     main: &'a Arc<Route>,

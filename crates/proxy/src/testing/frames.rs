@@ -133,7 +133,8 @@ impl Frames {
         self.headers(stream, &get(authority, path), END_STREAM)
     }
 
-    /// Returns `None` at the end of the connection. Acknowledges SETTINGS and PING if `polite` is set.
+    /// Returns `None` at the end of the connection. Acknowledges SETTINGS and PING if `polite` is
+    /// set.
     pub fn read(&mut self) -> Option<Frame> {
         let head = self.wire.take(9);
         if head.len() < 9 {
@@ -158,7 +159,8 @@ impl Frames {
         Some(frame)
     }
 
-    /// Returns when the peer has processed all earlier frames, or has closed the connection. Skips its frames.
+    /// Returns when the peer has processed all earlier frames, or has closed the connection. Skips
+    /// its frames.
     pub fn ping(&mut self) {
         self.send(PING, 0, 0, [0; 8]);
         self.find(|frame| frame.kind == PING && frame.flags & ACK != 0);

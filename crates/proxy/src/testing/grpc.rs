@@ -1,4 +1,5 @@
-//! gRPC backend over HTTP/2 with prior knowledge, with or without TLS. The path selects the behavior.
+//! gRPC backend over HTTP/2 with prior knowledge, with or without TLS. The path selects the
+//! behavior.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};

@@ -1,5 +1,5 @@
-//! Lenient parser for HTTP/1.1 messages. It accepts bare line feeds and `chunked` anywhere in Transfer-Encoding, and
-//! prefers it to Content-Length, so that a smuggled request becomes visible.
+//! Lenient parser for HTTP/1.1 messages. It accepts bare line feeds and `chunked` anywhere in
+//! Transfer-Encoding, and prefers it to Content-Length, so that a smuggled request becomes visible.
 
 use portcullis_tls::testing::wire::Wire;
 

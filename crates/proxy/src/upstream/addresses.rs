@@ -28,7 +28,8 @@ impl Upstream {
         self.connector.resolver.backend_of(owner, endpoint, failing)
     }
 
-    /// `cluster`, or the addresses of its name. A lookup counts as an attempt to connect to the name.
+    /// `cluster`, or the addresses of its name. A lookup counts as an attempt to connect to the
+    /// name.
     pub async fn live<'a>(
         &self,
         cluster: &'a Cluster,
@@ -77,7 +78,8 @@ impl Upstream {
         })
     }
 
-    /// All addresses of the server of `cluster`, including those to which no connection may be opened.
+    /// All addresses of the server of `cluster`, including those to which no connection may be
+    /// opened.
     pub async fn look_up(
         &self,
         cluster: &Cluster,

@@ -1,4 +1,5 @@
-//! Authorizes the client for an endpoint, counts the exchange at its backend, and selects the transport.
+//! Authorizes the client for an endpoint, counts the exchange at its backend, and selects the
+//! transport.
 
 use std::net::SocketAddr;
 
@@ -25,8 +26,9 @@ pub fn admit_relayed(
 
 /// Applies the mesh policies of `endpoint` to the client, and takes a slot at the backend.
 ///
-/// ExternalName endpoints are authorized by the policies of the Service's namespace, as addresses without a pod; if
-/// the name resolves to a pod, connecting fails. `mtls` requires the identity of the workload in its certificate.
+/// ExternalName endpoints are authorized by the policies of the Service's namespace, as addresses
+/// without a pod; if the name resolves to a pod, connecting fails. `mtls` requires the identity of
+/// the workload in its certificate.
 pub fn admit(
     worker: &WorkerState,
     guard: &ExchangeGuard,

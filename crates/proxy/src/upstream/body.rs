@@ -1,7 +1,8 @@
-//! Response bodies from backends. Polling one also sends the rest of the request body, which has type `B`.
+//! Response bodies from backends. Polling one also sends the rest of the request body, which has
+//! type `B`.
 //!
-//! `size_hint` and `is_end_stream` are exact if the length is known, so that responses get a Content-Length and
-//! HTTP/2 streams end with their last DATA frame. Data is not copied.
+//! `size_hint` and `is_end_stream` are exact if the length is known, so that responses get a
+//! Content-Length and HTTP/2 streams end with their last DATA frame. Data is not copied.
 
 use std::future::poll_fn;
 use std::mem;
@@ -45,8 +46,8 @@ pub enum ResponseBody<B> {
 }
 
 impl<B: UploadBody> ResponseBody<B> {
-    /// Must be called while the client does not read the response. Sends the rest of the request body, because some
-    /// clients send the whole request first, and fills the buffer.
+    /// Must be called while the client does not read the response. Sends the rest of the request
+    /// body, because some clients send the whole request first, and fills the buffer.
     pub fn drive_upload(&mut self, cx: &mut Context<'_>) {
         match self {
             Self::Http1(body) => body.drive_upload(cx),
@@ -93,8 +94,9 @@ impl<B: UploadBody> ResponseBody<B> {
         }
     }
 
-    /// Ends the exchange without waiting. If the request was sent completely, a short body is read in the background,
-    /// so that an HTTP/1.1 connection can be reused and an HTTP/2 stream needs no reset.
+    /// Ends the exchange without waiting. If the request was sent completely, a short body is read
+    /// in the background, so that an HTTP/1.1 connection can be reused and an HTTP/2 stream needs
+    /// no reset.
     pub fn discard(mut self, deadlines: &Deadlines) {
         let is_sent = match &mut self {
             Self::Http1(body) => body.release_request(),

@@ -1,11 +1,12 @@
 //! Backend connections that belong to one client connection.
 //!
-//! NTLM and Negotiate authenticate a connection, not a request (RFC 4559, section 6): the backend serves whatever
-//! arrives on it as the user who logged in. Invariant: a request with such credentials is never sent on a connection
-//! of the shared pools. It gets [`Pools`] that only its client connection holds, and that close with it.
+//! NTLM and Negotiate authenticate a connection, not a request (RFC 4559, section 6): the backend
+//! serves whatever arrives on it as the user who logged in. Invariant: a request with such
+//! credentials is never sent on a connection of the shared pools. It gets [`Pools`] that only its
+//! client connection holds, and that close with it.
 //!
-//! A proxy can send the requests of many users on one connection, and users can share an address. Behind a proxy, a
-//! backend connection is therefore kept only between the steps of a login.
+//! A proxy can send the requests of many users on one connection, and users can share an address.
+//! Behind a proxy, a backend connection is therefore kept only between the steps of a login.
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
@@ -115,7 +116,8 @@ impl<'a> Binding<'a> {
         }
     }
 
-    /// The pools for an attempt. `None` only without credentials, if the attempt does not lead to the login.
+    /// The pools for an attempt. `None` only without credentials, if the attempt does not lead to
+    /// the login.
     pub fn pools(&self, key: &PoolKey, create: impl FnOnce() -> Rc<Pools>) -> Option<Rc<Pools>> {
         let Some(owner) = self.owner else {
             return Some(create());

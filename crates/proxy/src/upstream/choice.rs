@@ -1,7 +1,7 @@
 //! Selects endpoints and tracks which ones are unreachable or fail.
 //!
-//! All workers share the health of endpoints (`snapshot::backends::endpoint_health`). For a healthy endpoint, checking it costs
-//! a few relaxed loads.
+//! All workers share the health of endpoints (`snapshot::backends::endpoint_health`). For a healthy
+//! endpoint, checking it costs a few relaxed loads.
 
 pub mod outcome;
 mod selection;
@@ -20,14 +20,14 @@ use portcullis_telemetry::route_stats::RouteStats;
 
 use super::error::{FailureReason, UpstreamError};
 
-/// If a client disconnects after waiting this long for a connection, the endpoint counts as unreachable: the kernel
-/// retransmits the first SYN after one second.
+/// If a client disconnects after waiting this long for a connection, the endpoint counts as
+/// unreachable: the kernel retransmits the first SYN after one second.
 const SYN_RETRANSMIT: Duration = Duration::from_secs(1);
 
 /// Preferred endpoints of a request.
 pub trait Preference {
-    /// Returns the position of the endpoint to try next. Endpoints that were `tried` are used only if there are no
-    /// others.
+    /// Returns the position of the endpoint to try next. Endpoints that were `tried` are used only
+    /// if there are no others.
     fn choose(&self, cluster: &Cluster, tried: &dyn Fn(usize) -> bool) -> Option<usize>;
 
     /// Whether the request depends on state in its endpoint.
@@ -35,7 +35,8 @@ pub trait Preference {
         true
     }
 
-    /// Whether earlier requests have determined the endpoint. Not so for the first request of a session.
+    /// Whether earlier requests have determined the endpoint. Not so for the first request of a
+    /// session.
     fn is_pinned(&self, _: &Cluster) -> bool {
         self.is_sticky()
     }
@@ -53,7 +54,8 @@ pub struct Choice<'a> {
     pub stats: Option<&'a RouteStats>,
 }
 
-/// Connection attempt. Dropping it after [`SYN_RETRANSMIT`] or the connect timeout counts as a failure.
+/// Connection attempt. Dropping it after [`SYN_RETRANSMIT`] or the connect timeout counts as a
+/// failure.
 pub struct Dial<'a> {
     choice: &'a Choice<'a>,
     deadlines: &'a Deadlines,
@@ -117,7 +119,8 @@ impl<'a> Choice<'a> {
         self.trial != Trial::HEALTHY
     }
 
-    /// A response counts as a connection, because its connection may be older than the last failure.
+    /// A response counts as a connection, because its connection may be older than the last
+    /// failure.
     #[inline]
     pub fn reached(&self) {
         if self.is_in_doubt() {
@@ -173,7 +176,8 @@ impl Drop for Dial<'_> {
 }
 
 impl Attempts {
-    /// For a connection that is relayed as bytes. It has no outcome, so it is never a sample or a probe.
+    /// For a connection that is relayed as bytes. It has no outcome, so it is never a sample or a
+    /// probe.
     pub fn relayed() -> Self {
         Self {
             is_relayed: true,

@@ -1,4 +1,5 @@
-//! Opens connections to backends and performs TLS handshakes. The caller applies the connect timeout.
+//! Opens connections to backends and performs TLS handshakes. The caller applies the connect
+//! timeout.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -32,7 +33,8 @@ impl Connector {
         }
     }
 
-    /// Fails if policies can apply to an address of a name. They may have changed since it was resolved.
+    /// Fails if policies can apply to an address of a name. They may have changed since it was
+    /// resolved.
     #[inline]
     pub fn check(&self, endpoint: &Endpoint) -> Result<(), FailureReason> {
         let is_protected = |address: SocketAddr| (self.resolver.is_protected)(address.ip());

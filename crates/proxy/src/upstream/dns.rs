@@ -1,4 +1,5 @@
-//! Finds the addresses of a name, and how long they are valid (`docs/adr/0072-names-are-endpoints.md`).
+//! Finds the addresses of a name, and how long they are valid
+//! (`docs/adr/0072-names-are-endpoints.md`).
 //!
 //! The files of the system are read for each lookup, as the C library does.
 
@@ -116,8 +117,8 @@ impl Found {
 }
 
 impl Servers {
-    /// Tries the search list. `None` if no candidate exists. The search of hickory would take a failure for absence,
-    /// and never leave a server that is down.
+    /// Tries the search list. `None` if no candidate exists. The search of hickory would take a
+    /// failure for absence, and never leave a server that is down.
     pub async fn search(self, name: &Name, port: u16) -> Result<Option<Found>, LookupError> {
         let candidates = self.candidates(name);
         let mut servers = self.into_resolvers()?;

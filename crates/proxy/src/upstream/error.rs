@@ -63,7 +63,8 @@ impl UpstreamError {
         }
     }
 
-    /// Response status, if the response has not started. Errors of the request body determine it first.
+    /// Response status, if the response has not started. Errors of the request body determine it
+    /// first.
     pub fn status(&self) -> StatusCode {
         match self.body_error() {
             Some(RequestBodyError::TooLarge) => StatusCode::PAYLOAD_TOO_LARGE,
@@ -224,8 +225,9 @@ impl From<ClientTlsError> for UpstreamError {
 pub enum Retry {
     /// No backend has received the request, or the backend has declared it unprocessed.
     Safe,
-    /// The backend closed a reused connection before it sent a response. It probably did not process the request, but
-    /// this is not certain, so only idempotent methods are retried (RFC 9110, section 9.2.2).
+    /// The backend closed a reused connection before it sent a response. It probably did not
+    /// process the request, but this is not certain, so only idempotent methods are retried
+    /// (RFC 9110, section 9.2.2).
     IfIdempotent,
     Never,
 }

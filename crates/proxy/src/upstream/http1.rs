@@ -1,7 +1,7 @@
 //! HTTP/1.1 client for backends.
 //!
-//! It runs in the task of the caller, without other tasks or channels. Invariant: a connection is reused only if the
-//! end of its last response is certain and no data follows it.
+//! It runs in the task of the caller, without other tasks or channels. Invariant: a connection is
+//! reused only if the end of its last response is certain and no data follows it.
 
 pub mod body;
 pub mod connection;
@@ -40,10 +40,11 @@ use crate::exchange::field_case::respell;
 use crate::exchange::headers::{upgrade, websocket};
 use crate::exchange::upload_body::UploadBody;
 
-/// Sends a request and waits for the response head. After the response body, the connection returns to `stack`.
-/// Dropping the future or the body closes it.
+/// Sends a request and waits for the response head. After the response body, the connection returns
+/// to `stack`. Dropping the future or the body closes it.
 ///
-/// A 101 is accepted only for a protocol that the request offers; its body is [`ResponseBody::Upgraded`].
+/// A 101 is accepted only for a protocol that the request offers; its body is
+/// [`ResponseBody::Upgraded`].
 pub async fn send<B: UploadBody>(
     mut connection: Box<UpstreamConnection>,
     stack: Rc<Stack>,

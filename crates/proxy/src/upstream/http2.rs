@@ -1,7 +1,7 @@
 //! HTTP/2 client for backends, with TLS or prior knowledge.
 //!
-//! Requests share [connections](super::multiplexed). An exchange runs in the task of the caller, so that dropping it
-//! cancels the request.
+//! Requests share [connections](super::multiplexed). An exchange runs in the task of the caller, so
+//! that dropping it cancels the request.
 
 pub mod body;
 mod exchange;

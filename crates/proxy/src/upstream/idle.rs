@@ -13,8 +13,8 @@ impl Upstream {
         Self { max_idle, ..self }
     }
 
-    /// Opens a connection. Only new connections need descriptors, so idle ones are counted here, and only from time to
-    /// time.
+    /// Opens a connection. Only new connections need descriptors, so idle ones are counted here,
+    /// and only from time to time.
     pub(super) async fn dial(&self, key: &PoolKey) -> Result<BackendStream, UpstreamError> {
         let interval = self.max_idle / 4;
         if self.opened.replace(self.opened.get() + 1) >= interval {

@@ -12,7 +12,8 @@ use crate::exchange::interim::Interim;
 pub struct PendingHead<'a> {
     /// Number of interim responses so far.
     interim: u32,
-    /// One of them was not `100 Continue`, which says nothing about whether the request is processed.
+    /// One of them was not `100 Continue`, which says nothing about whether the request is
+    /// processed.
     pub has_started: bool,
     /// Receives interim responses, if the client supports them.
     sink: Option<&'a Interim>,

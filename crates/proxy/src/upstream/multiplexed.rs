@@ -69,9 +69,9 @@ impl<K: Clone + Eq + Hash> MultiplexedPool<K> {
         self.idle_timeout.set(idle_timeout);
     }
 
-    /// Returns a stream slot on an open connection that `may_use` accepts, or else on one from `connect`, which
-    /// others get only if `may_use` accepts it too. The stream must be opened before the task yields.
-    /// `timeout` starts again whenever another request has connected.
+    /// Returns a stream slot on an open connection that `may_use` accepts, or else on one from
+    /// `connect`, which others get only if `may_use` accepts it too. The stream must be opened
+    /// before the task yields. `timeout` starts again whenever another request has connected.
     pub async fn lease(
         &self,
         key: &K,

@@ -1,10 +1,11 @@
-//! Pool of idle HTTP/1.1 connections: one per worker, and one per login that is [bound](super::bound) to a connection.
+//! Pool of idle HTTP/1.1 connections: one per worker, and one per login that is
+//! [bound](super::bound) to a connection.
 //!
-//! Connections are reused in last-in, first-out order, so that the others can expire. After a response, a connection
-//! returns directly to its stack without a lookup.
+//! Connections are reused in last-in, first-out order, so that the others can expire. After a
+//! response, a connection returns directly to its stack without a lookup.
 //!
-//! The limit applies to spare connections: the first one of each endpoint does not count. With more endpoints than the
-//! limit, round robin would otherwise open a connection for most requests.
+//! The limit applies to spare connections: the first one of each endpoint does not count. With more
+//! endpoints than the limit, round robin would otherwise open a connection for most requests.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -23,10 +24,12 @@ use super::http1::connection::{IdleCheck, UpstreamConnection};
 /// Idle connections release their buffers after this time, because there can be thousands.
 const SHRINK_AFTER: Duration = Duration::from_secs(2);
 
-/// Assumed idle timeout of backends that do not report one. The shortest known default is 2 s (gunicorn).
+/// Assumed idle timeout of backends that do not report one. The shortest known default is 2 s
+/// (gunicorn).
 const MIN_BACKEND_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
-/// Limits file descriptors, because clients can cause a key for each host name if the backend uses TLS.
+/// Limits file descriptors, because clients can cause a key for each host name if the backend uses
+/// TLS.
 const MAX_ENDPOINTS: usize = 8192;
 
 /// Spare connections of a login. Only concurrent requests over HTTP/2 or HTTP/3 leave any.
@@ -178,8 +181,8 @@ impl Pool {
         stack
     }
 
-    /// Closes connections that were idle for too long or that the backend has closed. Must be called about every
-    /// second.
+    /// Closes connections that were idle for too long or that the backend has closed. Must be
+    /// called about every second.
     pub fn sweep(&self) {
         self.stacks.borrow_mut().retain(|_, stack| {
             stack.sweep();
@@ -213,8 +216,8 @@ impl Pool {
 }
 
 impl Stack {
-    /// Returns the connection that was used last, and drops dead ones. With [`IdleCheck::Thorough`] a shared pool
-    /// returns none that the backend could be closing.
+    /// Returns the connection that was used last, and drops dead ones. With [`IdleCheck::Thorough`]
+    /// a shared pool returns none that the backend could be closing.
     pub fn take(&self, check: IdleCheck) -> Option<Box<UpstreamConnection>> {
         loop {
             if check == IdleCheck::Thorough && !self.shared.is_bound && self.may_be_closing() {

@@ -17,7 +17,8 @@ use super::stream::BackendStream;
 use super::{Admit, Upstream};
 
 impl Upstream {
-    /// Opens a connection to an endpoint of `cluster`, with retries. `timeout` applies to each attempt.
+    /// Opens a connection to an endpoint of `cluster`, with retries. `timeout` applies to each
+    /// attempt.
     pub async fn open_stream(
         &self,
         cluster: &Cluster,
@@ -52,7 +53,8 @@ impl Upstream {
                 Err(error) => error,
             };
 
-            // A node proxy that refuses a stream or closes its connection can accept the tunnel on another one.
+            // A node proxy that refuses a stream or closes its connection can accept the tunnel on
+            // another one.
             let may_repeat = error.reason == FailureReason::Http2;
             if tried.tries >= retries.limit(cluster) || !(may_repeat || tried.has_untried(cluster))
             {
@@ -79,8 +81,8 @@ impl Upstream {
         connected.map_err(|_| FailureReason::ConnectTimeout)?
     }
 
-    /// Opens a UDP socket for the next endpoint of the [live](Self::live) `cluster`. Only datagrams show whether it is reachable, so the caller
-    /// reports that to the choice.
+    /// Opens a UDP socket for the next endpoint of the [live](Self::live) `cluster`. Only datagrams
+    /// show whether it is reachable, so the caller reports that to the choice.
     pub async fn open_datagrams<'a>(
         &self,
         cluster: &'a Cluster,

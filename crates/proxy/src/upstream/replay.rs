@@ -13,13 +13,14 @@ use portcullis_http::http2::pieces::Pieces;
 use crate::exchange::body_error::RequestBodyError;
 use crate::exchange::upload_body::UploadBody;
 
-/// A request is not sent again after more bytes of its body were read, unless that is buffered completely. Towards
-/// HTTP/2 backends, the last piece does not count.
+/// A request is not sent again after more bytes of its body were read, unless that is buffered
+/// completely. Towards HTTP/2 backends, the last piece does not count.
 pub const MAX_KEPT: usize = 64 << 10;
 /// [`AttemptBody::read_ahead`] stops after this many bytes.
 const READ_AHEAD: usize = 16 << 10;
 
-/// The body of a request, for all attempts. Dropping it releases the kept data. `None` without a body.
+/// The body of a request, for all attempts. Dropping it releases the kept data. `None` without a
+/// body.
 pub struct Replay<B>(Option<Rc<RefCell<Source<B>>>>);
 
 /// The body for one attempt: the kept data, then the rest from the client. The default is empty.
@@ -198,15 +199,16 @@ impl Frames {
 }
 
 impl<B: UploadBody> AttemptBody<B> {
-    /// Also keeps the piece that waits for flow control. An HTTP/2 server with the default window can then refuse a
-    /// request of any size.
+    /// Also keeps the piece that waits for flow control. An HTTP/2 server with the default window
+    /// can then refuse a request of any size.
     pub fn keep_unsent(&self) {
         if let Some(source) = &self.0 {
             source.borrow_mut().counts_sent = true;
         }
     }
 
-    /// Takes the start of the body as far as it has arrived, without waiting. Returns the length if that is all of it.
+    /// Takes the start of the body as far as it has arrived, without waiting. Returns the length if
+    /// that is all of it.
     pub fn read_ahead(&self, cx: &mut Context<'_>) -> Result<Option<u64>, RequestBodyError> {
         self.0
             .as_ref()

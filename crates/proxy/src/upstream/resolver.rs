@@ -1,7 +1,9 @@
-//! Keeps the addresses of the backends that are names. Requests renew them, so an unused name costs nothing.
+//! Keeps the addresses of the backends that are names. Requests renew them, so an unused name costs
+//! nothing.
 //!
-//! In a cluster, the [address rule](portcullis_snapshot::backends::address_rule) judges each answer for a name that a tenant
-//! wrote. Connections are only opened to the judged addresses, so DNS rebinding has no effect.
+//! In a cluster, the [address rule](portcullis_snapshot::backends::address_rule) judges each answer
+//! for a name that a tenant wrote. Connections are only opened to the judged addresses, so DNS
+//! rebinding has no effect.
 
 #[cfg(test)]
 mod tests;
@@ -38,14 +40,17 @@ use crate::exchange::budgets::Exhausted;
 use crate::exchange::budgets::shares::Shares;
 use crate::exchange::last_addresses::LastAddresses;
 
-/// Bounds for the TTL. That of Docker's DNS is 10 minutes, although containers change their address at any time.
+/// Bounds for the TTL. That of Docker's DNS is 10 minutes, although containers change their address
+/// at any time.
 const MIN_TTL: Duration = Duration::from_secs(1);
 const MAX_TTL: Duration = Duration::from_secs(30);
-/// Requests use an answer this long after its expiry, while it is renewed. Later ones wait for the lookup.
+/// Requests use an answer this long after its expiry, while it is renewed. Later ones wait for the
+/// lookup.
 const GRACE: Duration = Duration::from_secs(2);
 /// They wait at most this long, and then use the old answer until the lookup ends.
 const MAX_WAIT: Duration = Duration::from_secs(1);
-/// A lookup that takes this much longer counts as an outage. That leaves time for two silent servers.
+/// A lookup that takes this much longer counts as an outage. That leaves time for two silent
+/// servers.
 const OUTAGE_AFTER: Duration = Duration::from_secs(2);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Names of URLs. When full, the table is cleared.
@@ -62,8 +67,8 @@ pub struct ApiServerAddresses {
     pub listed: ArcSwap<Vec<SocketAddr>>,
 }
 
-/// Whether policies can apply to an address. Names must not lead to such addresses, because the request was authorized
-/// for the name only.
+/// Whether policies can apply to an address. Names must not lead to such addresses, because the
+/// request was authorized for the name only.
 pub type IsProtected = dyn Fn(IpAddr) -> bool;
 type Source = dyn Fn(EndpointHost, u16) -> LocalBoxFuture<'static, Result<Found, LookupError>>;
 
@@ -127,8 +132,8 @@ impl NameResolver {
         })
     }
 
-    /// The addresses of the name of `cluster`, unless a request must [wait](Self::resolve) for them. Starts a lookup if
-    /// one is due.
+    /// The addresses of the name of `cluster`, unless a request must [wait](Self::resolve) for
+    /// them. Starts a lookup if one is due.
     pub fn current(&self, cluster: &Cluster) -> Option<Arc<Cluster>> {
         let (.., resolution) = cluster.name()?;
         let answer = resolution.answer.load();

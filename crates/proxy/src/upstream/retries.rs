@@ -14,7 +14,8 @@ use super::error::{Phase, Retry, UpstreamError};
 
 /// Upper bound for `proxy-next-upstream-tries`.
 pub const MAX_TRIES: usize = 16;
-/// Attempts after graceful GOAWAYs. A burst needs several if each connection accepts only a few requests.
+/// Attempts after graceful GOAWAYs. A burst needs several if each connection accepts only a few
+/// requests.
 const MAX_HANDOVERS: u32 = 32;
 
 /// The retry policy of a request: the `proxy-next-upstream*` options, and the rule of an HTTPRoute.
@@ -155,8 +156,8 @@ impl<'a> Retries<'a> {
         }
     }
 
-    /// Returns the delay before the next attempt, or `None` if `failure` is final. `elapsed` is the time since the
-    /// first attempt started.
+    /// Returns the delay before the next attempt, or `None` if `failure` is final. `elapsed` is the
+    /// time since the first attempt started.
     #[cold]
     pub fn plan(
         &self,
@@ -182,7 +183,8 @@ impl<'a> Retries<'a> {
         // The retries of `proxy-next-upstream` follow at once.
         let next = failure.next_endpoint();
         let has_endpoint = match failure {
-            // The response is of more use than the error of an endpoint that is known to be unreachable.
+            // The response is of more use than the error of an endpoint that is known to be
+            // unreachable.
             Failure::Status(_) => tried.has_usable_untried(cluster),
             Failure::Error(_) => next != NextEndpoint::Other || tried.has_untried(cluster),
         };
@@ -213,7 +215,8 @@ impl<'a> Retries<'a> {
         Some(rule.backoff.mul_f32(1.0 + fastrand::f32() / 2.0))
     }
 
-    /// With 0 tries, a single endpoint still gets a second attempt, because the first connection can be stale.
+    /// With 0 tries, a single endpoint still gets a second attempt, because the first connection
+    /// can be stale.
     pub fn limit(&self, cluster: &Cluster) -> usize {
         match self.tries {
             0 => cluster.endpoints.len().clamp(2, MAX_TRIES),
@@ -236,7 +239,8 @@ impl<'a> Retries<'a> {
     }
 }
 
-/// A listed status is retried for all methods. Without a response, the backend may have processed the request.
+/// A listed status is retried for all methods. Without a response, the backend may have processed
+/// the request.
 fn rule_covers(failure: Failure<'_>, method: &Method) -> bool {
     match failure {
         Failure::Status(_) => true,

@@ -1,5 +1,5 @@
-//! Buffers that the backend connections of a thread pass around. A connection that waits then holds no memory,
-//! and the next one uses memory that is in the CPU cache.
+//! Buffers that the backend connections of a thread pass around. A connection that waits then holds
+//! no memory, and the next one uses memory that is in the CPU cache.
 
 use std::cell::Cell;
 
@@ -9,7 +9,8 @@ use bytes::BytesMut;
 pub const SMALL: usize = 8 * 1024;
 
 thread_local! {
-    /// A small and a large one, so that a small response for a slow client does not hold a large buffer.
+    /// A small and a large one, so that a small response for a slow client does not hold a large
+    /// buffer.
     static SPARE: [Cell<BytesMut>; 2] = Default::default();
 }
 

@@ -41,7 +41,8 @@ impl BackendStream {
         }
     }
 
-    /// Whether an idle connection is open and has received no data. Needs no system call unless data has arrived.
+    /// Whether an idle connection is open and has received no data. Needs no system call unless
+    /// data has arrived.
     pub fn is_quiet(&mut self) -> bool {
         let mut byte = [0];
         let mut buffer = ReadBuf::new(&mut byte);
@@ -51,7 +52,8 @@ impl BackendStream {
             .is_pending()
     }
 
-    /// Like [`is_quiet`](Self::is_quiet), but asks the kernel. Detects a close that the runtime has not noticed yet.
+    /// Like [`is_quiet`](Self::is_quiet), but asks the kernel. Detects a close that the runtime has
+    /// not noticed yet.
     pub fn is_quiet_now(&mut self) -> bool {
         // Process TLS session tickets first. Remaining data could be a `close_notify`.
         if !matches!(self, Self::Tcp(_)) && !self.is_quiet() {

@@ -1,6 +1,7 @@
 //! Replaces texts in a body while it is forwarded (`sub_filter`).
 //!
-//! Only bytes that can be the start of a text wait for the next frame, so the result does not depend on the frames.
+//! Only bytes that can be the start of a text wait for the next frame, so the result does not
+//! depend on the frames.
 
 use std::mem::take;
 use std::pin::{Pin, pin};
@@ -13,7 +14,8 @@ use http_body::{Body, Frame};
 const PIECE: usize = 16 << 10;
 /// After this many bytes were compared or written, the worker serves its other connections.
 const TURN: usize = 1 << 20;
-/// Bytes that can be compared for a body, and for each of its bytes. Only texts that repeat themselves need more.
+/// Bytes that can be compared for a body, and for each of its bytes. Only texts that repeat
+/// themselves need more.
 const COMPARISONS: usize = 1 << 20;
 const COMPARISONS_PER_BYTE: usize = 32;
 /// What each step through the input counts towards a [`TURN`], besides its bytes.
@@ -84,8 +86,8 @@ impl Substitution {
         self.is_ended && self.input.is_empty() && self.trailers.is_none()
     }
 
-    /// Returns the next frame of `body` with the texts replaced. Yields after each [`TURN`] of work,
-    /// so that a large body does not hold up the other tasks of the worker.
+    /// Returns the next frame of `body` with the texts replaced. Yields after each [`TURN`] of
+    /// work, so that a large body does not hold up the other tasks of the worker.
     #[inline(never)]
     pub fn poll_frame<B: Body<Data = Bytes> + Unpin>(
         &mut self,
@@ -138,7 +140,8 @@ impl Substitution {
         if self.comparisons_left == 0 && !self.pairs.is_empty() {
             self.pairs = Vec::new();
             tracing::warn!(
-                "sub_filter takes too much work, so the rest of a response stays unchanged: use shorter texts"
+                "sub_filter takes too much work, so the rest of a response stays unchanged: use \
+                 shorter texts"
             );
         }
         if self.pairs.is_empty() {

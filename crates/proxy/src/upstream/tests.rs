@@ -120,8 +120,8 @@ pub fn refusing() -> SocketAddr {
     address
 }
 
-/// Lets the other tasks of this thread exchange their data. It counts turns of the runtime, because a single sleep can
-/// pass while the thread does not run.
+/// Lets the other tasks of this thread exchange their data. It counts turns of the runtime, because
+/// a single sleep can pass while the thread does not run.
 pub async fn settle() {
     for _ in 0..30 {
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -240,7 +240,8 @@ pub async fn collect(
     Ok((collected.to_bytes(), trailers))
 }
 
-/// Starts a server that forwards everything to `address`, so that request bodies come from a real client.
+/// Starts a server that forwards everything to `address`, so that request bodies come from a real
+/// client.
 pub async fn gateway(
     address: SocketAddr,
     protocol: BackendProtocol,

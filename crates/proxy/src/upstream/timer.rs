@@ -10,8 +10,8 @@ use portcullis_snapshot::routing::hosts::RoutePolicy;
 
 use super::error::{FailureReason, Retry, UpstreamError};
 
-/// Interim responses that a backend may send immediately. One more is allowed per second, for backends that report
-/// progress.
+/// Interim responses that a backend may send immediately. One more is allowed per second, for
+/// backends that report progress.
 const INTERIM_AT_ONCE: u64 = 16;
 /// Time to wait for `100 Continue`, which some backends do not support.
 const CONTINUE_TIMEOUT: Duration = Duration::from_millis(250);

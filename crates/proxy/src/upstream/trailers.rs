@@ -4,8 +4,8 @@ use http::header::{self, HeaderMap, HeaderName};
 
 use crate::exchange::headers::{dashed, is_hop_by_hop, is_managed};
 
-/// Fields for framing, routing, authentication or the client address are forbidden in trailers (RFC 9110, section
-/// 6.5.1), because a recipient could merge them into the header.
+/// Fields for framing, routing, authentication or the client address are forbidden in trailers
+/// (RFC 9110, section 6.5.1), because a recipient could merge them into the header.
 pub fn may_trail(name: &HeaderName) -> bool {
     const FORBIDDEN: [HeaderName; 22] = [
         header::CONTENT_LENGTH,

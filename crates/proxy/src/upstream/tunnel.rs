@@ -1,5 +1,5 @@
-//! HBONE tunnels to workloads of an ambient mesh: HTTP/2 CONNECT to port 15008 of the pod, with the mTLS identity of
-//! the gateway.
+//! HBONE tunnels to workloads of an ambient mesh: HTTP/2 CONNECT to port 15008 of the pod, with the
+//! mTLS identity of the gateway.
 //!
 //! The tunnels to a pod share [connections](super::multiplexed).
 
@@ -45,7 +45,8 @@ struct Key {
     via: TunnelTls,
 }
 
-/// Byte stream through a tunnel. Dropping it resets the stream, so that the workload does not take the data for complete.
+/// Byte stream through a tunnel. Dropping it resets the stream, so that the workload does not take
+/// the data for complete.
 pub struct BackendTunnel {
     /// Received, but not yet read.
     data: Bytes,
@@ -63,7 +64,8 @@ impl Tunnels {
         }
     }
 
-    /// Opens a tunnel to `target`, an address and port of the pod. The caller applies the connect timeout.
+    /// Opens a tunnel to `target`, an address and port of the pod. The caller applies the connect
+    /// timeout.
     pub async fn open(
         &self,
         target: SocketAddr,

@@ -50,8 +50,8 @@ impl AcceptLoop {
         })
     }
 
-    /// Stops accepting connections. If the socket is closed and not passed to another process, queued connections are
-    /// accepted first, because the kernel would reset them.
+    /// Stops accepting connections. If the socket is closed and not passed to another process,
+    /// queued connections are accepted first, because the kernel would reset them.
     pub async fn stop(self, worker: &Rc<Worker>, closing: &Closing) {
         self.task.abort();
         // Waits until the task has released the listener. The result is always `Cancelled`.

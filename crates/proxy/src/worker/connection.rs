@@ -103,8 +103,8 @@ impl CountedConnection {
         &self.connection
     }
 
-    /// Passes the connection through, with the bytes that were read from it. A closure would take space in the future of
-    /// each connection.
+    /// Passes the connection through, with the bytes that were read from it. A closure would take
+    /// space in the future of each connection.
     fn relay(
         &self,
         client: (ClientStream, Vec<u8>),
@@ -384,8 +384,9 @@ impl Worker {
             .with_snapshot(|snapshot| snapshot.streams.tcp.get(&port).cloned())
     }
 
-    /// Reads the PROXY protocol header. Returns `None` if it has no address or the peer is not trusted. Connections
-    /// without a header are closed without a response, because they may be health checks or port scans.
+    /// Reads the PROXY protocol header. Returns `None` if it has no address or the peer is not
+    /// trusted. Connections without a header are closed without a response, because they may be
+    /// health checks or port scans.
     async fn read_proxy_header(
         &self,
         stream: &mut TcpStream,
@@ -411,15 +412,17 @@ impl Worker {
         }
     }
 
-    /// Serves a connection. If the client has a mesh certificate, closes the connection when that is no longer trusted,
-    /// and drains it when that is about to expire, so that the client opens its next streams with a new one.
+    /// Serves a connection. If the client has a mesh certificate, closes the connection when that
+    /// is no longer trusted, and drains it when that is about to expire, so that the client opens
+    /// its next streams with a new one.
     async fn serve_while_trusted(
         &self,
         peer: SocketAddr,
         client: Option<(Rc<MeshClient>, Rc<OpenConnection>)>,
         mut serving: Pin<&mut impl Future<Output = ()>>,
     ) {
-        /// Time for the client to learn of the drain while its certificate still opens streams, in seconds.
+        /// Time for the client to learn of the drain while its certificate still opens streams, in
+        /// seconds.
         const NOTICE: i64 = 5;
         let Some((client, connection)) = client else {
             return serving.await;
@@ -462,7 +465,8 @@ impl Worker {
 mod tests {
     use super::*;
 
-    /// Each open connection keeps this future in memory. With its task, it fits into an allocation of 2.5 KiB.
+    /// Each open connection keeps this future in memory. With its task, it fits into an allocation
+    /// of 2.5 KiB.
     #[test]
     fn the_future_of_a_connection_is_small() {
         fn size_of_future<A, B, C, D, E, F>(_: fn(A, B, C, D, E) -> F) -> usize {

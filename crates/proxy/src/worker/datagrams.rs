@@ -1,5 +1,5 @@
-//! Receives datagrams for a UDP service. Datagrams from the same client address form a session, which counts as a
-//! connection.
+//! Receives datagrams for a UDP service. Datagrams from the same client address form a session,
+//! which counts as a connection.
 
 use std::cell::RefCell;
 use std::io;
@@ -24,8 +24,8 @@ const MAX_BYTES: usize = 64 * 1024;
 /// Requested size of the buffers of the socket, which all sessions share.
 const SOCKET_BUFFER: usize = 4 << 20;
 
-/// UDP socket with its receive task. Dropping it also closes the sessions, because they use the same socket and the
-/// kernel would continue to deliver datagrams to it.
+/// UDP socket with its receive task. Dropping it also closes the sessions, because they use the
+/// same socket and the kernel would continue to deliver datagrams to it.
 pub struct Datagrams {
     pub address: SocketAddr,
     task: AbortHandle,
@@ -92,8 +92,8 @@ struct SessionQueue {
 }
 
 impl Service {
-    /// Never waits for a session: under overload, a busy client loses datagrams in its own queue, instead of all clients
-    /// in the receive buffer.
+    /// Never waits for a session: under overload, a busy client loses datagrams in its own queue,
+    /// instead of all clients in the receive buffer.
     async fn receive(&self) {
         let mut buffer = vec![0; MAX_BYTES];
         loop {

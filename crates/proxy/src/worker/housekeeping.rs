@@ -1,5 +1,5 @@
-//! Periodic tasks of a worker: writes the access log, releases old snapshots, reauthorizes open exchanges, and closes
-//! idle connections to backends.
+//! Periodic tasks of a worker: writes the access log, releases old snapshots, reauthorizes open
+//! exchanges, and closes idle connections to backends.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -13,7 +13,8 @@ use tokio::task::spawn_local;
 use super::shared::Worker;
 use crate::pipeline::access::grants;
 
-/// Interval for closing idle connections to backends, and for checking the credentials of open exchanges.
+/// Interval for closing idle connections to backends, and for checking the credentials of open
+/// exchanges.
 const SWEEP: Duration = Duration::from_secs(1);
 
 /// The work that a worker does at each tick of its clock.
@@ -71,8 +72,8 @@ impl Housekeeping {
     }
 }
 
-/// Releases old snapshots while there are no requests. Open exchanges are reauthorized at the next tick, because
-/// snapshots can change more often than that.
+/// Releases old snapshots while there are no requests. Open exchanges are reauthorized at the next
+/// tick, because snapshots can change more often than that.
 pub async fn follow_snapshots(worker: Rc<Worker>, mut published: watch::Receiver<()>) {
     while published.changed().await.is_ok() {
         if worker.state.exchanges.is_empty() {

@@ -39,7 +39,8 @@ pub enum Command {
     FindBusy(Duration, oneshot::Sender<bool>),
     /// Makes each connection close after its next request, also those that are still accepted.
     Retire,
-    /// Stops accepting connections. The worker exits when all open connections have closed, or after this time.
+    /// Stops accepting connections. The worker exits when all open connections have closed, or
+    /// after this time.
     Drain(Closing, Duration),
 }
 

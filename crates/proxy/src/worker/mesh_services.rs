@@ -27,7 +27,8 @@ impl Services for Worker {
 
     async fn connect_pod(&self, address: SocketAddr) -> Result<BackendStream, TunnelRefusal> {
         let via = self.state.with_snapshot(|snapshot| {
-            // With the identity of the pod, the gateway may be its node proxy, and would open tunnels to itself.
+            // With the identity of the pod, the gateway may be its node proxy, and would open
+            // tunnels to itself.
             let own = snapshot
                 .hbone
                 .as_ref()

@@ -1,7 +1,7 @@
 //! A thread that measures the gateway's memory for all workers (ADR 45).
 //!
-//! The kernel fills socket buffers without a worker, so the thread measures again before traffic could have used half
-//! of what is left. It wakes the workers only if they must act.
+//! The kernel fills socket buffers without a worker, so the thread measures again before traffic
+//! could have used half of what is left. It wakes the workers only if they must act.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,10 +27,12 @@ const SOCKETS_CHANGED: u64 = 1 << 20;
 /// [`MIN_PEAK_FOR_RELEASE`] connections and requests have ended.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 const MIN_PEAK_FOR_RELEASE: u64 = 16;
-/// Under pressure, half of the growth of the last one to two periods is added, up to this fraction of the limit.
+/// Under pressure, half of the growth of the last one to two periods is added, up to this fraction
+/// of the limit.
 const TREND_PERIOD: Duration = Duration::from_millis(250);
 const MAX_TREND: u64 = 3;
-/// Growth beyond this fraction of the limit is also added four times: refusing the next requests does not stop such a burst.
+/// Growth beyond this fraction of the limit is also added four times: refusing the next requests
+/// does not stop such a burst.
 const BURST: u64 = 9;
 /// Pressure has ended if it stays away for this long.
 const CALM: Duration = Duration::from_secs(10);

@@ -1,5 +1,6 @@
-//! The response to plain HTTP on an HTTPS port: 400 with the URL that works. It is no redirect, because the request was
-//! already sent unencrypted, and a client that follows it would keep doing so.
+//! The response to plain HTTP on an HTTPS port: 400 with the URL that works. It is no redirect,
+//! because the request was already sent unencrypted, and a client that follows it would keep doing
+//! so.
 //!
 //! The connection counts as a handshake, so `tls-handshake-timeout` limits it.
 

@@ -26,10 +26,12 @@ use crate::pipeline::connection::ClientConnection;
 
 /// From this many handshakes in progress, clients must prove their address first.
 const RETRY_THRESHOLD: usize = 100;
-/// How long a generation with a successor still accepts: first packets that are queued, and answers to its Retry.
+/// How long a generation with a successor still accepts: first packets that are queued, and answers
+/// to its Retry.
 const HANDOVER: Duration = Duration::from_secs(2);
 
-/// The endpoints of a worker. They receive until it exits, because their connections have no sockets of their own.
+/// The endpoints of a worker. They receive until it exits, because their connections have no
+/// sockets of their own.
 #[derive(Default)]
 pub struct QuicEndpoints {
     is_accepting: Rc<Cell<bool>>,
@@ -133,7 +135,8 @@ fn admit(worker: &Rc<Worker>, attempt: Attempt, started: &Cell<u64>) -> bool {
 
 /// Completes the handshake, and serves HTTP/3 until the connection ends.
 async fn serve(worker: Rc<Worker>, attempt: Attempt, open: CountedConnection) {
-    // It stays the client address if the client migrates, because a new address is in use before it is validated.
+    // It stays the client address if the client migrates, because a new address is in use before it
+    // is validated.
     let peer = attempt.peer();
     let counted = open.connection();
     counted.set_task().await;

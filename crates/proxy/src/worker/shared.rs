@@ -30,7 +30,8 @@ impl Worker {
         self.state.budgets.is_full(max_connections)
     }
 
-    /// Whether new handshakes should wait, because memory is scarce and `max-handshakes` are in progress.
+    /// Whether new handshakes should wait, because memory is scarce and `max-handshakes` are in
+    /// progress.
     pub fn has_many_handshakes(&self) -> bool {
         self.state.budgets.is_crowded()
             && self.stats().handshakes.get() >= self.state.settings().max_handshakes as u64

@@ -176,7 +176,8 @@ pub(super) const KEYS: &[(&str, Rule)] = &[
         "modsecurity-snippet",
         Firewall(
             FIREWALL,
-            "its rules may deny requests; run the firewall beside the gateway, see docs/companions.md#a-firewall",
+            "its rules may deny requests; run the firewall beside the gateway, see \
+             docs/companions.md#a-firewall",
         ),
     ),
     (

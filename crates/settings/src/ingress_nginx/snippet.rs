@@ -1,4 +1,5 @@
-//! nginx configuration in ConfigMap keys, which is never executed. If it may restrict access, all routes are closed.
+//! nginx configuration in ConfigMap keys, which is never executed. If it may restrict access, all
+//! routes are closed.
 
 use portcullis_snippets::name_pattern;
 
@@ -208,7 +209,8 @@ pub(super) fn never_executed(snippet: &str) -> String {
     format!("{NEVER_EXECUTED}, so these directives have no effect: `{names}`{recipe}")
 }
 
-/// Returns the directives that may restrict access, or that keep a header field of the client from backends.
+/// Returns the directives that may restrict access, or that keep a header field of the client from
+/// backends.
 fn unsafe_to_ignore(snippet: &str) -> Vec<&str> {
     directive_names(snippet, |outline| !outline.is_safe)
 }
@@ -392,7 +394,8 @@ mod tests {
         for inside in [
             format!("listen 2443; {answer}"),
             format!(
-                "listen 2443 proxy_protocol; listen [::]:2443; server_tokens off; location / {{ {answer} }}"
+                "listen 2443 proxy_protocol; listen [::]:2443; server_tokens off; location / {{ \
+                 {answer} }}"
             ),
             format!("listen 2443; if ( $http_x_forwarded_proto != 'https' ) {{ {answer} }}"),
         ] {

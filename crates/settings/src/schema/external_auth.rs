@@ -1,9 +1,10 @@
 //! External authentication.
 
 super::generate::topic! {
-    /// External authentication for all routes, as in the annotation [`auth-url`](annotations.md#auth-url). An
-    /// Ingress overrides it with its own `auth-url`, or disables it with `enable-global-auth: "false"`. The settings
-    /// `global-auth-*` take the same values as the annotations `auth-*`.
+    /// External authentication for all routes, as in the annotation
+    /// [`auth-url`](annotations.md#auth-url). An Ingress overrides it with its own `auth-url`, or
+    /// disables it with `enable-global-auth: "false"`. The settings `global-auth-*` take the same
+    /// values as the annotations `auth-*`.
     global_auth_url: Option<String> = None,
         Dynamic, None, "http://oauth2-proxy.auth.svc.cluster.local:4180/oauth2/auth";
     /// Method of requests to `global-auth-url`. Default: `GET`.
@@ -33,13 +34,14 @@ super::generate::topic! {
     /// Sends the cookies of `global-auth-url` to clients for all response statuses.
     global_auth_always_set_cookie: bool = false,
         Dynamic, None, "true";
-    /// Paths that `global-auth-url` does not protect: those of Ingress rules that start with one of these. With the
-    /// controller class of ingress-nginx, neither do the annotations `auth-url` and `auth-type`. Address lists apply.
+    /// Paths that `global-auth-url` does not protect: those of Ingress rules that start with one of
+    /// these. With the controller class of ingress-nginx, neither do the annotations `auth-url` and
+    /// `auth-type`. Address lists apply.
     no_auth_locations: Vec<String> = vec!["/.well-known/acme-challenge".into()],
         Dynamic, None, "/.well-known/acme-challenge, /healthz";
-    /// Namespaces whose routes receive the requests of all routes for `auth-url` and `mirror-target` without a DNS
-    /// lookup, such as that of a shared login service. See
-    /// [reaching the service](external-authentication.md#reaching-the-service).
+    /// Namespaces whose routes receive the requests of all routes for `auth-url` and
+    /// `mirror-target` without a DNS lookup, such as that of a shared login service. See [reaching
+    /// the service](external-authentication.md#reaching-the-service).
     subrequest_namespaces: Vec<String> = Vec::new(),
         Dynamic, None, "auth";
 }

@@ -1,8 +1,10 @@
-//! Generates the `Settings` struct, its defaults, `FIELDS` and the comparison of settings from the table.
+//! Generates the `Settings` struct, its defaults, `FIELDS` and the comparison of settings from the
+//! table.
 
 /// Keeps the rows of a topic until [`settings`] asks for them. Syntax of a row: documentation,
-/// `name: type = default, class, unit, example;`. `+ NotCompiled` after the class marks a setting on which no host,
-/// backend or certificate depends, so that its change compiles none of them again.
+/// `name: type = default, class, unit, example;`. `+ NotCompiled` after the class marks a setting
+/// on which no host, backend or certificate depends, so that its change compiles none of them
+/// again.
 macro_rules! topic {
     ($($rows:tt)+) => {
         macro_rules! add_rows {

@@ -1,35 +1,38 @@
 //! The mesh.
 
 super::generate::topic! {
-    /// Port that requires client certificates of the mesh. With 0, the system selects one. Default: none.
+    /// Port that requires client certificates of the mesh. With 0, the system selects one. Default:
+    /// none.
     mesh_port: Option<u16> = None,
         Restart("listeners are opened before workers start"), None, "15443";
-    /// Port for HBONE tunnels from ambient node proxies, usually 15008. With 0, the system selects one. Default:
-    /// none.
+    /// Port for HBONE tunnels from ambient node proxies, usually 15008. With 0, the system selects
+    /// one. Default: none.
     hbone_port: Option<u16> = None,
         Restart("listeners are opened before workers start"), None, "15008";
-    /// Certificate of the gateway in the mesh: a Secret (namespace/name), a folder, or a file with key and chain.
+    /// Certificate of the gateway in the mesh: a Secret (namespace/name), a folder, or a file with
+    /// key and chain.
     hbone_certificate: Option<KeyPairLocation> = None,
         Dynamic, None, "ingress/portcullis-mesh";
     /// Controller name of the GatewayClasses whose Gateways are waypoints on the HBONE port.
     waypoint_controller: String = "portcullis.dev/waypoint-controller".into(),
         Dynamic, None, "example.com/waypoints";
-    /// Service (namespace/name) whose port 15008 leads to the HBONE port. Its ClusterIPs are written to the status of
-    /// waypoints.
+    /// Service (namespace/name) whose port 15008 leads to the HBONE port. Its ClusterIPs are
+    /// written to the status of waypoints.
     waypoint_service: Option<ObjectName> = None,
         Dynamic, None, "ingress/portcullis-mesh";
-    /// Requires client certificates for HBONE tunnels. Without a certificate, a tunnel has no identity.
+    /// Requires client certificates for HBONE tunnels. Without a certificate, a tunnel has no
+    /// identity.
     hbone_client_certificate: bool = true,
         Dynamic, None, "false";
     /// How long an HBONE tunnel can be idle.
     hbone_idle_timeout: Duration = seconds(3600),
         Dynamic, Time, "10m";
-    /// Root certificates (`root-cert.pem`) and revocation lists (`ca-crl.pem`) of the mesh: a ConfigMap
-    /// (namespace/name), `secret:` with a Secret (namespace/name), or an absolute path.
+    /// Root certificates (`root-cert.pem`) and revocation lists (`ca-crl.pem`) of the mesh: a
+    /// ConfigMap (namespace/name), `secret:` with a Secret (namespace/name), or an absolute path.
     mesh_trust_bundle: TrustLocation = TrustLocation::ConfigMap(ObjectName::new("istio-system", "istio-ca-root-cert")),
         Dynamic, None, "secret:mesh/roots";
-    /// Closes the tunnels and streams of a mesh client when its certificate expires. Default: they stay open, and only
-    /// new ones need a valid certificate.
+    /// Closes the tunnels and streams of a mesh client when its certificate expires. Default: they
+    /// stay open, and only new ones need a valid certificate.
     mesh_close_at_expiry: bool = false,
         Dynamic, None, "true";
     /// Namespace whose policies apply to the whole mesh.
@@ -41,7 +44,8 @@ super::generate::topic! {
     /// Aliases of the trust domain.
     mesh_trust_domain_aliases: Vec<String> = Vec::new(),
         Dynamic, None, "old.example";
-    /// Handling of the header `x-forwarded-client-cert`: `sanitize-set` replaces it with the client certificate.
+    /// Handling of the header `x-forwarded-client-cert`: `sanitize-set` replaces it with the client
+    /// certificate.
     forward_client_cert: ForwardClientCert = ForwardClientCert::SanitizeSet,
         Dynamic + NotCompiled, None, "sanitize";
     /// Networks from which `x-forwarded-client-cert` can be forwarded.

@@ -1,8 +1,8 @@
 //! Redirects and HSTS.
 
 super::generate::topic! {
-    /// Redirects HTTP to HTTPS if an Ingress of the host has a `tls` section. A certificate file alone causes no
-    /// redirect.
+    /// Redirects HTTP to HTTPS if an Ingress of the host has a `tls` section. A certificate file
+    /// alone causes no redirect.
     ssl_redirect: bool = true,
         Dynamic, None, "false";
     /// Redirects HTTP to HTTPS for all hosts.
@@ -11,17 +11,18 @@ super::generate::topic! {
     /// Status code of redirects to HTTPS: 301, 302, 303, 307 or 308.
     http_redirect_code: u16 = 308,
         Dynamic, None, "301";
-    /// Always includes `https-port` in redirects to HTTPS, unless it is 443. Default: only if the `Host` of the
-    /// request names `http-port`.
+    /// Always includes `https-port` in redirects to HTTPS, unless it is 443. Default: only if the
+    /// `Host` of the request names `http-port`.
     use_port_in_redirects: bool = false,
         Dynamic, None, "true";
-    /// Path prefixes that are served over plain HTTP without a redirect, even on a host with `auth-tls-*`. They are
-    /// compared with the paths of rules, not of requests. Listed rules below `/.well-known/acme-challenge` also skip
-    /// snippets and stay open if their host is closed; on all others, these apply.
+    /// Path prefixes that are served over plain HTTP without a redirect, even on a host with
+    /// `auth-tls-*`. They are compared with the paths of rules, not of requests. Listed rules below
+    /// `/.well-known/acme-challenge` also skip snippets and stay open if their host is closed; on
+    /// all others, these apply.
     no_tls_redirect_locations: Vec<String> = vec!["/.well-known/acme-challenge".into()],
         Dynamic, None, "/.well-known/acme-challenge, /healthz";
-    /// Sends `Strict-Transport-Security` (RFC 6797) over HTTPS, except for `localhost`, `*.localhost`, `*.test`,
-    /// IP addresses and certificates of the local CA.
+    /// Sends `Strict-Transport-Security` (RFC 6797) over HTTPS, except for `localhost`,
+    /// `*.localhost`, `*.test`, IP addresses and certificates of the local CA.
     hsts: bool = true,
         Dynamic + NotCompiled, None, "false";
     /// `max-age` of `Strict-Transport-Security`.

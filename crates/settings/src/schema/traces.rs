@@ -4,16 +4,19 @@ super::generate::topic! {
     /// Records [traces](tracing.md) of requests, unless an Ingress sets the annotation.
     enable_opentelemetry: bool = false,
         Dynamic, None, "true";
-    /// Name or address of the collector, which must accept OTLP over gRPC without TLS. Required for traces.
+    /// Name or address of the collector, which must accept OTLP over gRPC without TLS. Required for
+    /// traces.
     otlp_collector_host: Option<String> = None,
         Dynamic, None, "collector.monitoring.svc";
     /// Port of the collector.
     otlp_collector_port: u16 = 4317,
         Dynamic, None, "14317";
-    /// Name of the spans, with [variables](tracing.md#spans). Default: the method and the path of the rule.
+    /// Name of the spans, with [variables](tracing.md#spans). Default: the method and the path of
+    /// the rule.
     opentelemetry_operation_name: Option<SpanName> = None,
         Dynamic, None, "HTTP $request_method $service_name";
-    /// Continues the trace in the `traceparent` header of the client. Otherwise each request starts a new one.
+    /// Continues the trace in the `traceparent` header of the client. Otherwise each request starts
+    /// a new one.
     opentelemetry_trust_incoming_span: bool = true,
         Dynamic, None, "false";
     /// `service.name` of the spans.

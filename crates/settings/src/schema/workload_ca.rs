@@ -19,27 +19,30 @@ super::generate::topic! {
     /// SPIFFE trust domain of issued certificates.
     ca_trust_domain: String = "cluster.local".into(),
         Restart("the CA is started with the process"), None, "mesh.example";
-    /// Folder with a plugged-in CA certificate and key. Default: the Secret `cacerts`, otherwise a self-signed root
-    /// certificate.
+    /// Folder with a plugged-in CA certificate and key. Default: the Secret `cacerts`, otherwise a
+    /// self-signed root certificate.
     ca_dir: Option<PathBuf> = None,
         Restart("the CA is started with the process"), None, "/etc/cacerts";
-    /// SHA-256 fingerprint of a published root that the CA gives up, to [start over](ca-trust.md#starting-over).
+    /// SHA-256 fingerprint of a published root that the CA gives up, to [start
+    /// over](ca-trust.md#starting-over).
     ca_replace_root: Option<String> = None,
         Restart("the CA is started with the process"), None, "5f1d4c0a9b7e36d28c4f90ab13e7d6524b8a0c9fe2d7153a6c48b0f9e1d3a725";
     /// Issues a Secret with a certificate for every ServiceAccount.
     ca_accounts: bool = true,
         Restart("the CA is started with the process"), None, "false";
-    /// Issues these Secrets also in namespaces without the labels `ca.istio.io/env` and `ca.istio.io/override`.
+    /// Issues these Secrets also in namespaces without the labels `ca.istio.io/env` and
+    /// `ca.istio.io/override`.
     ca_enable_namespaces_by_default: bool = true,
         Restart("the CA is started with the process"), None, "false";
     /// Additional DNS names in these Secrets, as `account.namespace:name`.
     ca_custom_dns_names: Vec<String> = Vec::new(),
         Restart("the CA is started with the process"), None, "web.shop:web.shop.svc";
-    /// Removes DNS names that are not configured from these Secrets. Default: a valid certificate keeps its names.
+    /// Removes DNS names that are not configured from these Secrets. Default: a valid certificate
+    /// keeps its names.
     ca_prune_dns_names: bool = false,
         Restart("the CA is started with the process"), None, "true";
-    /// Signs the PodCertificateRequests for this signer name, and publishes its ClusterTrustBundle. Requires
-    /// Kubernetes 1.37.
+    /// Signs the PodCertificateRequests for this signer name, and publishes its ClusterTrustBundle.
+    /// Requires Kubernetes 1.37.
     ca_pod_certificate_signer: Option<String> = None,
         Restart("the CA is started with the process"), None, "portcullis.dev/workload";
     /// Issues TLS Secrets for Ingresses with the annotation `issue-certificate`.
@@ -52,7 +55,8 @@ super::generate::topic! {
     /// Trusted token issuers with their keys, as `issuer=file` or `issuer=https://…`.
     ca_jwt_issuers: BTreeMap<String, String> = BTreeMap::new(),
         Restart("the CA is started with the process"), None, "https://issuer.example=/etc/jwks.json";
-    /// PEM file with the root certificates for HTTPS URLs in `ca-jwt-issuers`. Default: public CAs and those of the machine.
+    /// PEM file with the root certificates for HTTPS URLs in `ca-jwt-issuers`. Default: public CAs
+    /// and those of the machine.
     ca_jwks_roots: Option<PathBuf> = None,
         Restart("the CA is started with the process"), None, "/etc/issuer-roots.pem";
     /// Accepted token audiences.
@@ -61,7 +65,8 @@ super::generate::topic! {
     /// ID of the cluster in requests to the CA. Requests without an ID are accepted too.
     ca_cluster_id: String = "Kubernetes".into(),
         Restart("the CA is started with the process"), None, "east";
-    /// ServiceAccounts (namespace/name) that can request certificates for the workloads on their node.
+    /// ServiceAccounts (namespace/name) that can request certificates for the workloads on their
+    /// node.
     ca_trusted_node_accounts: Vec<ObjectName> = Vec::new(),
         Restart("the CA is started with the process"), None, "istio-system/ztunnel";
     /// Default lifetime of workload certificates.
@@ -73,7 +78,8 @@ super::generate::topic! {
     /// Lifetime of certificates in Secrets.
     ca_secret_cert_ttl: Duration = seconds(90 * 24 * 3600),
         Restart("the CA is started with the process"), Time, "720h";
-    /// ServiceAccount (namespace/name) whose identity the gateway presents to backends with `backend-mtls`.
+    /// ServiceAccount (namespace/name) whose identity the gateway presents to backends with
+    /// `backend-mtls`.
     ca_gateway_account: Option<ObjectName> = None,
         Restart("the CA is started with the process"), None, "ingress/portcullis";
 }

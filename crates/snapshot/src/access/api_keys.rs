@@ -28,7 +28,8 @@ pub struct ApiKeyAuth {
 }
 
 impl ApiKeyAuth {
-    /// Whether the key follows `Bearer` in `Authorization`, which can also have the credentials of other rules.
+    /// Whether the key follows `Bearer` in `Authorization`, which can also have the credentials of
+    /// other rules.
     pub fn is_bearer(&self) -> bool {
         self.field == AUTHORIZATION
     }
@@ -47,7 +48,8 @@ impl ApiKeyAuth {
     }
 }
 
-/// The names of keys by their salted digest. The time of a lookup does not depend on how much of a key is right.
+/// The names of keys by their salted digest. The time of a lookup does not depend on how much of a
+/// key is right.
 #[derive(Default, PartialEq, Eq)]
 pub struct ApiKeys {
     names: HashMap<Sha256, HeaderValue>,

@@ -70,7 +70,8 @@ impl AuthFilter {
     }
 }
 
-/// Whether a field controls framing, the connection or the choice of the server, so that no Service may set it.
+/// Whether a field controls framing, the connection or the choice of the server, so that no Service
+/// may set it.
 pub fn is_control_field(name: &HeaderName) -> bool {
     matches!(
         name.as_str(),

@@ -39,8 +39,8 @@ impl AuthRule {
         }
     }
 
-    /// The password precedes the service, as in nginx. The login is last, so that it starts only if no other rule
-    /// decides.
+    /// The password precedes the service, as in nginx. The login is last, so that it starts only if
+    /// no other rule decides.
     fn position(&self) -> u8 {
         match self {
             Self::MeshToken(_) => 0,
@@ -76,8 +76,8 @@ impl Authentication {
         self.0.is_empty()
     }
 
-    /// The rules in the order of evaluation. If a client needs both, the login precedes the service, which then learns
-    /// who the user is.
+    /// The rules in the order of evaluation. If a client needs both, the login precedes the
+    /// service, which then learns who the user is.
     #[inline]
     pub fn in_order(&self, satisfy: Satisfy) -> impl Iterator<Item = &AuthRule> {
         let is_swapped = matches!(*self.0, [.., AuthRule::Service(_), AuthRule::Oidc(_)])

@@ -57,7 +57,8 @@ pub enum LimitKind {
     Global = 3,
 }
 
-/// Requests with the same value of the key share a rate. Those without a value count by their address.
+/// Requests with the same value of the key share a rate. Those without a value count by their
+/// address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum LimitKey {
     #[default]
@@ -106,7 +107,8 @@ impl DownloadRate {
         })
     }
 
-    /// The bytes that may be sent by `elapsed` after the start. Each second's share is sent at its start, as in nginx.
+    /// The bytes that may be sent by `elapsed` after the start. Each second's share is sent at its
+    /// start, as in nginx.
     pub fn allowed_within(self, elapsed: Duration) -> u64 {
         let millis = u64::try_from(elapsed.as_millis())
             .unwrap_or(u64::MAX)

@@ -1,4 +1,5 @@
-//! Login by OpenID Connect: the gateway as the client of a provider (`docs/adr/0057-login-without-a-store.md`).
+//! Login by OpenID Connect: the gateway as the client of a provider
+//! (`docs/adr/0057-login-without-a-store.md`).
 
 pub mod seal;
 
@@ -26,7 +27,8 @@ const ID_BYTES: usize = 8;
 pub const EMAIL: &str = "email";
 pub const EMAIL_DOMAIN: &str = "email_domain";
 
-/// The fields in which oauth2-proxy describes a user. The gateway sets the first four, and no client may send any.
+/// The fields in which oauth2-proxy describes a user. The gateway sets the first four, and no
+/// client may send any.
 pub static USER_FIELDS: [HeaderName; 8] = [
     HeaderName::from_static("x-auth-request-user"),
     HeaderName::from_static("x-auth-request-email"),

@@ -31,7 +31,8 @@ pub struct Users {
     by_name: HashMap<Box<[u8]>, Arc<PasswordHash>>,
     /// By realm and user name.
     digests: HashMap<Box<str>, HashMap<Box<[u8]>, DigestSecret>>,
-    /// Verified for unknown user names, so that the response time does not reveal which names exist.
+    /// Verified for unknown user names, so that the response time does not reveal which names
+    /// exist.
     decoy: Option<Arc<PasswordHash>>,
     /// Number of entries with an invalid or unsupported hash.
     pub unusable: usize,
@@ -69,7 +70,8 @@ const MAX_SHA_CRYPT_ROUNDS: u32 = 1_000_000;
 const MAX_PASSWORD_LENGTH: usize = 1024;
 
 impl Users {
-    /// Parses lines of `name:hash`. The first of several entries with the same name counts, as in nginx.
+    /// Parses lines of `name:hash`. The first of several entries with the same name counts, as in
+    /// nginx.
     pub fn of_file(file: &[u8]) -> Self {
         let mut users = Self::default();
         for line in file.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii) {
@@ -85,7 +87,8 @@ impl Users {
         users
     }
 
-    /// `entry` is `hash`, `hash:comment` or `realm:digest`. It counts as unusable if its hash is not supported.
+    /// `entry` is `hash`, `hash:comment` or `realm:digest`. It counts as unusable if its hash is
+    /// not supported.
     pub fn add(&mut self, name: &[u8], entry: &[u8]) {
         if let Some((realm, secret)) = digest_parts(entry.trim_ascii()) {
             self.digests
@@ -120,8 +123,8 @@ impl Users {
         self.by_name.is_empty()
     }
 
-    /// The hash to verify, and whether the user exists. For unknown users, the caller must verify the hash too and
-    /// then reject.
+    /// The hash to verify, and whether the user exists. For unknown users, the caller must verify
+    /// the hash too and then reject.
     pub fn find(&self, name: &[u8]) -> Option<(&Arc<PasswordHash>, bool)> {
         match self.by_name.get(name) {
             Some(hash) => Some((hash, true)),

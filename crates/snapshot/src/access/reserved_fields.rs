@@ -1,5 +1,6 @@
-//! The request fields in which the gateway says who a client is. A namespace that names one on a route reserves it on
-//! the whole host, because the public paths of an application trust the same fields as its other ones.
+//! The request fields in which the gateway says who a client is. A namespace that names one on a
+//! route reserves it on the whole host, because the public paths of an application trust the same
+//! fields as its other ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! JSON Web Tokens: on routes that require one (`jwt-issuer`), and at a waypoint (`RequestAuthentication`).
+//! JSON Web Tokens: on routes that require one (`jwt-issuer`), and at a waypoint
+//! (`RequestAuthentication`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,7 +46,8 @@ pub enum TokenSource {
     Cookie(Box<str>),
 }
 
-/// The tokens that a waypoint accepts for a Service. Requests without one pass; only a policy can require it.
+/// The tokens that a waypoint accepts for a Service. Requests without one pass; only a policy can
+/// require it.
 #[derive(Debug, PartialEq)]
 pub struct MeshTokens {
     pub rules: Box<[(Arc<Provider>, TokenUsage)]>,

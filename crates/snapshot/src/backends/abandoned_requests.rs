@@ -1,5 +1,5 @@
-//! Requests that an endpoint left unanswered until their clients gave up. A client chooses when it leaves, so they are
-//! reported, but eject no endpoint.
+//! Requests that an endpoint left unanswered until their clients gave up. A client chooses when it
+//! leaves, so they are reported, but eject no endpoint.
 
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,9 +1,10 @@
-//! Addresses that a tenant must not reach through the gateway, because they trust its network position.
+//! Addresses that a tenant must not reach through the gateway, because they trust its network
+//! position.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Metadata services outside the link-local ranges: of Alibaba Cloud, Azure, Oracle Cloud, AWS (also for the
-/// credentials of pods) and Google Cloud.
+/// Metadata services outside the link-local ranges: of Alibaba Cloud, Azure, Oracle Cloud, AWS
+/// (also for the credentials of pods) and Google Cloud.
 const METADATA: [IpAddr; 6] = [
     IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
     IpAddr::V4(Ipv4Addr::new(168, 63, 129, 16)),
@@ -33,8 +34,8 @@ impl Reserved {
     }
 }
 
-/// Judges an address that a tenant's name resolved to. Only the port of the API server is refused, because its machine
-/// may run backends too.
+/// Judges an address that a tenant's name resolved to. Only the port of the API server is refused,
+/// because its machine may run backends too.
 pub fn check_address(
     target: SocketAddr,
     own: &[IpAddr],
@@ -59,7 +60,8 @@ pub fn check_address(
     }
 }
 
-/// Loopback, link-local, unspecified, multicast and broadcast addresses, also IPv4 addresses within IPv6 addresses.
+/// Loopback, link-local, unspecified, multicast and broadcast addresses, also IPv4 addresses within
+/// IPv6 addresses.
 pub fn is_local(address: &IpAddr) -> bool {
     match reached(*address) {
         IpAddr::V4(v4) => {
@@ -73,8 +75,8 @@ pub fn is_local(address: &IpAddr) -> bool {
     }
 }
 
-/// The IPv4 address to which the kernel or a translator delivers the packets of an IPv6 address. `::` and `::1` have the
-/// IPv4-compatible form, and become addresses in `0.0.0.0/8`.
+/// The IPv4 address to which the kernel or a translator delivers the packets of an IPv6 address.
+/// `::` and `::1` have the IPv4-compatible form, and become addresses in `0.0.0.0/8`.
 fn reached(address: IpAddr) -> IpAddr {
     let IpAddr::V6(wide) = address else {
         return address;

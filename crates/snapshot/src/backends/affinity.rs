@@ -1,8 +1,9 @@
 //! Session affinity (sticky sessions) and its cookie.
 //!
-//! The cookie has no address, only a key that selects an endpoint and one that identifies the backend. The selection
-//! depends on nothing but the endpoints, so all workers and replicas agree. It is a [`Token`], or with the controller
-//! class of ingress-nginx a value for the [ring](super::clusters::ring).
+//! The cookie has no address, only a key that selects an endpoint and one that identifies the
+//! backend. The selection depends on nothing but the endpoints, so all workers and replicas agree.
+//! It is a [`Token`], or with the controller class of ingress-nginx a value for the
+//! [ring](super::clusters::ring).
 
 use std::time::Duration;
 
@@ -115,7 +116,8 @@ impl Affinity {
 pub struct Token {
     /// The identity of an endpoint, or a key for rendezvous hashing.
     pub key: u64,
-    /// The [`tag`](super::clusters::Cluster::tag) of the backend, plus its [`repetition`](WeightedShare::repetition).
+    /// The [`tag`](super::clusters::Cluster::tag) of the backend, plus its
+    /// [`repetition`](WeightedShare::repetition).
     pub tag: u32,
 }
 

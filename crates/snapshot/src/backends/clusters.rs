@@ -145,11 +145,13 @@ impl ClusterMap {
 #[derive(Debug)]
 pub struct Cluster {
     pub key: Arc<ClusterKey>,
-    /// Ready endpoints, or else those that terminate but still serve. Sorted; without any, requests get 503.
+    /// Ready endpoints, or else those that terminate but still serve. Sorted; without any, requests
+    /// get 503.
     pub endpoints: Box<[Arc<Endpoint>]>,
     /// Why there is no endpoint, for error pages and logs.
     pub unavailable: Option<&'static str>,
-    /// Identities of the endpoints for session affinity, in the same order. Most backends never need them.
+    /// Identities of the endpoints for session affinity, in the same order. Most backends never
+    /// need them.
     ids: OnceLock<Box<[u64]>>,
     /// The health of the endpoints, in the same order.
     health: Box<[Arc<EndpointHealth>]>,
@@ -253,8 +255,8 @@ impl Cluster {
 
     /// Sets the options, and applies their limit of ejections.
     ///
-    /// Ejected endpoints beyond the limit return with a new health, so that earlier snapshots stay unchanged. So do
-    /// suspects if nothing can be ejected, because no outcome would clear them.
+    /// Ejected endpoints beyond the limit return with a new health, so that earlier snapshots stay
+    /// unchanged. So do suspects if nothing can be ejected, because no outcome would clear them.
     #[must_use]
     pub fn with_balancing(mut self, balancing: Balancing) -> Self {
         self.balancing = balancing;
@@ -337,7 +339,8 @@ impl Cluster {
             .map(|(at, _)| at)
     }
 
-    /// Whether hints are followed, but each endpoint for the zone is unhealthy or [spared](Self::is_spared).
+    /// Whether hints are followed, but each endpoint for the zone is unhealthy or
+    /// [spared](Self::is_spared).
     pub fn has_lost_zone(&self) -> bool {
         let is_healthy = |at: &usize| self.health(*at).is_some_and(|health| health.is_healthy());
         self.balancing.local().is_some_and(|local| {
@@ -389,7 +392,8 @@ pub enum Endpoint {
 }
 
 impl Endpoint {
-    /// The address that mesh policies judge. Names and Unix sockets count as addresses without a pod.
+    /// The address that mesh policies judge. Names and Unix sockets count as addresses without a
+    /// pod.
     #[inline]
     pub fn policy_address(&self) -> SocketAddr {
         match self {

@@ -1,8 +1,9 @@
 //! Ejection of endpoints that accept connections and then fail (ADR 63).
 //!
-//! Failures alone prove nothing, because a client can direct failing requests at one endpoint. They only start a
-//! comparison, in which a coin decides whether a request for the suspect goes to it or to a peer. If the cause is in the
-//! requests, both sides fail equally often, whatever the client sends.
+//! Failures alone prove nothing, because a client can direct failing requests at one endpoint. They
+//! only start a comparison, in which a coin decides whether a request for the suspect goes to it or
+//! to a peer. If the cause is in the requests, both sides fail equally often, whatever the client
+//! sends.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU8, AtomicU64};
@@ -26,9 +27,11 @@ const PROBES: u8 = 3;
 const STRIKES_PER_FAILURE: u8 = 3;
 /// Strikes that start a comparison.
 const MAX_STRIKES: u8 = 7;
-/// Minimum time between the starts of two comparisons, which limits how often a client can try its luck.
+/// Minimum time between the starts of two comparisons, which limits how often a client can try its
+/// luck.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Clients that must have failed since the last success before requests that are pinned to the suspect take part.
+/// Clients that must have failed since the last success before requests that are pinned to the
+/// suspect take part.
 const MIN_CLIENTS: u32 = 5;
 /// The set of failed clients after a success.
 const NO_CLIENTS: u32 = 0;
@@ -46,14 +49,16 @@ const SUCCESSES: Score = Score {
     limit: 24,
 };
 
-/// Failed samples and successful controls that suffice while no comparison of the backend has a contrary result.
+/// Failed samples and successful controls that suffice while no comparison of the backend has a
+/// contrary result.
 const UNOPPOSED_FAILURES: i8 = 5;
 const UNOPPOSED_SUCCESSES: i8 = 4;
-/// A contrary result counts this long, so a client gets one try at the short comparison in this time.
+/// A contrary result counts this long, so a client gets one try at the short comparison in this
+/// time.
 const OPPOSITION: Duration = Duration::from_secs(600);
 
-/// Weights of a sequential test. The suspect is ejected when both scores are at their limit, and cleared when their
-/// sum is negative.
+/// Weights of a sequential test. The suspect is ejected when both scores are at their limit, and
+/// cleared when their sum is negative.
 struct Score {
     /// A result that speaks against the suspect adds this much.
     gain: i8,
@@ -84,7 +89,8 @@ pub enum Role {
     },
     /// The only request to an ejected endpoint.
     Probe,
-    /// An ejected endpoint keeps the request because it has no trusted peer. A failure does not extend the pause.
+    /// An ejected endpoint keeps the request because it has no trusted peer. A failure does not
+    /// extend the pause.
     StandIn,
 }
 
@@ -94,7 +100,8 @@ pub enum Outcome {
     Success,
     /// A timeout, a broken exchange, or a status from 502 to 504.
     Failure,
-    /// Another 5xx status. It does not count against an endpoint, but shows that a peer is no better than the suspect.
+    /// Another 5xx status. It does not count against an endpoint, but shows that a peer is no
+    /// better than the suspect.
     ServerError,
 }
 
@@ -106,7 +113,8 @@ pub struct Ejection {
     standing: AtomicU64,
     /// The [`Moment`] at which the last comparison is [`INTERVAL`] old.
     interval_end: AtomicU64,
-    /// The [`Moment`] at which the last result that spoke for this endpoint as a suspect is [`OPPOSITION`] old.
+    /// The [`Moment`] at which the last result that spoke for this endpoint as a suspect is
+    /// [`OPPOSITION`] old.
     opposition_end: AtomicU64,
     /// Level of the last ejection, which counts until the [`Moment`] `memory_end`.
     last_level: AtomicU8,
@@ -115,7 +123,8 @@ pub struct Ejection {
     since: AtomicI64,
 }
 
-/// An ejection, exported for the next generation. Versions can differ: never change the meaning of a field.
+/// An ejection, exported for the next generation. Versions can differ: never change the meaning of
+/// a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedEjection {
     level: u8,
@@ -153,7 +162,8 @@ impl Standing {
     };
     const MAX_TIME: u64 = (1 << 40) - 1;
 
-    /// One byte for the variant, one for each small field, and 40 bits for the last field. [`Self::CLEAR`] is 0.
+    /// One byte for the variant, one for each small field, and 40 bits for the last field.
+    /// [`Self::CLEAR`] is 0.
     fn pack(self) -> u64 {
         let (variant, first, second, last) = match self {
             Self::InUse { strikes, clients } => (0, strikes, 0, clients.into()),
@@ -251,8 +261,9 @@ impl Ejection {
             .then(|| Timestamp::from_unix(self.since.load(Relaxed)))
     }
 
-    /// Whether a request for this endpoint takes part in a comparison. One that `is_pinned` may depend on state in the
-    /// endpoint, so it is diverted only after several clients have failed there.
+    /// Whether a request for this endpoint takes part in a comparison. One that `is_pinned` may
+    /// depend on state in the endpoint, so it is diverted only after several clients have failed
+    /// there.
     pub fn compares(&self, is_pinned: bool, now: Moment) -> bool {
         let Standing::Suspect { clients, .. } = self.standing() else {
             return false;
@@ -265,7 +276,8 @@ impl Ejection {
         !matches!(self.standing(), Standing::Ejected { probe_at, .. } if probe_at > now)
     }
 
-    /// Grants one probe after each pause. If it has no outcome, the next one follows after another pause.
+    /// Grants one probe after each pause. If it has no outcome, the next one follows after another
+    /// pause.
     pub fn claim_probe(&self, now: Moment) -> bool {
         let claimed = self.update(|standing| match standing {
             Standing::Ejected {
@@ -278,7 +290,8 @@ impl Ejection {
         claimed.is_some()
     }
 
-    /// Whether a suspect has the results that suffice if no endpoint of its backend [is opposed](Self::is_opposed).
+    /// Whether a suspect has the results that suffice if no endpoint of its backend [is
+    /// opposed](Self::is_opposed).
     pub(crate) fn has_lost_short_comparison(&self) -> bool {
         let Standing::Suspect {
             failures,
@@ -539,8 +552,9 @@ mod tests {
             .unwrap()
     }
 
-    /// If each result is a fair coin, the expectation of `BASE` to the power of the sum of the scores never grows. By
-    /// Ville's inequality, the chance that the sum ever reaches a limit is then at most `BASE` to the minus limit.
+    /// If each result is a fair coin, the expectation of `BASE` to the power of the sum of the
+    /// scores never grows. By Ville's inequality, the chance that the sum ever reaches a limit is
+    /// then at most `BASE` to the minus limit.
     #[test]
     fn an_endpoint_like_its_peers_loses_less_than_one_comparison_in_80_000() {
         const BASE: f64 = 1.17;

@@ -1,9 +1,10 @@
 //! Health of endpoints, shared by all workers and health checks.
 //!
-//! After a failed connection, an endpoint is skipped for [`FIRST_PAUSE`], then twice as long each time, up to
-//! [`MAX_PAUSE`]. After each pause, a single request tries it. After a failed health check, it is skipped until a
-//! check succeeds. An endpoint that is [ejected](super::endpoint_ejection) is unhealthy too. If all endpoints are
-//! unhealthy, none is skipped.
+//! After a failed connection, an endpoint is skipped for [`FIRST_PAUSE`], then twice as long each
+//! time, up to [`MAX_PAUSE`]. After each pause, a single request tries it. After a failed health
+//! check, it is skipped until a check succeeds. An endpoint that is
+//! [ejected](super::endpoint_ejection) is unhealthy too. If all endpoints are unhealthy, none is
+//! skipped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -34,7 +35,8 @@ pub struct EndpointHealth {
     pub start: SlowStart,
     pub abandoned_requests: AbandonedRequests,
     pub load: Arc<EndpointLoad>,
-    /// The last request with `Expect` had to send its body without `100 Continue`, and got none later.
+    /// The last request with `Expect` had to send its body without `100 Continue`, and got none
+    /// later.
     pub ignores_expect: AtomicBool,
 }
 
@@ -72,7 +74,8 @@ impl FailureKind {
     }
 }
 
-/// An unhealthy state, exported for the next generation. Versions can differ: never change the meaning of a field.
+/// An unhealthy state, exported for the next generation. Versions can differ: never change the
+/// meaning of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedHealth {
     check_failed: bool,
@@ -85,7 +88,8 @@ pub struct SavedHealth {
     pub(crate) ejection: Option<SavedEjection>,
 }
 
-/// Permission to use an endpoint. Only the state from which it was granted can be changed by its failure.
+/// Permission to use an endpoint. Only the state from which it was granted can be changed by its
+/// failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trial(Option<u64>);
 
@@ -165,8 +169,8 @@ impl EndpointHealth {
             && self.ejection.is_usable(now)
     }
 
-    /// Permission to connect, of which an unreachable endpoint grants one after each pause. The caller must then use
-    /// the endpoint.
+    /// Permission to connect, of which an unreachable endpoint grants one after each pause. The
+    /// caller must then use the endpoint.
     pub fn claim(&self, now: Moment) -> Option<Trial> {
         let bits = self.state.load(Ordering::Relaxed);
         if bits == State::HEALTHY {
@@ -281,8 +285,8 @@ impl EndpointHealth {
         })
     }
 
-    /// Restores the state that the previous generation exported `age` ago, except an ejection. A failed health check
-    /// is dropped unless `is_checked`, because no later check could clear it.
+    /// Restores the state that the previous generation exported `age` ago, except an ejection. A
+    /// failed health check is dropped unless `is_checked`, because no later check could clear it.
     pub fn restore_state(&self, known: SavedHealth, age: Duration, is_checked: bool, now: Moment) {
         let pause = Duration::from_millis(known.pause)
             .min(MAX_PAUSE)

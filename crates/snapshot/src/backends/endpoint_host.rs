@@ -2,9 +2,9 @@
 
 use std::ops::Deref;
 
-/// A DNS name, or an IP address as text. It counts as written by a tenant unless it is marked otherwise, so that the
-/// [address rule](super::address_rule) applies by default. The mark is part of its identity: a tenant's endpoint never
-/// gets the pooled connections of an operator's.
+/// A DNS name, or an IP address as text. It counts as written by a tenant unless it is marked
+/// otherwise, so that the [address rule](super::address_rule) applies by default. The mark is part
+/// of its identity: a tenant's endpoint never gets the pooled connections of an operator's.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EndpointHost {
     text: Box<str>,

@@ -13,7 +13,8 @@ const DECAY: f64 = 10_000.0;
 #[derive(Debug, Default)]
 pub struct EndpointLoad {
     open: AtomicU32,
-    /// Upper 32 bits: average response time in microseconds. Lower 32 bits: time of the last sample in milliseconds.
+    /// Upper 32 bits: average response time in microseconds. Lower 32 bits: time of the last sample
+    /// in milliseconds.
     average: AtomicU64,
 }
 
@@ -23,7 +24,8 @@ impl EndpointLoad {
         self.open.load(Ordering::Relaxed)
     }
 
-    /// Average response time in microseconds. It decays without requests, so that a slow endpoint is tried again.
+    /// Average response time in microseconds. It decays without requests, so that a slow endpoint
+    /// is tried again.
     pub fn average(&self, now: Moment) -> f64 {
         let bits = self.average.load(Ordering::Relaxed);
         let average = (bits >> 32) as u32;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Milliseconds since the first use in this process. Not comparable with the coarse clocks of the workers.
+/// Milliseconds since the first use in this process. Not comparable with the coarse clocks of the
+/// workers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(pub u64);
 

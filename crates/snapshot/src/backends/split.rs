@@ -65,7 +65,8 @@ pub struct WeightedShare {
     pub start: u64,
     pub weight: u32,
     pub total: u64,
-    /// The number of earlier backends with the same Service and port, which differ in their filters.
+    /// The number of earlier backends with the same Service and port, which differ in their
+    /// filters.
     pub repetition: u32,
 }
 

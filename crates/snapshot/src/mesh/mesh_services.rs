@@ -64,8 +64,8 @@ pub enum AppProtocol {
 /// The waypoint that a Service names with `istio.io/use-waypoint`.
 #[derive(Debug)]
 pub enum Waypoint {
-    /// This gateway, with the policies for HTTP requests and for other connections. A Service with a
-    /// RequestAuthentication has routes of its own.
+    /// This gateway, with the policies for HTTP requests and for other connections. A Service with
+    /// a RequestAuthentication has routes of its own.
     Own {
         http: Box<WorkloadPolicies>,
         tcp: Box<WorkloadPolicies>,

@@ -1,8 +1,8 @@
 //! Authorization policies of workloads, ready to be evaluated.
 //!
-//! `compile::mesh::policies` builds them; the data plane calls [`WorkloadPolicies::decide`] for each connection. Each
-//! workload has its resolved policies, DENY and ALLOW separate, so that a decision needs no lookup, does not allocate
-//! and cannot fail. Undecidable connections are denied.
+//! `compile::mesh::policies` builds them; the data plane calls [`WorkloadPolicies::decide`] for
+//! each connection. Each workload has its resolved policies, DENY and ALLOW separate, so that a
+//! decision needs no lookup, does not allocate and cannot fail. Undecidable connections are denied.
 
 mod matching;
 mod request;
@@ -23,8 +23,8 @@ pub use workload::{
     Decision, PolicyGroup, PolicySet, Reason, WorkloadPolicies, is_peer_authentication,
 };
 
-/// Name of the policy that all STRICT workloads without exceptions share. The underscores are invalid in Kubernetes
-/// names, so no AuthorizationPolicy can have it.
+/// Name of the policy that all STRICT workloads without exceptions share. The underscores are
+/// invalid in Kubernetes names, so no AuthorizationPolicy can have it.
 pub const STATIC_STRICT: &str = "istio_converted_static_strict";
 
 /// Prefix for the names of policies that were converted from a PeerAuthentication.
@@ -116,8 +116,8 @@ pub struct Condition {
     pub values: Values,
 }
 
-/// An attribute and the values it is compared with. `Namespaces` to `TrustDomains` refer to the identity of the peer,
-/// which requires a verified client certificate.
+/// An attribute and the values it is compared with. `Namespaces` to `TrustDomains` refer to the
+/// identity of the peer, which requires a verified client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Values {
     SourceIps(Box<[IpNet]>),
@@ -163,7 +163,8 @@ pub struct ServiceAccount {
     pub name: Box<str>,
 }
 
-/// Converts an IPv4-mapped network to IPv4. Addresses are canonical when they are compared, so networks must be too.
+/// Converts an IPv4-mapped network to IPv4. Addresses are canonical when they are compared, so
+/// networks must be too.
 pub fn canonical_network(network: IpNet) -> IpNet {
     /// Length of the prefix `::ffff:0:0/96`.
     const MAPPED_PREFIX: u8 = 96;

@@ -1,8 +1,8 @@
 //! Workloads and their authorization policies by IP address.
 //!
-//! A workload is a pod. If several pods share an address, the one of their node, the policies of all of them apply.
-//! For an address without a pod, the policies of the Service's namespace apply. Always use the newest snapshot here,
-//! even if the request started under an older one.
+//! A workload is a pod. If several pods share an address, the one of their node, the policies of
+//! all of them apply. For an address without a pod, the policies of the Service's namespace apply.
+//! Always use the newest snapshot here, even if the request started under an older one.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use portcullis_tls::spiffe::SpiffeId;
 use super::mesh_services::Waypoint;
 use super::policies::{ConnectionAttributes, Decision, Reason, WorkloadPolicies};
 
-/// Ports of sidecars and node proxies, which exist in every pod of the mesh. Requests to them could loop, or be
-/// mistaken for traffic of the mesh.
+/// Ports of sidecars and node proxies, which exist in every pod of the mesh. Requests to them could
+/// loop, or be mistaken for traffic of the mesh.
 pub const NODE_PROXY_PORTS: [u16; 3] = [15001, 15006, 15008];
 
 /// A destination of connections, with its identity and its policies.
@@ -45,14 +45,16 @@ pub struct Workloads {
     pub services: SharedMap<IpAddr, Arc<[Arc<str>]>>,
     /// By Service.
     pub waypoints: SharedMap<ObjectName, Arc<Waypoint>>,
-    /// Services that routes must not reach, because their labels require the waypoint for that traffic too.
+    /// Services that routes must not reach, because their labels require the waypoint for that
+    /// traffic too.
     pub waypoint_only: SharedMap<ObjectName, ()>,
     /// Increases with each change to the parts of the snapshot that authorization depends on.
     pub change_count: u64,
 }
 
 impl Workloads {
-    /// Whether there are neither pods nor policies. Usual without a mesh; all connections are allowed.
+    /// Whether there are neither pods nor policies. Usual without a mesh; all connections are
+    /// allowed.
     pub fn is_empty(&self) -> bool {
         self.by_address.is_empty() && self.by_namespace.is_empty() && self.elsewhere.is_none()
     }
@@ -72,7 +74,8 @@ impl Workloads {
         found.map_or(&[], |found| found)
     }
 
-    /// The identity at `address`, if exactly one workload has it and does not share it with its node.
+    /// The identity at `address`, if exactly one workload has it and does not share it with its
+    /// node.
     pub fn only_at(&self, address: IpAddr) -> Option<&SpiffeId> {
         match &**self.by_address.get(&address.to_canonical())? {
             [only] if !only.host_network => only.principal.as_ref(),
@@ -94,8 +97,8 @@ impl Workloads {
         pods.is_some_and(|pods| has_policies(pods)) || self.is_undecidable(address, root)
     }
 
-    /// Whether `address` is a ClusterIP whose workloads may have policies: the gateway cannot know which one gets the
-    /// connection.
+    /// Whether `address` is a ClusterIP whose workloads may have policies: the gateway cannot know
+    /// which one gets the connection.
     pub fn is_undecidable(&self, address: IpAddr, root: &str) -> bool {
         let Some(namespaces) = self.services.get(&address.to_canonical()) else {
             return false;
@@ -107,8 +110,8 @@ impl Workloads {
                 .any(|namespace| self.by_namespace.contains_key(namespace))
     }
 
-    /// If several workloads share the address, all of them must allow the connection. Ports of node proxies are always
-    /// denied.
+    /// If several workloads share the address, all of them must allow the connection. Ports of node
+    /// proxies are always denied.
     pub fn decide(&self, namespace: &str, connection: &ConnectionAttributes<'_>) -> Decision<'_> {
         let mut last = Decision::allowed(Reason::NoAllowPolicy, None);
         let is_proxy_port = NODE_PROXY_PORTS.contains(&connection.port);
@@ -126,7 +129,8 @@ impl Workloads {
     }
 }
 
-/// The identity behind a Service of `namespace`, among the workloads of an address. `None` if it is ambiguous.
+/// The identity behind a Service of `namespace`, among the workloads of an address. `None` if it is
+/// ambiguous.
 pub fn principal_in<'a>(workloads: &'a [Workload], namespace: &str) -> Option<&'a SpiffeId> {
     if let [only] = workloads {
         return only.principal.as_ref();

@@ -11,7 +11,8 @@ pub enum Cause {
     Object,
     /// The path is invalid or has no backend.
     Path,
-    /// It may restrict access, and is invalid or not supported. `jwt-*` stands for a misspelled one of that family.
+    /// It may restrict access, and is invalid or not supported. `jwt-*` stands for a misspelled one
+    /// of that family.
     Annotation(&'static str),
     /// A valid guard of connections whose requests the gateway does not read.
     RequiresHttp(&'static str),

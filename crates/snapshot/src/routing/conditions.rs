@@ -1,5 +1,5 @@
-//! Conditions on method, header fields and query parameters, by which a route applies to some of the requests for its
-//! path. They are charged to the [`work`] allowance.
+//! Conditions on method, header fields and query parameters, by which a route applies to some of
+//! the requests for its path. They are charged to the [`work`] allowance.
 
 use std::borrow::Cow;
 

@@ -1,5 +1,5 @@
-//! CORS policy of a route (Fetch standard). The gateway answers preflight requests itself and replaces the CORS fields
-//! in responses of the backend.
+//! CORS policy of a route (Fetch standard). The gateway answers preflight requests itself and
+//! replaces the CORS fields in responses of the backend.
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
@@ -23,8 +23,8 @@ pub struct Cors {
     pub exposed: Option<HeaderValue>,
     /// How long browsers cache a preflight response, in seconds.
     pub max_age: u64,
-    /// Returns the origin, method and fields of the request where `*` is allowed. With credentials, browsers do not
-    /// accept `*` itself.
+    /// Returns the origin, method and fields of the request where `*` is allowed. With credentials,
+    /// browsers do not accept `*` itself.
     pub echoes: bool,
 }
 

@@ -1,4 +1,5 @@
-//! What the annotations of a Gateway give to its routes (`docs/adr/0076-annotations-of-a-gateway.md`).
+//! What the annotations of a Gateway give to its routes
+//! (`docs/adr/0076-annotations-of-a-gateway.md`).
 
 use std::sync::Arc;
 

@@ -71,8 +71,8 @@ impl UdpListeners {
     }
 }
 
-/// A listener serves the hosts for which no other listener of its site is more specific, even if it has no route or no
-/// certificate for them, unless it cedes them.
+/// A listener serves the hosts for which no other listener of its site is more specific, even if it
+/// has no route or no certificate for them, unless it cedes them.
 #[derive(Clone)]
 pub struct Listener {
     /// `Kind namespace/name/listener`, unique.
@@ -81,7 +81,8 @@ pub struct Listener {
     pub hosts: HostTree<Arc<Host>>,
     /// Without any, TLS handshakes fail.
     pub certificates: Box<[Arc<HostCertificates>]>,
-    /// Refers to no Secret. For names that `certificates` do not cover, it presents a file, an issued certificate or the default one.
+    /// Refers to no Secret. For names that `certificates` do not cover, it presents a file, an
+    /// issued certificate or the default one.
     pub uses_default_certificate: bool,
     /// Set if the listener validates client certificates.
     pub tls: Option<Arc<TlsPolicy>>,
@@ -90,7 +91,8 @@ pub struct Listener {
     pub backends: HostTree<Arc<Passthrough>>,
     /// Hosts that stay with a wider listener, because they belong to another namespace.
     pub ceded: Option<HostTree<()>>,
-    /// The guards in the annotations of the Gateway, as a route without backends. They precede the filters.
+    /// The guards in the annotations of the Gateway, as a route without backends. They precede the
+    /// filters.
     pub guards: Option<Arc<Route>>,
     pub filters: Option<Arc<ListenerFilters>>,
 }
@@ -176,7 +178,8 @@ impl Site {
 impl Listener {
     /// Whether `sni` gets a file, an issued certificate or the default one.
     ///
-    /// A wildcard listener also serves names with further labels, which its certificate does not cover.
+    /// A wildcard listener also serves names with further labels, which its certificate does not
+    /// cover.
     pub fn inherits_certificates(&self, sni: Option<&str>) -> bool {
         let covers = |own: &Arc<ServedCertificate>| {
             sni.is_none_or(|sni| own.pair.names.iter().any(|name| name.matches(sni)))
@@ -198,8 +201,9 @@ impl Listener {
         })
     }
 
-    /// The host whose TLS options apply to a handshake. That is the most specific one, unless they would change the
-    /// handshake for requests that fall through to an older host of another namespace.
+    /// The host whose TLS options apply to a handshake. That is the most specific one, unless they
+    /// would change the handshake for requests that fall through to an older host of another
+    /// namespace.
     pub fn for_handshake(&self, sni: Option<&str>) -> Option<&Arc<Host>> {
         let mut hosts = self.serving(sni);
         let mut chosen = hosts.next()?;
@@ -230,8 +234,8 @@ impl Listener {
         Some(chosen)
     }
 
-    /// The route for a request; `path` is canonical. If the routes of the most specific hostname do not match, those of
-    /// wider ones may.
+    /// The route for a request; `path` is canonical. If the routes of the most specific hostname do
+    /// not match, those of wider ones may.
     pub fn find<B>(
         &self,
         host: Option<&str>,
@@ -296,8 +300,8 @@ impl Listener {
         })
     }
 
-    /// The certificate for a handshake: the first candidate whose key the client supports. If it supports none, the
-    /// first one: rustls then aborts the handshake with the right alert.
+    /// The certificate for a handshake: the first candidate whose key the client supports. If it
+    /// supports none, the first one: rustls then aborts the handshake with the right alert.
     pub fn certificate_for(
         &self,
         sni: Option<&str>,
@@ -318,7 +322,8 @@ impl Listener {
             .filter(move |certificate| seen.insert(certificate.pair.algorithm))
     }
 
-    /// The certificates that cover a server name, otherwise the first one and those for its first name.
+    /// The certificates that cover a server name, otherwise the first one and those for its first
+    /// name.
     fn candidates(&self, sni: Option<&str>) -> impl Iterator<Item = &Arc<ServedCertificate>> {
         let all = || {
             self.certificates
@@ -345,14 +350,15 @@ impl Listener {
 }
 
 impl Snapshot {
-    /// The file or issued certificate that covers a server name. Unlike the Secret of an Ingress, it belongs to no
-    /// namespace.
+    /// The file or issued certificate that covers a server name. Unlike the Secret of an Ingress,
+    /// it belongs to no namespace.
     pub fn common_certificates(&self, sni: &str) -> Option<&Arc<HostCertificates>> {
         map::find(&self.certificates.exact, &self.certificates.wildcard, sni)
             .find(|found| found.iter().all(|binding| binding.ingress.is_none()))
     }
 
-    /// The certificates that clients of a listener can get for a server name, one for each key algorithm.
+    /// The certificates that clients of a listener can get for a server name, one for each key
+    /// algorithm.
     pub fn certificates_of<'a>(
         &'a self,
         listener: &'a Listener,
@@ -372,8 +378,8 @@ impl Snapshot {
         own.into_iter().flatten().chain(inherited)
     }
 
-    /// The listener that serves `host` on a site. On the ports that Gateways share with Ingresses, there is none if an
-    /// Ingress has a more specific host.
+    /// The listener that serves `host` on a site. On the ports that Gateways share with Ingresses,
+    /// there is none if an Ingress has a more specific host.
     pub fn listener(&self, site: SiteKey, host: Option<&str>) -> Option<&Arc<Listener>> {
         let listener = self.gateways.site(site)?.listener(host)?;
         if !site.has_ingresses() {

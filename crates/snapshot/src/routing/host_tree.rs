@@ -1,4 +1,5 @@
-//! Map from host patterns to values, as the Gateway API defines them: a wildcard covers any number of labels.
+//! Map from host patterns to values, as the Gateway API defines them: a wildcard covers any number
+//! of labels.
 
 use std::iter::successors;
 
@@ -98,7 +99,8 @@ impl<T: Clone> HostTree<T> {
         }
     }
 
-    /// Values whose pattern covers `host`, the most specific first. Without a host, only the catch-all.
+    /// Values whose pattern covers `host`, the most specific first. Without a host, only the
+    /// catch-all.
     pub fn covering<'a, 'h>(
         &'a self,
         host: Option<&'h str>,

@@ -39,7 +39,8 @@ use crate::tls::client_auth::ClientAuth;
 /// Work units to consider one route for a request.
 const ROUTE_COST: usize = 50;
 
-/// All hosts: exact names, one-label wildcards (held by the name after `*.`) and the rules without a host.
+/// All hosts: exact names, one-label wildcards (held by the name after `*.`) and the rules without
+/// a host.
 #[derive(Clone, Default)]
 pub struct HostMap {
     pub exact: SharedMap<HostName, Arc<Host>>,
@@ -56,7 +57,8 @@ pub struct HostMap {
 }
 
 impl HostMap {
-    /// The host for a canonical `sni`. Skips the lookup and returns `None` if no host has its own TLS policy.
+    /// The host for a canonical `sni`. Skips the lookup and returns `None` if no host has its own
+    /// TLS policy.
     pub fn for_handshake(&self, sni: Option<&str>) -> Option<&Arc<Host>> {
         if self.with_tls_policy == 0 {
             return None;
@@ -69,8 +71,8 @@ impl HostMap {
         self.passed_through > 0
     }
 
-    /// The host that serves `host` (canonical): exact, then wildcard, then the rules without a host. An exact host
-    /// without a matching path does not fall through to a wildcard.
+    /// The host that serves `host` (canonical): exact, then wildcard, then the rules without a
+    /// host. An exact host without a matching path does not fall through to a wildcard.
     pub fn find(&self, host: &str) -> Option<&Arc<Host>> {
         self.find_named(host).or(self.any.as_ref())
     }
@@ -146,9 +148,11 @@ pub struct Host {
     pub pattern: HostPattern,
     pub routes: PathMap<Arc<Route>>,
     pub guard_index: GuardIndex,
-    /// The route of visitors for paths without a rule, if an Ingress covers them with its annotations.
+    /// The route of visitors for paths without a rule, if an Ingress covers them with its
+    /// annotations.
     pub unmatched: Option<Arc<Route>>,
-    /// An Ingress of this host has a `tls` section: plain HTTP is redirected unless a route disables it.
+    /// An Ingress of this host has a `tls` section: plain HTTP is redirected unless a route
+    /// disables it.
     pub has_tls: bool,
     /// `None` if the cipher suites of the settings apply.
     pub tls: Option<Arc<TlsPolicy>>,
@@ -230,7 +234,8 @@ impl Host {
             .is_some_and(|owner| owner.namespace != route.owner.namespace)
     }
 
-    /// Whether `route` is a guest below restrictions of the owner, which none of its options may lift.
+    /// Whether `route` is a guest below restrictions of the owner, which none of its options may
+    /// lift.
     pub fn binds(&self, route: &Route) -> bool {
         self.owner
             .as_ref()
@@ -239,7 +244,8 @@ impl Host {
             && self.is_guest(route)
     }
 
-    /// Whether it is one of the hosts of a large refused Ingress, which share one route that answers 503.
+    /// Whether it is one of the hosts of a large refused Ingress, which share one route that
+    /// answers 503.
     pub fn is_refused(&self) -> bool {
         self.unmatched
             .as_ref()
@@ -265,7 +271,8 @@ impl Host {
         }
     }
 
-    /// The `location` of the host's snippet that serves a request in place of `route`. `path` is canonical.
+    /// The `location` of the host's snippet that serves a request in place of `route`. `path` is
+    /// canonical.
     pub fn location_for(&self, path: &str, route: Option<&Arc<Route>>) -> Option<&LocationBlock> {
         let rival = route.map(|route| self.competitor_of_locations(route));
         let locations = &self.snippet.as_ref()?.locations;
@@ -435,7 +442,8 @@ impl Route {
         (self.created.unwrap_or(Timestamp::MAX), &self.owner)
     }
 
-    /// Whether its rule names `service`. A rule whose object is refused could name any Service of its namespace.
+    /// Whether its rule names `service`. A rule whose object is refused could name any Service of
+    /// its namespace.
     pub fn is_in_front_of(&self, service: &ObjectName) -> bool {
         let is_unknown = self.action.cause() == Some(Cause::Object) && self.withheld.is_empty();
         self.backends().iter().any(|key| key.service == *service)
@@ -465,8 +473,8 @@ impl Route {
         })
     }
 
-    /// `route`, or the next one for the same path whose conditions hold for the request. `yielded` gets the first
-    /// GRPCRoute that leaves the request to HTTPRoutes.
+    /// `route`, or the next one for the same path whose conditions hold for the request. `yielded`
+    /// gets the first GRPCRoute that leaves the request to HTTPRoutes.
     pub fn for_request<'a, B>(
         mut route: &'a Arc<Self>,
         request: &Request<B>,

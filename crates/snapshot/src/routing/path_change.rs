@@ -25,8 +25,8 @@ impl PathChange {
         }
     }
 
-    /// `path` is a [forwarded path](super::paths::forwarded_path), and so is the result. It has no dot segments, so its
-    /// segments that are not empty are those of the canonical path.
+    /// `path` is a [forwarded path](super::paths::forwarded_path), and so is the result. It has no
+    /// dot segments, so its segments that are not empty are those of the canonical path.
     pub fn apply(&self, path: &str) -> String {
         let (start, rest) = match self {
             Self::Full(path) => (path, ""),

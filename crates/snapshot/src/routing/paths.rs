@@ -1,12 +1,12 @@
 //! Paths: their canonical form, and the map from paths to routes.
 //!
-//! [`canonical_path`] is applied to the path of every request and of every Ingress. Matching and access control use
-//! only its result. Backends get the path as the client sent it, except as [`forwarded_path`] says, and may find
-//! other [`readings`] in it.
+//! [`canonical_path`] is applied to the path of every request and of every Ingress. Matching and
+//! access control use only its result. Backends get the path as the client sent it, except as
+//! [`forwarded_path`] says, and may find other [`readings`] in it.
 //!
-//! Lookups in a [`PathMap`] do not allocate, and their time is limited by the longest configured path, whatever the
-//! client sends. Regular expressions are tried one after the other, and charged to the [`work`] allowance; most hosts
-//! have none.
+//! Lookups in a [`PathMap`] do not allocate, and their time is limited by the longest configured
+//! path, whatever the client sends. Regular expressions are tried one after the other, and charged
+//! to the [`work`] allowance; most hosts have none.
 
 mod canonical;
 mod covering;
@@ -40,17 +40,19 @@ pub enum PathMatch {
     Exact,
     /// By segments: `/foo` matches `/foo`, `/foo/` and `/foo/bar`, but not `/foobar`.
     ///
-    /// `/foo/` matches the same requests including `/foo`, as Kubernetes defines it; nginx would redirect that one. If
-    /// both are configured, `/foo` wins for exactly `/foo`.
+    /// `/foo/` matches the same requests including `/foo`, as Kubernetes defines it; nginx would
+    /// redirect that one. If both are configured, `/foo` wins for exactly `/foo`.
     Prefix,
     /// Regular expression for the start of the path: see [`patterns`].
     Pattern,
-    /// By characters: `/foo` also matches `/foobar`. Only for the controller class of ingress-nginx.
+    /// By characters: `/foo` also matches `/foobar`. Only for the controller class of
+    /// ingress-nginx.
     Text,
 }
 
-/// Routes of one host by path. Precedence: exact paths, then regular expressions, then prefixes; longer paths before
-/// shorter ones. Expressions of equal length are tried in descending lexical order, as in ingress-nginx.
+/// Routes of one host by path. Precedence: exact paths, then regular expressions, then prefixes;
+/// longer paths before shorter ones. Expressions of equal length are tried in descending lexical
+/// order, as in ingress-nginx.
 #[derive(Clone, Debug)]
 pub struct PathMap<T> {
     /// Longest path first, as displayed.
@@ -208,8 +210,8 @@ impl<T> PathMap<T> {
             .or_else(|| self.find_start(path))
     }
 
-    /// The first result of `pick` for the routes that match `path`, in order of precedence. Routes of the kind
-    /// [`PathMatch::Text`] are left out: the Gateway API has none.
+    /// The first result of `pick` for the routes that match `path`, in order of precedence. Routes
+    /// of the kind [`PathMatch::Text`] are left out: the Gateway API has none.
     pub fn find_map<'a, R>(
         &'a self,
         path: &str,
@@ -273,7 +275,8 @@ impl<T> PathMap<T> {
             .is_ok()
     }
 
-    /// The literal text with which the matches of this configured path start, without a final slash.
+    /// The literal text with which the matches of this configured path start, without a final
+    /// slash.
     pub fn stem<'a>(&'a self, path: &'a str) -> &'a str {
         let mut stem = path;
         if self.is_pattern(path)
@@ -310,7 +313,8 @@ impl<T> PathMap<T> {
             .iter()
             .filter(move |expression| trigrams.includes(&expression.trigrams));
 
-        // Reservations first, so that the expressions of a guest cost nothing on the paths of the owner.
+        // Reservations first, so that the expressions of a guest cost nothing on the paths of the
+        // owner.
         let mut known = Vec::new();
         let candidates = candidates.take_while(|_| !work::is_exhausted());
         let matching = candidates.filter(move |expression| {
@@ -342,8 +346,8 @@ impl<T> PathMap<T> {
         is_reserved
     }
 
-    /// The longest prefix first. The last one that is not greater than `path` is the longest one that covers it, or is
-    /// covered by that one; the parents lead to the others.
+    /// The longest prefix first. The last one that is not greater than `path` is the longest one
+    /// that covers it, or is covered by that one; the parents lead to the others.
     fn covering_prefixes(&self, path: &str) -> impl Iterator<Item = &Prefix> {
         let after = self
             .prefixes

@@ -11,7 +11,8 @@ use super::paths::assembled_path;
 pub struct Redirect {
     pub status: StatusCode,
     pub location: Location,
-    /// It keeps requests from a backend. Others, such as `app-root`, only lead to the usual address of a page.
+    /// It keeps requests from a backend. Others, such as `app-root`, only lead to the usual address
+    /// of a page.
     pub is_guard: bool,
 }
 
@@ -32,12 +33,14 @@ enum Piece {
     UrlVariable(Variable),
     /// The changed path.
     Path(PathChange),
-    /// A variable that is no part of the URL of the request. Only after the authority, so it cannot choose the server.
+    /// A variable that is no part of the URL of the request. Only after the authority, so it cannot
+    /// choose the server.
     OtherVariable(RequestText),
     Port(RedirectPort),
 }
 
-/// The port of a location, by its scheme. `None` is the port of the request. The default of the scheme is omitted.
+/// The port of a location, by its scheme. `None` is the port of the request. The default of the
+/// scheme is omitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RedirectPort {
     pub http: Option<u16>,
@@ -137,7 +140,8 @@ pub enum LocationError {
     UnknownVariable,
 }
 
-/// In bytes, four times the longest request target. Variables can repeat a target any number of times.
+/// In bytes, four times the longest request target. Variables can repeat a target any number of
+/// times.
 const MAX_LENGTH: usize = 128 << 10;
 
 impl Location {
@@ -187,7 +191,8 @@ impl Location {
         Self(start.into_iter().chain(variables).collect())
     }
 
-    /// Location with this scheme and port, and the query of the request. Parts that are `None` are those of the request.
+    /// Location with this scheme and port, and the query of the request. Parts that are `None` are
+    /// those of the request.
     pub fn with_scheme(
         is_https: bool,
         host: Option<&str>,
@@ -250,8 +255,8 @@ impl Location {
     /// Builds the URL for one request. `values` supplies the variables that are no part of the
     /// requested URL, such as header fields; without it, they are empty.
     ///
-    /// `None` if the location needs a host and the request has none, if it gets too long, or if a variable would leave
-    /// its place in the path.
+    /// `None` if the location needs a host and the request has none, if it gets too long, or if a
+    /// variable would leave its place in the path.
     pub fn fill_with(
         &self,
         request: &RequestedUrl<'_>,
@@ -287,7 +292,8 @@ impl Location {
         Some(filled)
     }
 
-    /// Adds the query of the request if the location has neither a query nor variables, as `proxy_pass` does.
+    /// Adds the query of the request if the location has neither a query nor variables, as
+    /// `proxy_pass` does.
     #[must_use]
     pub fn with_query(self) -> Self {
         let is_plain = |piece: &Piece| matches!(piece, Piece::Text(text) if !text.contains('?'));

@@ -53,7 +53,8 @@ impl Rewrite {
         )
     }
 
-    /// The path that the backend gets for `path`, with empty variables. `None` if the rule keeps paths, or fails.
+    /// The path that the backend gets for `path`, with empty variables. `None` if the rule keeps
+    /// paths, or fails.
     pub fn example_path(&self, path: &str) -> Option<String> {
         if let Some(change) = &self.path {
             return Some(change.apply(path));

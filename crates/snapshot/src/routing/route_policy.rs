@@ -79,7 +79,8 @@ options! {
         preserve_trailing_slash: bool = false,
         /// The redirect to HTTPS names the port.
         port_in_redirects: bool = settings.use_port_in_redirects,
-        /// A path that a header rule puts into `Location` gets the scheme and the host of the request.
+        /// A path that a header rule puts into `Location` gets the scheme and the host of the
+        /// request.
         completes_location: bool = false,
         satisfy: Satisfy = Satisfy::All,
         /// The guards also cover the path in any case, and with or without a final slash.
@@ -114,15 +115,18 @@ options! {
     // Combined from several values by `Effects::over`, or read from other objects.
     derived {
         redirect: HttpsRedirect = HttpsRedirect::Never,
-        /// The route serves ACME challenges: no snippet applies, and it stays open if its host is closed.
+        /// The route serves ACME challenges: no snippet applies, and it stays open if its host is
+        /// closed.
         is_challenge: bool = false,
-        /// The object itself, and not only a setting, requires an allowed address or authentication.
+        /// The object itself, and not only a setting, requires an allowed address or
+        /// authentication.
         states_identity: bool = false,
         protocol: BackendProtocol = BackendProtocol::Http1,
         persistence: Persistence = Persistence::KeepAlive,
         /// Endpoints, canaries and the fields of trusted proxies are chosen as in ingress-nginx.
         is_nginx: bool = false,
-        /// `X-Accel-Redirect` in a response is followed, and `X-Accel-*` is removed, unless `headers` say otherwise.
+        /// `X-Accel-Redirect` in a response is followed, and `X-Accel-*` is removed, unless
+        /// `headers` say otherwise.
         follows_accel: bool = false,
         /// TLS backends are mesh workloads and use mutual TLS.
         backend_mtls: bool = false,
@@ -173,8 +177,8 @@ impl RoutePolicy {
         Some((&from.gateway, from.guards.as_ref()?))
     }
 
-    /// The request fields in which the backend learns who the client is, except the name of an API key and the user of
-    /// a login. No client may send them.
+    /// The request fields in which the backend learns who the client is, except the name of an API
+    /// key and the user of a login. No client may send them.
     pub fn identity_fields(&self) -> impl Iterator<Item = &HeaderName> {
         self.authentication.rules().iter().flat_map(|rule| {
             let (of_claims, names): (&[_], &[_]) = match rule {

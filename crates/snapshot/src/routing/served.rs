@@ -25,7 +25,8 @@ impl Snapshot {
             .chain(of_ingresses)
     }
 
-    /// Whether `tolerant-http` applies to the paths for `name`: no reading of one can change what the gateway does.
+    /// Whether `tolerant-http` applies to the paths for `name`: no reading of one can change what
+    /// the gateway does.
     pub fn takes_any_path(&self, site: SiteKey, name: Option<&str>) -> bool {
         // The path must not select anything: there is one host, with one route for `/`.
         let mut hosts = self.hosts_for(site, name);

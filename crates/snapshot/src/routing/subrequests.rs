@@ -6,8 +6,8 @@
 //! | the host of the request, or one whose route is in the same or a trusted namespace | that route |
 //! | any other name | what DNS says; the route if that is an address of this gateway |
 //!
-//! Any namespace can add a route for any host, so a foreign route alone is no reason to send it the credentials of a
-//! visitor, or to let it decide.
+//! Any namespace can add a route for any host, so a foreign route alone is no reason to send it the
+//! credentials of a visitor, or to let it decide.
 
 mod addresses;
 pub mod server;
@@ -90,7 +90,8 @@ pub enum ResolutionError {
     Loop,
     #[error("no route serves it")]
     NoRoute,
-    /// The route for `/` is older, but would answer in place of an authentication service that it knows nothing of.
+    /// The route for `/` is older, but would answer in place of an authentication service that it
+    /// knows nothing of.
     #[error("its route is in another namespace and younger than the one for /")]
     Displaced,
 }
@@ -198,8 +199,8 @@ impl<'a> Search<'a> {
         self.question.purpose.is_needed_by(route, &self.url)
     }
 
-    /// Whether the URL names the host of the request. The client chooses the host of a wider pattern, and could choose
-    /// a name that is meant for DNS.
+    /// Whether the URL names the host of the request. The client chooses the host of a wider
+    /// pattern, and could choose a name that is meant for DNS.
     fn is_own_host(&self, site: SiteKey) -> bool {
         let SubrequestTarget {
             from,
@@ -255,7 +256,8 @@ impl<'a> Search<'a> {
             .flat_map(|host| self.candidates(host))
             .collect();
 
-        // For visitors, the host of an Ingress hides wider ones. Another namespace must not take subrequests that way.
+        // For visitors, the host of an Ingress hides wider ones. Another namespace must not take
+        // subrequests that way.
         let is_foreign = routes
             .first()
             .is_some_and(|first| !self.is_trusted(first.route));
@@ -364,7 +366,8 @@ impl<'a> Search<'a> {
         let is_loop = self.is_needed_by(route)
             && host.is_none_or(|host| host.location_for(self.url.canonical, Some(route)).is_none());
 
-        // Rules without a host say nothing about where a name leads, and neither does a wildcard that needs it.
+        // Rules without a host say nothing about where a name leads, and neither does a wildcard
+        // that needs it.
         let is_vague = match route.host {
             HostPattern::Any => true,
             HostPattern::Wildcard(_) => is_loop,
@@ -413,8 +416,9 @@ impl<'a> Search<'a> {
             .map(|route| &route.owner.namespace)
     }
 
-    /// Whether `route`, which is chosen in place of `ignored`, matches the URL only because it matches everything. An
-    /// application answers unknown paths with 200, so it must not take the place of a login service.
+    /// Whether `route`, which is chosen in place of `ignored`, matches the URL only because it
+    /// matches everything. An application answers unknown paths with 200, so it must not take the
+    /// place of a login service.
     fn may_be_an_application(&self, route: &Route, ignored: &Route, is_own_host: bool) -> bool {
         let protected = self.question.from.backends();
         let is_protected = route

@@ -1,4 +1,5 @@
-//! Tracing options of Ingresses. They are not part of routes, so that routes without tracing stay small.
+//! Tracing options of Ingresses. They are not part of routes, so that routes without tracing stay
+//! small.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Certificates for IP addresses. Clients send no server name for an address, so these replace the default certificate
-//! in handshakes without one.
+//! Certificates for IP addresses. Clients send no server name for an address, so these replace the
+//! default certificate in handshakes without one.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,7 +12,8 @@ use portcullis_certs::map::HostCertificates;
 pub struct AddressCertificates(Arc<BTreeMap<IpAddr, Arc<HostCertificates>>>);
 
 impl AddressCertificates {
-    /// Only files and issued certificates count: an Ingress must not choose what clients of other hosts get.
+    /// Only files and issued certificates count: an Ingress must not choose what clients of other
+    /// hosts get.
     pub fn set(&mut self, address: IpAddr, certificates: Option<&Arc<HostCertificates>>) {
         let all = Arc::make_mut(&mut self.0);
         match certificates.filter(|found| found.iter().all(|binding| binding.ingress.is_none())) {

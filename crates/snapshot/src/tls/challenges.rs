@@ -1,6 +1,7 @@
 //! Pending ACME challenges, and hosts whose certificate is ordered at their first handshake.
 //!
-//! Like the health of endpoints, they change without a new snapshot. Workers read them without a lock.
+//! Like the health of endpoints, they change without a new snapshot. Workers read them without a
+//! lock.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -80,7 +81,8 @@ impl Challenges {
             .is_some_and(|demanded| demanded.load(Ordering::Relaxed))
     }
 
-    /// The response body for HTTP-01. Other tokens are routed as usual, so backends can run their own ACME clients.
+    /// The response body for HTTP-01. Other tokens are routed as usual, so backends can run their
+    /// own ACME clients.
     pub fn http_response(&self, host: &str, path: &str) -> Option<Bytes> {
         let token = path.strip_prefix("/.well-known/acme-challenge/")?;
         let body = self
@@ -95,7 +97,8 @@ impl Challenges {
             .then_some(body)
     }
 
-    /// Records the demand for the server name, and returns the answer if the client validates TLS-ALPN-01.
+    /// Records the demand for the server name, and returns the answer if the client validates
+    /// TLS-ALPN-01.
     pub fn on_hello(&self, hello: &Hello<'_>) -> Option<ChallengeTls> {
         let tables = self.tables.load();
         let name = hello.server_name()?;

@@ -1,5 +1,5 @@
-//! Client certificate authentication of a host (`auth-tls-*`). The handshake uses its TLS policy, and each request is
-//! checked against the rest.
+//! Client certificate authentication of a host (`auth-tls-*`). The handshake uses its TLS policy,
+//! and each request is checked against the rest.
 
 use std::sync::Arc;
 

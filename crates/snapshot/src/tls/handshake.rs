@@ -1,8 +1,9 @@
-//! Selection of certificate, staple and TLS policy: a pure function of the snapshot and the ClientHello.
+//! Selection of certificate, staple and TLS policy: a pure function of the snapshot and the
+//! ClientHello.
 //!
 //! [`Snapshot::passthrough`] says whether the gateway terminates TLS at all. If so,
-//! [`Snapshot::answer_client_hello`] selects by the rules of a Gateway's listener or by those of Ingresses.
-//! The lookup by name, with its fallback to wildcards, is in [`portcullis_certs::map`].
+//! [`Snapshot::answer_client_hello`] selects by the rules of a Gateway's listener or by those of
+//! Ingresses. The lookup by name, with its fallback to wildcards, is in [`portcullis_certs::map`].
 
 use std::net::IpAddr;
 use std::sync::Arc;

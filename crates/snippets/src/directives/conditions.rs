@@ -3,8 +3,8 @@
 use super::{Case, Reader};
 use crate::script::Condition;
 
-/// Reads the words between `if` and its block: `($variable)`, or `($variable OPERATOR value)`. `None` for tests of
-/// files.
+/// Reads the words between `if` and its block: `($variable)`, or `($variable OPERATOR value)`.
+/// `None` for tests of files.
 pub(super) fn condition(words: &[&str], reader: &mut Reader<'_>) -> Option<Condition> {
     // A bracket can be a word of its own, or a part of its neighbor.
     let mut words = words.to_vec();

@@ -1,4 +1,5 @@
-//! The variables that a snippet declares. Their scope in nginx is global, so they are collected before it is read.
+//! The variables that a snippet declares. Their scope in nginx is global, so they are collected
+//! before it is read.
 
 use regex_syntax::ast::{self, Ast, GroupKind};
 
@@ -12,7 +13,8 @@ const MAX_VARIABLES: usize = 256;
 #[derive(Default)]
 pub(crate) struct Declarations {
     pub names: Vec<Box<str>>,
-    /// For each name, its value if only one `set` assigns it, outside of `if` and without variables.
+    /// For each name, its value if only one `set` assigns it, outside of `if` and without
+    /// variables.
     constants: Vec<Option<String>>,
 }
 

@@ -56,7 +56,8 @@ impl Reader<'_> {
         Some(())
     }
 
-    /// Keeps a location that responds by itself. Others are only a fault where `error_page` names them.
+    /// Keeps a location that responds by itself. Others are only a fault where `error_page` names
+    /// them.
     pub(super) fn read_named_location(&mut self, name: &str, directives: &[Directive]) {
         let mut findings = Findings::default();
         let block = Reader::new(Context::Location, self.context, self.scope, &mut findings)

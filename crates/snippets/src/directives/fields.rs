@@ -205,8 +205,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Removes the request fields that an unsupported directive would set, so that the backend does not take the values
-    /// of the client for those of the gateway.
+    /// Removes the request fields that an unsupported directive would set, so that the backend does
+    /// not take the values of the client for those of the gateway.
     pub(super) fn remove_fields_of(&mut self, directive: &str, arguments: &[&str]) {
         let headers = &mut self.snippet.headers;
         match directive {

@@ -82,7 +82,8 @@ impl Reader<'_> {
         let is_location = self.context == Context::Location;
         match (name, arguments) {
             ("allow" | "deny", [who]) => self.snippet.access.add(name == "allow", who)?,
-            // Elsewhere there is nothing to turn off: nginx rejects a second directive beside that of an annotation.
+            // Elsewhere there is nothing to turn off: nginx rejects a second directive beside that
+            // of an annotation.
             ("auth_basic", ["off"]) => proxy.skips_password = is_location,
             ("auth_request", ["off"]) => proxy.skips_login = is_location,
             ("internal", []) if is_location => self.snippet.is_internal = true,

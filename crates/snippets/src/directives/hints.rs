@@ -38,7 +38,8 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "proxy_pass",
-        "use it in a `location` or `if` of an annotation, with NAME.NAMESPACE.svc; other servers need an ExternalName Service",
+        "use it in a `location` or `if` of an annotation, with NAME.NAMESPACE.svc; other servers \
+         need an ExternalName Service",
     ),
     ("proxy_ignore_headers", "use it outside of `if`"),
     (
@@ -60,7 +61,8 @@ const INSTEAD: &[(&str, &str)] = &[
     ("satisfy", "use the annotation `satisfy`"),
     (
         "error_page",
-        "name a URL, or a `location @NAME` of server-snippet that ends with `return` and forwards nothing; for a page of a Service, use the annotation `custom-http-errors`",
+        "name a URL, or a `location @NAME` of server-snippet that ends with `return` and forwards \
+         nothing; for a page of a Service, use the annotation `custom-http-errors`",
     ),
     (
         "proxy_intercept_errors",
@@ -92,7 +94,8 @@ const INSTEAD: &[(&str, &str)] = &[
 pub(super) fn for_assignment(variable: &str) -> &'static str {
     match &*variable.to_ascii_lowercase() {
         "proxy_upstream_name" => {
-            "assign it in the location of an annotation, as NAMESPACE-SERVICE-PORT with its own namespace and a port number"
+            "assign it in the location of an annotation, as NAMESPACE-SERVICE-PORT with its own \
+             namespace and a port number"
         }
         "proxy_alternative_upstream_name" => {
             "it cannot be assigned; use the annotations `canary-*`"
@@ -102,7 +105,8 @@ pub(super) fn for_assignment(variable: &str) -> &'static str {
             "it cannot be assigned; use the annotation `ssl-redirect` or `force-ssl-redirect`"
         }
         _ => {
-            "it cannot be assigned; use another name, and `proxy_set_header` for fields of the backend"
+            "it cannot be assigned; use another name, and `proxy_set_header` for fields of the \
+             backend"
         }
     }
 }

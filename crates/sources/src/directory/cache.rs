@@ -1,8 +1,10 @@
-//! On-disk cache of the last good version of each manifest, for a start while that is invalid or unreadable.
+//! On-disk cache of the last good version of each manifest, for a start while that is invalid or
+//! unreadable.
 //!
-//! The name of an entry has digests of the manifest's path and of its text, so a start only reads the entries of
-//! manifests that have changed. An entry has the path in its first line, and then the objects as JSON, without Secrets,
-//! kinds that are not read, and comments. A thread writes the entries, so a change never waits for the disk.
+//! The name of an entry has digests of the manifest's path and of its text, so a start only reads
+//! the entries of manifests that have changed. An entry has the path in its first line, and then
+//! the objects as JSON, without Secrets, kinds that are not read, and comments. A thread writes the
+//! entries, so a change never waits for the disk.
 
 #[cfg(test)]
 mod tests;
@@ -67,7 +69,8 @@ impl ManifestCache {
         }
     }
 
-    /// The text that an earlier run has stored for `path`, unless that came from `current`. Returns it only once.
+    /// The text that an earlier run has stored for `path`, unless that came from `current`. Returns
+    /// it only once.
     pub fn claim(&mut self, path: &Path, current: Option<&str>) -> Option<String> {
         if self.unclaimed.is_empty() {
             return None;
@@ -80,7 +83,8 @@ impl ManifestCache {
         read_entry(&entry(&self.folder, key, version)).map(|(_, text)| text)
     }
 
-    /// Returns the remaining entries of manifests in the `unreadable` folders, and deletes all others.
+    /// Returns the remaining entries of manifests in the `unreadable` folders, and deletes all
+    /// others.
     pub fn claim_rest(&mut self, unreadable: &[&PathBuf]) -> Vec<LastGood> {
         let mut kept = Vec::new();
         for (key, version) in mem::take(&mut self.unclaimed) {
@@ -186,7 +190,8 @@ impl Writer {
 
 const STAGED: &str = ".staged-";
 
-/// Appends one line for each object. `list` is the `apiVersion` and the `kind` of items without their own.
+/// Appends one line for each object. `list` is the `apiVersion` and the `kind` of items without
+/// their own.
 fn write_objects(
     element: &mut Element<'_>,
     list: Option<(&str, &str)>,

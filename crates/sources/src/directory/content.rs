@@ -43,8 +43,8 @@ pub struct Content {
     pub bytes: usize,
     /// The file has only white space, as after a writer truncated it.
     pub empty: bool,
-    /// Text of a valid manifest, for the next generation. `None` if it has only Secrets: certificates in use are
-    /// passed on separately.
+    /// Text of a valid manifest, for the next generation. `None` if it has only Secrets:
+    /// certificates in use are passed on separately.
     pub text: Option<Arc<SecretText>>,
 }
 
@@ -263,7 +263,8 @@ fn admit(text: &str) -> Result<Option<crash_marks::Mark>, RefusedVersion> {
     crash_marks::admit_text(refusals::content_of_text(text)).map(Some)
 }
 
-/// Shorter documents are always parsed. A refusal is more precise afterwards, when the object is known.
+/// Shorter documents are always parsed. A refusal is more precise afterwards, when the object is
+/// known.
 pub const MIN_REFUSED_TEXT: usize = 16 << 10;
 
 /// Collects the objects and the problems of one manifest, document by document.
@@ -403,7 +404,8 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
             // Only a plain `List` must have items. Other kinds may just end in that word.
             (Some(""), _) => {
                 let message = format!(
-                    "line {line}: a List with its items is expected here, at most {MAX_LIST_DEPTH} deep"
+                    "line {line}: a List with its items is expected here, at most \
+                     {MAX_LIST_DEPTH} deep"
                 );
                 self.reject(Reason::NotAnObject, message);
             }

@@ -1,9 +1,9 @@
-//! Folders below the roots, with their watches and files. Reads names and metadata, never file contents. A folder is
-//! watched before it is listed, so that no change is missed.
+//! Folders below the roots, with their watches and files. Reads names and metadata, never file
+//! contents. A folder is watched before it is listed, so that no change is missed.
 //!
-//! A folder that several paths lead to is read through one of them, independent of the order of discovery: a path
-//! without symbolic links if there is one, otherwise the first in the sort order. The other paths are kept as
-//! alternatives.
+//! A folder that several paths lead to is read through one of them, independent of the order of
+//! discovery: a path without symbolic links if there is one, otherwise the first in the sort order.
+//! The other paths are kept as alternatives.
 //!
 //! Only missing folders are dropped. An unreadable folder is reported and keeps its files.
 
@@ -27,7 +27,8 @@ use super::strays::misnamed;
 use super::unit::{Place, Unit, is_hidden};
 use super::watch::{WatchError, Watcher};
 
-/// Limit for warnings about folders without a watch: if the system limit is reached, thousands can be affected.
+/// Limit for warnings about folders without a watch: if the system limit is reached, thousands can
+/// be affected.
 const MAX_REPORTED: usize = 20;
 
 /// Device and inode.
@@ -93,7 +94,8 @@ pub struct Folders {
     alternatives: BTreeMap<PathBuf, Identity>,
     /// Alternative paths to folders that are no longer read.
     freed: BTreeSet<PathBuf>,
-    /// Folders that are watched because they contain the name of a root, or of a symbolic link in its path.
+    /// Folders that are watched because they contain the name of a root, or of a symbolic link in
+    /// its path.
     holders: BTreeMap<PathBuf, Identity>,
     unwatched: BTreeMap<PathBuf, Unwatched>,
     problems: BTreeMap<PathBuf, Diagnostic>,
@@ -160,7 +162,8 @@ impl Folders {
     }
 
     /// Lists and watches `folder` and the selected `subfolders`. Returns the units to check: those
-    /// that exist, and those that were removed. `top` is the path of the root with the index `root`.
+    /// that exist, and those that were removed. `top` is the path of the root with the index
+    /// `root`.
     fn walk(
         &mut self,
         root: usize,
@@ -234,7 +237,8 @@ impl Folders {
         units
     }
 
-    /// Removes `folder` and its subfolders with their problems. Returns the units that were in them.
+    /// Removes `folder` and its subfolders with their problems. Returns the units that were in
+    /// them.
     pub fn remove_folder(&mut self, folder: &Path) -> Vec<Arc<Place>> {
         for path in below(&self.problems, folder).cloned().collect::<Vec<_>>() {
             self.clear_problem(&path);

@@ -14,8 +14,8 @@ use zeroize::Zeroizing;
 
 use super::unit::Unit;
 
-/// Digest of the device, inode, size and times of a file, to detect changes without reading it. The time of the last
-/// status change also covers files that are written with an old modification time.
+/// Digest of the device, inode, size and times of a file, to detect changes without reading it. The
+/// time of the last status change also covers files that are written with an old modification time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp(NonZeroU64);
 
@@ -74,8 +74,8 @@ pub fn with_repair(error: &io::Error) -> String {
         return error.to_string();
     }
     format!(
-        "{error}. Let the gateway's user read it, and enter the folders above it. For the files of certbot, use the \
-         deploy hook in docs/single-machine.md"
+        "{error}. Let the gateway's user read it, and enter the folders above it. For the files \
+         of certbot, use the deploy hook in docs/single-machine.md"
     )
 }
 
@@ -156,8 +156,9 @@ pub fn stamps(unit: &Unit) -> Result<Stamps, ReadError> {
     ])
 }
 
-/// Reads the files of a unit. A pair is read again until neither the files nor the targets of their symbolic links
-/// changed in the meantime: otherwise a rotation could give a certificate with the wrong key.
+/// Reads the files of a unit. A pair is read again until neither the files nor the targets of their
+/// symbolic links changed in the meantime: otherwise a rotation could give a certificate with the
+/// wrong key.
 pub fn read(unit: &Unit) -> Result<(Contents, Stamps), ReadError> {
     const TRIES: usize = 5;
     let Some(key_path) = &unit.key else {

@@ -1,5 +1,5 @@
-//! Roots of the directory source, and the symbolic links in their paths. A root must be read again if its name or one
-//! of these links is replaced.
+//! Roots of the directory source, and the symbolic links in their paths. A root must be read again
+//! if its name or one of these links is replaced.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,8 @@ use super::unit::{Unit, is_volume};
 pub struct Roots(Vec<PathBuf>);
 
 impl Roots {
-    /// Removes roots that are inside of others, also through symbolic links, and the second file of a pair.
+    /// Removes roots that are inside of others, also through symbolic links, and the second file of
+    /// a pair.
     pub fn new(paths: Vec<PathBuf>) -> Self {
         let real: Vec<_> = paths
             .iter()
@@ -46,7 +47,8 @@ impl Roots {
             .position(|root| path.starts_with(root) && path != root)
     }
 
-    /// Roots that a change of `path` can affect: `path` is the root, one of its files, or a symbolic link in its path.
+    /// Roots that a change of `path` can affect: `path` is the root, one of its files, or a
+    /// symbolic link in its path.
     pub fn affected_by(&self, path: &Path) -> impl Iterator<Item = usize> {
         let volume = if is_volume(path) { path.parent() } else { None };
         let leads_to = move |root: &Path| {

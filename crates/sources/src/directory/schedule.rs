@@ -1,5 +1,5 @@
-//! Schedule for checks without a file event: invalid units, missing files, files that are being written, and
-//! unreadable folders.
+//! Schedule for checks without a file event: invalid units, missing files, files that are being
+//! written, and unreadable folders.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -137,7 +137,8 @@ impl Schedule {
         self.retries.remove(place);
     }
 
-    /// Records that the files are missing. Returns whether they have been missing long enough to count as deleted.
+    /// Records that the files are missing. Returns whether they have been missing long enough to
+    /// count as deleted.
     pub fn is_gone(&mut self, place: &Arc<Place>, now: Instant) -> bool {
         if let Some(retry) = self.retries.get_mut(place) {
             retry.due = None;

@@ -1,4 +1,5 @@
-//! Warnings about files that are not read because of their name, and about folders without any that are.
+//! Warnings about files that are not read because of their name, and about folders without any that
+//! are.
 
 use std::path::Path;
 
@@ -27,8 +28,8 @@ pub fn misnamed(file: &Path) -> Option<Diagnostic> {
 }
 
 pub fn no_manifests() -> Diagnostic {
-    let message = "the folder has no manifest (.yaml, .yml, .json) with an object and no certificate, so nothing is served: add a \
-                   file, or name another folder";
+    let message = "the folder has no manifest (.yaml, .yml, .json) with an object and no \
+                   certificate, so nothing is served: add a file, or name another folder";
     warning(Reason::NoManifests, message.into())
 }
 

@@ -1,8 +1,9 @@
-//! State of the folders: the objects, file metadata and diagnostics of each unit. All functions block.
-//! [`Directory`](super::Directory) calls them for events and timers, and sends the result of [`Tree::take_batch`].
+//! State of the folders: the objects, file metadata and diagnostics of each unit. All functions
+//! block. [`Directory`](super::Directory) calls them for events and timers, and sends the result of
+//! [`Tree::take_batch`].
 //!
-//! Invariant: the versions in `objects` are those of the receiver, and an invalid or unreadable unit keeps its last good
-//! objects.
+//! Invariant: the versions in `objects` are those of the receiver, and an invalid or unreadable
+//! unit keeps its last good objects.
 
 mod batches;
 mod objects;
@@ -152,7 +153,8 @@ impl Tree {
         self.roots.clone()
     }
 
-    /// Watches all current and future folders. Without a watcher, only the periodic scan finds changes.
+    /// Watches all current and future folders. Without a watcher, only the periodic scan finds
+    /// changes.
     pub fn watch(&mut self, watcher: Result<Watcher, WatchError>) {
         match watcher {
             Ok(watcher) => self.folders.watch_all(watcher),
@@ -176,7 +178,8 @@ impl Tree {
     /// Like [`scan`](Self::scan), and calls `piece` whenever a batch can be taken.
     pub fn scan_in_pieces(&mut self, now: Instant, mut piece: impl FnMut(&mut Self)) {
         self.folders.retry_watches();
-        // All roots are listed first, because a folder of one may be read through a link in another.
+        // All roots are listed first, because a folder of one may be read through a link in
+        // another.
         for places in self.list().chunks(PIECE) {
             let others = self.add_new_manifests(places, now);
             self.check_all(&others, Check::IfChanged, now);
@@ -336,8 +339,8 @@ impl Tree {
             && !self.schedule.is_missing(place)
     }
 
-    /// Handles the deletion or renaming of `path`. It can be a folder nevertheless: if two change places, this is the
-    /// last event for one of them.
+    /// Handles the deletion or renaming of `path`. It can be a folder nevertheless: if two change
+    /// places, this is the last event for one of them.
     pub fn remove(&mut self, path: &Path, now: Instant) {
         let matters = Unit::of(path).is_some()
             || is_volume(path)
@@ -386,7 +389,8 @@ impl Tree {
         self.finish_pass(now);
     }
 
-    /// Lists the folders that must now be read through another path, and schedules the unreadable ones.
+    /// Lists the folders that must now be read through another path, and schedules the unreadable
+    /// ones.
     fn finish_pass(&mut self, now: Instant) {
         while let Some(path) = self.folders.next_freed() {
             self.relist(&path, now);
@@ -544,7 +548,8 @@ impl Tree {
         self.set_refusals(place, refusals, now);
     }
 
-    /// Whether `place` is a root or in a known folder. Other folders have no watch, so a deletion would be missed.
+    /// Whether `place` is a root or in a known folder. Other folders have no watch, so a deletion
+    /// would be missed.
     fn is_tracked(&self, place: &Place) -> bool {
         let Place { root, unit } = place;
         let is_in_known_folder = unit

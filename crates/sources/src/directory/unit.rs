@@ -124,8 +124,9 @@ impl Unit {
         self.key.is_some()
     }
 
-    /// Name of the Secret for a certificate: the folder for `tls.crt`, `fullchain.pem` and `cert.pem`, otherwise the
-    /// file name, converted to an RFC 1123 name. The prefix of a wildcard (`_.` or `*.`) becomes `wildcard.`.
+    /// Name of the Secret for a certificate: the folder for `tls.crt`, `fullchain.pem` and
+    /// `cert.pem`, otherwise the file name, converted to an RFC 1123 name. The prefix of a wildcard
+    /// (`_.` or `*.`) becomes `wildcard.`.
     pub fn secret_name(&self) -> String {
         let stem = self
             .path

@@ -1,5 +1,5 @@
-//! Index of certificate and key files that no naming convention pairs. They are matched by public key, within one
-//! folder.
+//! Index of certificate and key files that no naming convention pairs. They are matched by public
+//! key, within one folder.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -33,7 +33,8 @@ impl Half {
 }
 
 impl UnpairedFiles {
-    /// Adds, replaces or removes the half of `place`. Returns the other units whose match may have changed.
+    /// Adds, replaces or removes the half of `place`. Returns the other units whose match may have
+    /// changed.
     pub fn set(&mut self, place: &Arc<Place>, half: Option<Half>) -> Vec<Arc<Place>> {
         let mut affected = Vec::new();
         if self.by_unit.get(place) == half.as_ref() {
@@ -69,7 +70,8 @@ impl UnpairedFiles {
             .map(|other| &*other.file)
     }
 
-    /// The file that is served instead of `half`: the first one with the longest chain for the same leaf.
+    /// The file that is served instead of `half`: the first one with the longest chain for the same
+    /// leaf.
     pub fn superseding(&self, half: &Half) -> Option<&Path> {
         let FileContents::Certificates {
             fingerprint: leaf, ..

@@ -1,5 +1,5 @@
-//! File system events for the directory source. Folders are watched, not files, because the watch of a file ends when
-//! it is replaced.
+//! File system events for the directory source. Folders are watched, not files, because the watch
+//! of a file ends when it is replaced.
 
 use std::collections::HashMap;
 use std::io;
@@ -104,8 +104,8 @@ fn touch_of(kind: EventKind) -> Option<Touch> {
     }
 }
 
-/// Ignores temporary files. Among files with other names, only symbolic links matter, because they can lead to
-/// folders.
+/// Ignores temporary files. Among files with other names, only symbolic links matter, because they
+/// can lead to folders.
 fn is_of_interest(path: &Path, kind: EventKind) -> bool {
     match kind {
         EventKind::Access(_) | EventKind::Modify(ModifyKind::Data(_)) => Unit::of(path).is_some(),
@@ -146,7 +146,8 @@ impl Watcher {
     /// Starts the thread that fills `inbox`.
     ///
     /// # Errors
-    /// The limit for inotify instances (sysctl `fs.inotify.max_user_instances`) or for open files is reached.
+    /// The limit for inotify instances (sysctl `fs.inotify.max_user_instances`) or for open files
+    /// is reached.
     pub fn new(inbox: Arc<Inbox>) -> Result<Self, WatchError> {
         let watcher = notify::recommended_watcher(move |event| inbox.put(event))?;
         Ok(Self::from(Box::new(watcher)))

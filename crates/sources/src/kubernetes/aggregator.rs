@@ -28,7 +28,8 @@ pub(super) struct Aggregator {
     references: RefCell<References>,
     /// Notified when the set of missing objects may have changed.
     referenced: Notify,
-    /// The namespaces that the setting `watch-namespace-selector` selects; `None` until they have been listed.
+    /// The namespaces that the setting `watch-namespace-selector` selects; `None` until they have
+    /// been listed.
     namespaces: watch::Sender<Option<BTreeSet<Arc<str>>>>,
 }
 
@@ -73,7 +74,8 @@ impl Aggregator {
     /// Stops waiting for a watch because it has listed, is optional or was dropped.
     pub fn mark_listed(&self, id: WatchId) {
         let mut unlisted = self.unlisted.borrow_mut();
-        // Each notification costs a pass over all references. Only the last two watches change what it does.
+        // Each notification costs a pass over all references. Only the last two watches change what
+        // it does.
         if unlisted.remove(&id) && unlisted.len() <= 1 {
             self.referenced.notify_one();
         }
@@ -131,8 +133,8 @@ impl Aggregator {
         self.forward(delta, state).await;
     }
 
-    /// Sends the changes from the watch of a single object. The watch of the whole kind takes precedence, because
-    /// events of two watches are not ordered.
+    /// Sends the changes from the watch of a single object. The watch of the whole kind takes
+    /// precedence, because events of two watches are not ordered.
     pub async fn send_named(
         &self,
         reference: &NamedObject,
@@ -175,7 +177,8 @@ impl Aggregator {
         self.send_batch(batch).await;
     }
 
-    /// Reports the end of a single-object watch. The object is deleted unless the watch of its kind covers it.
+    /// Reports the end of a single-object watch. The object is deleted unless the watch of its kind
+    /// covers it.
     pub async fn send_end(&self, reference: &NamedObject, watch: Arc<str>) {
         let mut batch = Batch {
             ended: vec![watch],

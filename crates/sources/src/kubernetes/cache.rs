@@ -1,10 +1,11 @@
 //! On-disk cache of objects, for a start while the API server is unavailable.
 //!
-//! Each object is one JSON file, `objects/<partition>/<namespace>/<name>`, without unused metadata. Files are
-//! replaced by rename, so a crash leaves none half-written. They include private keys: folders have mode 0700 and
-//! files 0600.
+//! Each object is one JSON file, `objects/<partition>/<namespace>/<name>`, without unused metadata.
+//! Files are replaced by rename, so a crash leaves none half-written. They include private keys:
+//! folders have mode 0700 and files 0600.
 //!
-//! All functions block on I/O. Cached objects pass through the same decoders as responses of the API server.
+//! All functions block on I/O. Cached objects pass through the same decoders as responses of the
+//! API server.
 
 use std::collections::HashSet;
 use std::fs::{self, File, Permissions};
@@ -169,7 +170,8 @@ impl Partition {
         Ok(())
     }
 
-    /// Names were checked when the object was decoded: none has a slash, a dot in front or more than 253 bytes.
+    /// Names were checked when the object was decoded: none has a slash, a dot in front or more
+    /// than 253 bytes.
     fn path_of(&self, name: &ObjectName) -> PathBuf {
         let namespace = if name.namespace.is_empty() {
             NO_NAMESPACE

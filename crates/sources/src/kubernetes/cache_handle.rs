@@ -1,7 +1,7 @@
 //! Background task that writes the on-disk cache.
 //!
-//! Updates within one second are written together, and only the last one for each object. A full or slow disk
-//! affects only the next start: watches do not wait for it unless megabytes are queued.
+//! Updates within one second are written together, and only the last one for each object. A full or
+//! slow disk affects only the next start: watches do not wait for it unless megabytes are queued.
 
 use std::collections::{HashMap, HashSet};
 use std::path::PathBuf;
@@ -27,8 +27,8 @@ const QUEUE_LENGTH: usize = 256;
 #[derive(Clone, Debug)]
 pub struct CacheOptions {
     pub folder: PathBuf,
-    /// Whether cached objects may be served if the API server is unavailable. `false` while another generation
-    /// serves, because its objects may be newer.
+    /// Whether cached objects may be served if the API server is unavailable. `false` while another
+    /// generation serves, because its objects may be newer.
     pub restore: bool,
 }
 
@@ -187,7 +187,8 @@ struct Writer {
     cache: ObjectCache,
     /// Partitions that this process has prepared.
     prepared: HashSet<Arc<str>>,
-    /// Partitions with a failed write. They keep the resource version at which they were last complete.
+    /// Partitions with a failed write. They keep the resource version at which they were last
+    /// complete.
     incomplete: HashSet<Arc<str>>,
 }
 

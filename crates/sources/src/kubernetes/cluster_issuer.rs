@@ -1,6 +1,7 @@
 //! The keys with which the API server signs ServiceAccount tokens.
 //!
-//! They come from the API server itself, whatever its `jwks_uri` is, so the credentials of the gateway go nowhere else.
+//! They come from the API server itself, whatever its `jwks_uri` is, so the credentials of the
+//! gateway go nowhere else.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -26,7 +27,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_secs(2);
 /// Longest delay of the initial sync.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// What distributions pass as `--api-audiences`. Only a ServiceAccount token of the gateway shows the actual ones.
+/// What distributions pass as `--api-audiences`. Only a ServiceAccount token of the gateway shows
+/// the actual ones.
 const USUAL_AUDIENCES: [&str; 6] = [
     "api",
     "k3s",

@@ -27,7 +27,8 @@ pub async fn read_config_map(api: &Api, name: &ObjectName) -> Result<Option<Conf
         .find_map(|object| decode(resource, &object.document)))
 }
 
-/// Reads the ConfigMap from the on-disk cache in `folder`. `Some(None)` if it is known not to exist. Blocks on I/O.
+/// Reads the ConfigMap from the on-disk cache in `folder`. `Some(None)` if it is known not to
+/// exist. Blocks on I/O.
 pub fn cached_config_map(
     api: &Api,
     folder: PathBuf,

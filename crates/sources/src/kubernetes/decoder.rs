@@ -32,8 +32,8 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    /// Adds an object and its diagnostics to `delta`. A later event in the same burst must be able to clear these
-    /// diagnostics before they are sent.
+    /// Adds an object and its diagnostics to `delta`. A later event in the same burst must be able
+    /// to clear these diagnostics before they are sent.
     pub fn apply(&mut self, delta: &mut Delta, object: &ApiObject<'_>) -> ObjectName {
         let mut diagnostics = Diagnostics::new();
         let decoded = refusals::decode(

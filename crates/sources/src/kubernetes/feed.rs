@@ -1,6 +1,7 @@
 //! Forwards the changed objects and the state of one watch.
 //!
-//! A list is compared with the known objects, so a relist is cheap and never removes objects temporarily.
+//! A list is compared with the known objects, so a relist is cheap and never removes objects
+//! temporarily.
 
 mod failures;
 mod restore;
@@ -103,7 +104,8 @@ impl Feed {
         }
     }
 
-    /// Records that another watch has already sent this single object, so that the next list updates or deletes it.
+    /// Records that another watch has already sent this single object, so that the next list
+    /// updates or deletes it.
     pub fn assume(&mut self, was_sent: bool) {
         if was_sent && let Some(name) = &self.target.object {
             self.known.insert(name.clone(), Box::default());
@@ -176,7 +178,8 @@ impl Feed {
         }
     }
 
-    /// Collects a page, and sends the differences after the last one. A failed or cancelled list sends nothing.
+    /// Collects a page, and sends the differences after the last one. A failed or cancelled list
+    /// sends nothing.
     pub async fn take_page(&mut self, page: Page<'_>) {
         if page.is_first {
             self.listing = Listing::default();

@@ -1,5 +1,5 @@
-//! Watches for single objects that something refers to and that no other watch covers, whether they exist or not. If
-//! there are too many, the rest is polled.
+//! Watches for single objects that something refers to and that no other watch covers, whether they
+//! exist or not. If there are too many, the rest is polled.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::pin::pin;

@@ -1,5 +1,5 @@
-//! Polling of referenced objects that exceed the limit for watches. Namespaces take turns, so that one with many
-//! references delays only itself.
+//! Polling of referenced objects that exceed the limit for watches. Namespaces take turns, so that
+//! one with many references delays only itself.
 
 use std::collections::{HashMap, HashSet};
 use std::future::pending;
@@ -18,7 +18,8 @@ use super::watch::TargetWatch;
 const MIN_ROUND: Duration = Duration::from_secs(30);
 /// Minimum pause between two requests.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
-/// The initial sync waits for a namespace until this many of its objects were read, or did not exist.
+/// The initial sync waits for a namespace until this many of its objects were read, or did not
+/// exist.
 const AWAITED_READS: usize = 1024;
 pub(super) const AWAITED_MISSES: usize = 32;
 

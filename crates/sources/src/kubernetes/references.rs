@@ -1,5 +1,5 @@
-//! References to objects that no watch of a whole kind covers: ConfigMaps, and Secrets whose type is not
-//! `kubernetes.io/tls`.
+//! References to objects that no watch of a whole kind covers: ConfigMaps, and Secrets whose type
+//! is not `kubernetes.io/tls`.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -157,8 +157,9 @@ impl References {
         }
     }
 
-    /// Missing objects by priority: those from settings, then those that exist, then the rest. Within each group,
-    /// namespaces alternate, so that a namespace with many references does not displace others.
+    /// Missing objects by priority: those from settings, then those that exist, then the rest.
+    /// Within each group, namespaces alternate, so that a namespace with many references does not
+    /// displace others.
     pub fn missing(&self) -> Vec<NamedObject> {
         let mut turns = HashMap::<_, usize>::new();
         let mut ranked = Vec::with_capacity(self.missing.len());
@@ -193,13 +194,14 @@ impl References {
         self.found.contains(reference)
     }
 
-    /// Returns and resets the objects that a watch of a whole kind has taken over. Their state by name is outdated,
-    /// even if they are missing again.
+    /// Returns and resets the objects that a watch of a whole kind has taken over. Their state by
+    /// name is outdated, even if they are missing again.
     pub fn take_taken_over(&mut self) -> HashSet<NamedObject> {
         std::mem::take(&mut self.taken_over)
     }
 
-    /// Returns and resets the objects whose diagnostics must be removed, because another watch reports them now.
+    /// Returns and resets the objects whose diagnostics must be removed, because another watch
+    /// reports them now.
     pub fn take_to_clear(&mut self) -> Vec<NamedObject> {
         std::mem::take(&mut self.to_clear)
     }
@@ -214,8 +216,9 @@ fn id_of(object: &Object) -> NamedObject {
     (object.kind(), object.metadata().name.clone())
 }
 
-/// The ConfigMaps without which more would be allowed: settings, header rules that remove or add protective fields, and
-/// revocation lists. The initial sync waits for them. The absence of any other object closes what depends on it.
+/// The ConfigMaps without which more would be allowed: settings, header rules that remove or add
+/// protective fields, and revocation lists. The initial sync waits for them. The absence of any
+/// other object closes what depends on it.
 pub fn required_config_maps(settings: &Settings) -> BTreeSet<NamedObject> {
     let lists = if follows_mesh(settings) {
         settings.mesh_trust_bundle.lists()

@@ -26,7 +26,8 @@ pub(super) struct WatchTarget {
 }
 
 impl WatchTarget {
-    /// All objects of a kind in `namespace`, or in the cluster. `None` for kinds that are only watched by name.
+    /// All objects of a kind in `namespace`, or in the cluster. `None` for kinds that are only
+    /// watched by name.
     pub fn all(
         resource: &'static Resource,
         namespace: Option<&str>,
@@ -65,7 +66,8 @@ impl WatchTarget {
             collection,
             object: None,
             name,
-            // Names of kinds and namespaces contain neither `@` nor `.`, which `named_partition` uses.
+            // Names of kinds and namespaces contain neither `@` nor `.`, which `named_partition`
+            // uses.
             partition: namespace.map_or_else(
                 || plural.to_owned(),
                 |namespace| format!("{plural}@{namespace}"),
@@ -111,8 +113,8 @@ pub(super) fn named_partition(resource: &Resource) -> String {
     format!("{}.named", resource.kind.plural())
 }
 
-/// Empty folder in the on-disk cache that records that an object was read. Without it, an object that is missing from
-/// the cache may exist.
+/// Empty folder in the on-disk cache that records that an object was read. Without it, an object
+/// that is missing from the cache may exist.
 pub(super) fn receipt_partition(resource: &Resource, name: &ObjectName) -> String {
     format!("{}.read/{name}", resource.kind.plural())
 }

@@ -74,7 +74,8 @@ impl TargetWatch {
     /// Lists once, without watching.
     ///
     /// # Errors
-    /// The list failed. The last known objects stay in use, from the on-disk cache if there are no others.
+    /// The list failed. The last known objects stay in use, from the on-disk cache if there are no
+    /// others.
     pub async fn list_once(&mut self) -> Result<(), ApiError> {
         self.feed.prepare_retries();
         loop {

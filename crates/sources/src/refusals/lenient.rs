@@ -1,13 +1,15 @@
-//! Reads the structure of a text that the parser rejects or died of, from its indentation and brackets. It accepts any
-//! text, in one pass and without recursion. A missing quote, bracket or colon only affects its line. White space in
-//! scalars of several lines is not exact, so it can only be used to close.
+//! Reads the structure of a text that the parser rejects or died of, from its indentation and
+//! brackets. It accepts any text, in one pass and without recursion. A missing quote, bracket or
+//! colon only affects its line. White space in scalars of several lines is not exact, so it can
+//! only be used to close.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 
 /// Deeper collections are merged into their parent.
 const MAX_DEPTH: usize = 16;
-/// The value of a key until it is read, and the key of a value without one. No node has this position.
+/// The value of a key until it is read, and the key of a value without one. No node has this
+/// position.
 const MISSING: usize = usize::MAX;
 const BLANKS: [char; 2] = [' ', '\t'];
 const BREAKS: [char; 2] = ['\n', '\r'];
@@ -349,8 +351,8 @@ impl<'a> Reader<'a> {
         self.take(self.rest.find(is_end).unwrap_or(usize::MAX))
     }
 
-    /// Skips the rest of the line. Returns the following lines that are indented more than their collection, and
-    /// `is_part` of the scalar.
+    /// Skips the rest of the line. Returns the following lines that are indented more than their
+    /// collection, and `is_part` of the scalar.
     fn take_continuation(&mut self, is_part: fn(&str) -> bool) -> &'a str {
         self.take_until(|char| BREAKS.contains(&char));
         let indent = self.open.last().and_then(|(_, indent)| *indent);
@@ -390,7 +392,8 @@ impl<'a> Reader<'a> {
 
     /// Reads a quoted scalar, and resolves its escapes.
     ///
-    /// Ends before a line that is not indented more than the first one, if the closing quote is missing.
+    /// Ends before a line that is not indented more than the first one, if the closing quote is
+    /// missing.
     fn quoted(&mut self, quote: char) -> Cow<'a, str> {
         self.take(1);
         let mut text = Cow::Borrowed("");

@@ -1,5 +1,5 @@
-//! What the Ingress or the policies of a refused text cover. It takes the keys in their order and ignores the structure,
-//! which may be damaged, so it can only be used to close.
+//! What the Ingress or the policies of a refused text cover. It takes the keys in their order and
+//! ignores the structure, which may be damaged, so it can only be used to close.
 
 use std::collections::{BTreeSet, HashSet};
 use std::mem::replace;
@@ -56,7 +56,8 @@ impl<'a> Outline<'a> {
                         .map(|[_, value]| text(*value))
                         .find(|time| !time.is_empty()));
 
-                    // A host can follow its paths. With several, a dash is missing, and only the order tells.
+                    // A host can follow its paths. With several, a dash is missing, and only the
+                    // order tells.
                     if let (Some(host), 1) = (named("host").next(), named("host").count()) {
                         scalars.extend(host.map(text));
                         moved.extend(*host);

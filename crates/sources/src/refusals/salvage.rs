@@ -1,4 +1,5 @@
-//! What an unreadable document names: objects with their guards, hosts and paths. The result can only be used to close.
+//! What an unreadable document names: objects with their guards, hosts and paths. The result can
+//! only be used to close.
 
 #[cfg(test)]
 mod tests;
@@ -31,8 +32,8 @@ const SECTIONS: [&str; 10] = [
     "rules",
 ];
 
-/// Passes each object of a kind with a stand-in to `visit`. It has no name if that or its namespace is unreadable.
-/// Returns `false` if the text, or one of its objects, is too large.
+/// Passes each object of a kind with a stand-in to `visit`. It has no name if that or its namespace
+/// is unreadable. Returns `false` if the text, or one of its objects, is too large.
 pub(super) fn objects(text: &str, visit: &mut dyn FnMut(Kind, Value)) -> bool {
     // No-break spaces come from copying a web page.
     let text = text.replace('\u{a0}', " ");

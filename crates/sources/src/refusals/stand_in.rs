@@ -180,7 +180,8 @@ fn closed_path(entry: &Element<'_>) -> Value {
     }
 }
 
-/// Gives an Ingress a rule without paths for each valid host. In a document, each would take a kilobyte.
+/// Gives an Ingress a rule without paths for each valid host. In a document, each would take a
+/// kilobyte.
 pub(super) fn with_hosts(object: Object, hosts: BTreeSet<Option<&str>>) -> Option<Object> {
     let Object::Ingress(mut ingress) = object else {
         return None;

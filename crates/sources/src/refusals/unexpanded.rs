@@ -1,4 +1,5 @@
-//! What a refused text covers. It is read without expanding aliases: an alias is one more reference to its node.
+//! What a refused text covers. It is read without expanding aliases: an alias is one more reference
+//! to its node.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -23,7 +24,8 @@ pub(super) struct Graph<'a> {
     allowance: Cell<Option<usize>>,
 }
 
-/// The routes of a document or a `List`, without their rules. Each closes the paths of its namespace on its hostnames.
+/// The routes of a document or a `List`, without their rules. Each closes the paths of its
+/// namespace on its hostnames.
 pub(super) fn routes(graph: &Graph<'_>) -> Vec<(Kind, Value)> {
     let mut routes = Vec::new();
     let mut pending = vec![(0, None)];

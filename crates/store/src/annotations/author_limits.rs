@@ -9,8 +9,9 @@ use portcullis_snippets::name_pattern;
 
 use super::{ISSUE_CERTIFICATE, OWN_PREFIX};
 
-/// The names of each level above `Low`, as in ingress-nginx. A name can end with `*`. Ours have the level of those that
-/// reach as far: `High` if the gateway sends requests to a server that the author names.
+/// The names of each level above `Low`, as in ingress-nginx. A name can end with `*`. Ours have the
+/// level of those that reach as far: `High` if the gateway sends requests to a server that the
+/// author names.
 const RISKS: [(Risk, &str); 3] = [
     (
         Risk::Critical,
@@ -18,19 +19,22 @@ const RISKS: [(Risk, &str); 3] = [
     ),
     (
         Risk::High,
-        "auth-signin auth-tls-error-page auth-tls-match-cn auth-url jwt-* mirror-host mirror-target \
-         modsecurity-transaction-id oidc-* proxy-ssl-name server-alias upstream-hash-by",
+        "auth-signin auth-tls-error-page auth-tls-match-cn auth-url jwt-* mirror-host \
+         mirror-target modsecurity-transaction-id oidc-* proxy-ssl-name server-alias \
+         upstream-hash-by",
     ),
     (
         Risk::Medium,
-        "affinity-mode allowlist-source-range api-key-* app-root auth-cache-* auth-proxy-set-headers auth-realm \
-         auth-request-redirect auth-response-headers auth-secret auth-signin-redirect-param auth-tls-secret \
-         auth-tls-verify-client blacklist-source-range canary-by-* cors-allow-headers cors-allow-methods \
-         cors-allow-origin cors-expose-headers custom-headers denylist-source-range fastcgi-* fixed-response-* \
-         force-ssl-redirect opentelemetry-operation-name permanent-redirect preserve-trailing-slash proxy-body-size \
-         proxy-cookie-* proxy-next-upstream proxy-redirect-* proxy-ssl-ciphers proxy-ssl-secret rewrite-target \
-         session-cookie-domain session-cookie-expires session-cookie-max-age session-cookie-name \
-         session-cookie-path temporal-redirect whitelist-source-range x-forwarded-prefix",
+        "affinity-mode allowlist-source-range api-key-* app-root auth-cache-* \
+         auth-proxy-set-headers auth-realm auth-request-redirect auth-response-headers \
+         auth-secret auth-signin-redirect-param auth-tls-secret auth-tls-verify-client \
+         blacklist-source-range canary-by-* cors-allow-headers cors-allow-methods \
+         cors-allow-origin cors-expose-headers custom-headers denylist-source-range fastcgi-* \
+         fixed-response-* force-ssl-redirect opentelemetry-operation-name permanent-redirect \
+         preserve-trailing-slash proxy-body-size proxy-cookie-* proxy-next-upstream \
+         proxy-redirect-* proxy-ssl-ciphers proxy-ssl-secret rewrite-target session-cookie-domain \
+         session-cookie-expires session-cookie-max-age session-cookie-name session-cookie-path \
+         temporal-redirect whitelist-source-range x-forwarded-prefix",
     ),
 ];
 
@@ -100,8 +104,9 @@ fn risk_of(name: &str) -> Risk {
         .map_or(Risk::Low, |(risk, _)| *risk)
 }
 
-/// The annotations that still count for an Ingress that breaks a limit. Without them, other routes would serve its
-/// requests, it would take the paths of its main Ingress, or its hosts would open to clients without a certificate.
+/// The annotations that still count for an Ingress that breaks a limit. Without them, other routes
+/// would serve its requests, it would take the paths of its main Ingress, or its hosts would open
+/// to clients without a certificate.
 pub(crate) fn remaining(annotations: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     const KEPT: [&str; 9] = [
         "auth-tls-match-cn",

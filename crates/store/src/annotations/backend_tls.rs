@@ -66,21 +66,23 @@ fn available<T>(
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Secret for TLS connections to backends (`backend-protocol` `HTTPS` or `GRPCS`): `tls.crt` and `tls.key`
-    /// contain the client certificate of the gateway, `ca.crt` the CA for `proxy-ssl-verify`. Each part is optional.
-    /// Changes apply to new connections. If the Secret is missing or invalid, requests get 503.
+    /// Secret for TLS connections to backends (`backend-protocol` `HTTPS` or `GRPCS`): `tls.crt`
+    /// and `tls.key` contain the client certificate of the gateway, `ca.crt` the CA for
+    /// `proxy-ssl-verify`. Each part is optional. Changes apply to new connections. If the Secret
+    /// is missing or invalid, requests get 503.
     "proxy-ssl-secret": ROUTE_SECRET => |stated, secret| stated.route.backend.tls().secret = Some(secret),
         Ignored, "no client certificate", "shop/backend-tls";
-    /// Verifies the certificates of backends. They must be issued by a CA in `ca.crt` of `proxy-ssl-secret`, or without
-    /// it by a public CA or one of the machine, and contain the name in `proxy-ssl-name`. If the Secret also has a `ca.crl`, it
-    /// must contain a valid revocation list for every CA in the chain. If the verification fails, the client gets
-    /// 502.
+    /// Verifies the certificates of backends. They must be issued by a CA in `ca.crt` of
+    /// `proxy-ssl-secret`, or without it by a public CA or one of the machine, and contain the name
+    /// in `proxy-ssl-name`. If the Secret also has a `ca.crl`, it must contain a valid revocation
+    /// list for every CA in the chain. If the verification fails, the client gets 502.
     "proxy-ssl-verify": ON_OFF => |stated, on| stated.route.backend.tls().verify = on,
         Narrows {
             apply: |stated| stated.route.backend.tls().verify = true,
             consequence: "Backends are verified until the value is corrected",
         }, "`off`", "on";
-    /// Maximum number of intermediate certificates in the chain of a backend, if `proxy-ssl-secret` has a `ca.crt`.
+    /// Maximum number of intermediate certificates in the chain of a backend, if `proxy-ssl-secret`
+    /// has a `ca.crt`.
     "proxy-ssl-verify-depth": COUNT => |stated, depth| stated.route.backend.tls().depth = Some(depth),
         Ignored, "`1`", "2";
     /// Name that the certificate of the backend must contain. The gateway also sends it as SNI.

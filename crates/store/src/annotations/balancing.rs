@@ -1,4 +1,5 @@
-//! Ejection and slow start. These annotations belong to Services, because several routes can use the same endpoints.
+//! Ejection and slow start. These annotations belong to Services, because several routes can use
+//! the same endpoints.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +15,16 @@ use super::service_row::{ServiceAnnotation, problem};
 pub(super) const ROWS: [ServiceAnnotation; 2] = [
     ServiceAnnotation {
         name: "eject-endpoints",
-        doc: "[Ejects](backends.md#ejection) endpoints of the Service that time out or respond with 502 to 504 while their peers succeed.",
+        doc: "[Ejects](backends.md#ejection) endpoints of the Service that time out or respond \
+              with 502 to 504 while their peers succeed.",
         expects: "`true` or `false`",
         default: "the setting `eject-endpoints`",
         example: "false",
     },
     ServiceAnnotation {
         name: "slow-start",
-        doc: "Seconds in which an endpoint that is new or has recovered [reaches its full share](backends.md#slow-start) of the requests.",
+        doc: "Seconds in which an endpoint that is new or has recovered [reaches its full \
+              share](backends.md#slow-start) of the requests.",
         expects: "a whole number of seconds, at least 1",
         default: "new endpoints get their full share immediately",
         example: "60",

@@ -8,7 +8,8 @@ use super::row::OnInvalid::Ignored;
 use super::row::{Annotation, OnInvalid, Reader, annotations};
 
 const ORIGINS: Reader<Origins> = Reader {
-    expects: "`*`, or origins such as `https://example.com`, `https://*.example.com:8443` or `null`, separated by commas",
+    expects: "`*`, or origins such as `https://example.com`, `https://*.example.com:8443` or \
+              `null`, separated by commas",
     read: |value| origins(value.text),
 };
 
@@ -34,13 +35,13 @@ const NO_ORIGIN: OnInvalid = OnInvalid::Narrows {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Enables CORS: the gateway answers preflight requests, even over plain HTTP with `ssl-redirect`, and replaces
-    /// the `Access-Control-*` headers of the backend. The annotations `cors-*` set which cross-origin requests are
-    /// allowed.
+    /// Enables CORS: the gateway answers preflight requests, even over plain HTTP with
+    /// `ssl-redirect`, and replaces the `Access-Control-*` headers of the backend. The annotations
+    /// `cors-*` set which cross-origin requests are allowed.
     "enable-cors": SWITCH => |stated, on| stated.cors.is_enabled = on,
         Ignored, "`false`", "true";
-    /// Allowed origins. `https://*.example.com` matches one additional label. `*` allows all origins, but browsers
-    /// then send no cookies.
+    /// Allowed origins. `https://*.example.com` matches one additional label. `*` allows all
+    /// origins, but browsers then send no cookies.
     "cors-allow-origin": ORIGINS => |stated, origins| stated.cors.rules.origins = origins,
         NO_ORIGIN, "`*`", "https://shop.example.com, https://*.example.com";
     /// Allowed methods.

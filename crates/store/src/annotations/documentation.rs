@@ -87,7 +87,8 @@ const LISTS: [List; 5] = [
     ),
     (
         |treatment| matches!(treatment, Treatment::UnrelatedCode),
-        "nginx configuration that does not affect routes. Never executed, and reported as the error `SnippetRefused`:",
+        "nginx configuration that does not affect routes. Never executed, and reported as the \
+         error `SnippetRefused`:",
     ),
 ];
 

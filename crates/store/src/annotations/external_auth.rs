@@ -71,7 +71,8 @@ fn endpoint_of(url: &str, authority: &str) -> Option<Endpoint> {
     })
 }
 
-/// Parses the DNS name of a Service: `NAME.NAMESPACE.svc`, optionally followed by the cluster domain.
+/// Parses the DNS name of a Service: `NAME.NAMESPACE.svc`, optionally followed by the cluster
+/// domain.
 fn service_of(endpoint: &Endpoint) -> Option<ServiceBackend> {
     let Endpoint::Name { host, port } = endpoint else {
         return None;
@@ -110,7 +111,8 @@ const FIELD_MAP: Reader<(ObjectName, Variables)> = Reader {
 };
 
 const SIGN_IN: Reader<(Box<str>, Variables)> = Reader {
-    expects: "an `http` or `https` URL or a path, with variables such as `$host` or `$escaped_request_uri`",
+    expects: "an `http` or `https` URL or a path, with variables such as `$host` or \
+              `$escaped_request_uri`",
     read: |value| {
         let origin = if value.text.starts_with('/') {
             "$scheme://$http_host"
@@ -152,12 +154,13 @@ const METHOD: Reader<Method> = Reader {
 };
 
 const FIELDS: Reader<Box<[HeaderName]>> = Reader {
-    expects: "header names, separated by commas, except `Host` and those for framing and the connection",
+    expects: "header names, separated by commas, except `Host` and those for framing and the \
+              connection",
     read: |value| entries(value.text)?.map(identity_field).collect(),
 };
 
-/// The name of a field that tells the backend who the client is. Fields for framing, routing and the connection must
-/// not be set for the backend.
+/// The name of a field that tells the backend who the client is. Fields for framing, routing and
+/// the connection must not be set for the backend.
 pub(crate) fn identity_field(name: &str) -> Result<HeaderName, Invalid> {
     let name: HeaderName = token(name)?.parse().map_err(|_| Invalid::Value)?;
     if is_control_field(&name) {
@@ -210,16 +213,18 @@ fn lifetimes(group: &str) -> Result<Vec<(StatusCode, Duration)>, Invalid> {
 const OF_AUTH_URL: Access = Access::OptionOf(&["auth-url"]);
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// URL of a service that authenticates each request. It receives the request headers without the body. A 2xx
-    /// response allows the request. With 401, `auth-signin` applies; 403 is sent to the client. With any other status
-    /// or without a response, the request gets 500. See [external authentication](external-authentication.md).
+    /// URL of a service that authenticates each request. It receives the request headers without
+    /// the body. A 2xx response allows the request. With 401, `auth-signin` applies; 403 is sent to
+    /// the client. With any other status or without a response, the request gets 500. See [external
+    /// authentication](external-authentication.md).
     "auth-url": AUTH_URL => |stated, (url, server)| {
             stated.login.server = server;
             stated.login.url = Some(url);
         },
         Closes, "no external authentication", "http://oauth2-proxy.auth.svc.cluster.local:4180/oauth2/auth", Guard;
-    /// Redirects clients that are not authenticated to this page (302) instead of responding with 401. Unless the URL
-    /// already contains it, the parameter `rd` with the URL of the request is added.
+    /// Redirects clients that are not authenticated to this page (302) instead of responding
+    /// with 401. Unless the URL already contains it, the parameter `rd` with the URL of the request
+    /// is added.
     "auth-signin": SIGN_IN => |stated, (url, own)| (stated.login.sign_in, stated.login.variables) = (Some(url), own),
         Ignored, "the response 401", "https://$host/oauth2/start?rd=$escaped_request_uri", OF_AUTH_URL;
     /// Parameter of `auth-signin` for the URL of the request.
@@ -228,11 +233,12 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Method of requests to `auth-url`.
     "auth-method": METHOD => |stated, method| stated.login.method = Some(method),
         Ignored, "`GET`", "HEAD", OF_AUTH_URL;
-    /// Headers from the response of `auth-url` that are sent to the backend. They replace those of the client.
-    /// `Host` and fields for framing and the connection are not allowed.
+    /// Headers from the response of `auth-url` that are sent to the backend. They replace those of
+    /// the client. `Host` and fields for framing and the connection are not allowed.
     "auth-response-headers": FIELDS => |stated, fields| stated.login.response_fields = fields,
         Closes, "none", "X-Auth-Request-User, X-Auth-Request-Email", OF_AUTH_URL;
-    /// ConfigMap with headers for requests to `auth-url`. Values can contain [variables](snippets.md#variables).
+    /// ConfigMap with headers for requests to `auth-url`. Values can contain
+    /// [variables](snippets.md#variables).
     "auth-proxy-set-headers":
         FIELD_MAP => |stated, (name, own)| (stated.login.request_fields, stated.login.variables) = (Some(name), own),
         Closes, "none", "auth-headers", OF_AUTH_URL;
@@ -254,8 +260,8 @@ pub const ROWS: &[Annotation] = annotations! {
         Ignored, "`true`", "false";
 };
 
-/// External authentication for all routes, from the settings `global-auth-*`. Errors contain the invalid setting and
-/// the expected value.
+/// External authentication for all routes, from the settings `global-auth-*`. Errors contain the
+/// invalid setting and the expected value.
 pub fn global_login(settings: &Settings) -> Result<Option<Box<Login>>, (String, String)> {
     if settings.global_auth_url.is_none() {
         return Ok(None);

@@ -1,5 +1,5 @@
-//! Annotations that have no effect where they stand: those of other controllers, and known names without the right
-//! prefix. `misplaced` reports those among them that restrict access.
+//! Annotations that have no effect where they stand: those of other controllers, and known names
+//! without the right prefix. `misplaced` reports those among them that restrict access.
 
 use std::collections::BTreeMap;
 

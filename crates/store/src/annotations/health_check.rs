@@ -1,4 +1,5 @@
-//! Active health checks. These annotations belong to Services, because several Ingresses can use the same endpoints.
+//! Active health checks. These annotations belong to Services, because several Ingresses can use
+//! the same endpoints.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +20,14 @@ const MAX_PATH_LENGTH: usize = 1024;
 pub(super) const ROWS: [ServiceAnnotation; 2] = [
     ServiceAnnotation {
         name: PATH,
-        doc: "Enables active health checks: the gateway sends `GET` requests for this path to each endpoint of the Service. A check succeeds with a 2xx or 3xx response within 5 seconds. After three consecutive failures, the endpoint gets no requests until a check succeeds. If all endpoints fail, all are used. Checks use HTTPS if the port of the Service has `appProtocol: https` or the Ingress has `backend-protocol: HTTPS`; gRPC backends are not checked. Only for manifests in a folder: in a cluster, the readiness of the pods applies, and the annotation is reported as `UnsupportedAnnotation`.",
+        doc: "Enables active health checks: the gateway sends `GET` requests for this path to \
+              each endpoint of the Service. A check succeeds with a 2xx or 3xx response within 5 \
+              seconds. After three consecutive failures, the endpoint gets no requests until a \
+              check succeeds. If all endpoints fail, all are used. Checks use HTTPS if the port \
+              of the Service has `appProtocol: https` or the Ingress has `backend-protocol: \
+              HTTPS`; gRPC backends are not checked. Only for manifests in a folder: in a \
+              cluster, the readiness of the pods applies, and the annotation is reported as \
+              `UnsupportedAnnotation`.",
         expects: "a path that starts with `/`, optionally with a query",
         default: "no health checks",
         example: "/healthz",
@@ -51,7 +59,8 @@ pub fn health_check(
             .filter(|(_, value)| value.is_some())
         {
             let message = format!(
-                "{name} has no effect in a cluster: the readiness of the pods applies. Define a readinessProbe instead."
+                "{name} has no effect in a cluster: the readiness of the pods applies. Define a \
+                 readinessProbe instead."
             );
             problems.push(without_effect(service, name, message));
         }

@@ -33,8 +33,9 @@ const WINDOW: Reader<Duration> = Reader {
 };
 
 const KEY: Reader<LimitKey> = Reader {
-    expects: "text with variables of the request such as `$remote_addr` or `$http_NAME`, or one of `identity:claim:NAME`, \
-              `identity:login`, `identity:api-key`, `identity:user` and `identity:certificate`",
+    expects: "text with variables of the request such as `$remote_addr` or `$http_NAME`, or one \
+              of `identity:claim:NAME`, `identity:login`, `identity:api-key`, `identity:user` and \
+              `identity:certificate`",
     read: |value| match value.text.split_once(':') {
         Some((start, name)) if start.eq_ignore_ascii_case("identity") => {
             identity(name).ok_or(Invalid::Value)
@@ -66,16 +67,16 @@ const OF_GLOBAL_RATE: Access = Access::OptionOf(&["global-rate-limit"]);
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Maximum requests per second of one client to all routes of the Ingress, plus a burst
-    /// (`limit-burst-multiplier`). Further requests get **503** (setting `limit-req-status-code`). See
-    /// `whitelist-source-range` for the client address; IPv6 addresses share a limit per /64. Each replica of the
-    /// gateway counts separately, unless `limit-shared` is set.
+    /// (`limit-burst-multiplier`). Further requests get **503** (setting `limit-req-status-code`).
+    /// See `whitelist-source-range` for the client address; IPv6 addresses share a limit per /64.
+    /// Each replica of the gateway counts separately, unless `limit-shared` is set.
     "limit-rps": LIMIT => |stated, number| stated.limits.per_second = number,
         Closes, "no limit", "10", Guard;
     /// Maximum requests per minute, like `limit-rps`. If both are set, both apply.
     "limit-rpm": LIMIT => |stated, number| stated.limits.per_minute = number,
         Closes, "no limit", "300", Guard;
-    /// Maximum concurrent requests of one client, including WebSockets. Further requests get **503** (setting
-    /// `limit-conn-status-code`).
+    /// Maximum concurrent requests of one client, including WebSockets. Further requests get
+    /// **503** (setting `limit-conn-status-code`).
     "limit-connections": LIMIT => |stated, number| stated.limits.connections = number,
         Closes, "no limit", "20", Guard;
     /// Burst size for `limit-rps` and `limit-rpm`, as a multiple of the limit.
@@ -99,9 +100,9 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Same as `limit-whitelist`, but takes precedence.
     "limit-allowlist": NETWORKS => |stated, networks| stated.limits.exempt = networks,
         Ignored, "none", NETWORKS_EXAMPLE, OF_LIMIT;
-    /// Requests of one client in `global-rate-limit-window`, which all replicas
-    /// [count together](rate-limits.md#replicas). They may arrive at once. Further requests get **429** (setting
-    /// `global-rate-limit-status-code`) with `Retry-After`.
+    /// Requests of one client in `global-rate-limit-window`, which all replicas [count
+    /// together](rate-limits.md#replicas). They may arrive at once. Further requests get **429**
+    /// (setting `global-rate-limit-status-code`) with `Retry-After`.
     "global-rate-limit": LIMIT => |stated, number| stated.limits.global.requests = Some(number),
         Closes, "no limit", "100", Guard;
     /// Time in which a client regains all requests of `global-rate-limit`, which requires it.

@@ -8,7 +8,8 @@ use super::row::OnInvalid::Ignored;
 use super::row::{Annotation, Reader, annotations};
 use crate::routes::effects::LoginServer;
 
-/// Like `auth-url`, but accepts the redundant slash before `$request_uri` that ingress-nginx documents.
+/// Like `auth-url`, but accepts the redundant slash before `$request_uri` that ingress-nginx
+/// documents.
 const TARGET: Reader<(Location, LoginServer)> = Reader {
     expects: AUTH_URL.expects,
     read: |value| {
@@ -21,12 +22,13 @@ const TARGET: Reader<(Location, LoginServer)> = Reader {
 
 pub const ROWS: &[Annotation] = annotations! {
     /// Sends a copy of each request to this URL, after access control. It is
-    /// [reached](external-authentication.md#reaching-the-service) like `auth-url`. Responses are ignored. Requests are
-    /// not mirrored [under load](limits.md#memory).
+    /// [reached](external-authentication.md#reaching-the-service) like `auth-url`. Responses are
+    /// ignored. Requests are not mirrored [under load](limits.md#memory).
     "mirror-target": TARGET => |stated, target| stated.mirror.target = Some(target),
         Ignored, "none", "https://test.example.com$request_uri";
-    /// Includes the request body in copies. Unless the body is [buffered](backends.md#request-buffering), a copy is aborted
-    /// if its server falls more than 1 MiB behind.
+    /// Includes the request body in copies. Unless the body is
+    /// [buffered](backends.md#request-buffering), a copy is aborted if its server falls more than 1
+    /// MiB behind.
     "mirror-request-body": ON_OFF => |stated, on| stated.mirror.is_without_body = !on,
         Ignored, "`on`", "off";
     /// The `Host` of copies.

@@ -1,5 +1,5 @@
-//! Access annotations that the gateway does not read, so that the routes stay open: those with a wrong prefix or none,
-//! those among labels, and those on an object without routes.
+//! Access annotations that the gateway does not read, so that the routes stay open: those with a
+//! wrong prefix or none, those among labels, and those on an object without routes.
 
 use std::collections::BTreeMap;
 
@@ -152,7 +152,8 @@ fn is_for_routes(key: &str) -> bool {
     matches!(key.split_once('/'), Some((OWN_PREFIX | NGINX_PREFIX, name)) if row_named(name).is_some())
 }
 
-/// The reason and message for an annotation of a Service that is meant for the gateway, but has no effect.
+/// The reason and message for an annotation of a Service that is meant for the gateway, but has no
+/// effect.
 fn other_on_service(key: &str) -> Option<(Reason, String)> {
     let (prefix, name) = key.split_once('/').unwrap_or(("", key));
     if is_for_routes(key) {

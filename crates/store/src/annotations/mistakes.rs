@@ -50,8 +50,8 @@ impl<'a> Annotated<'a> {
         Problem::warning(reason, message).about(self.object, key)
     }
 
-    /// The keys that close the routes. One with a wrong prefix does not if it is empty or also set correctly: charts
-    /// write the annotations of several controllers.
+    /// The keys that close the routes. One with a wrong prefix does not if it is empty or also set
+    /// correctly: charts write the annotations of several controllers.
     pub fn near_misses(self) -> BTreeMap<&'a str, NearMiss> {
         let mut misses = BTreeMap::new();
         for (key, text) in self.annotations {
@@ -103,7 +103,8 @@ impl<'a> Annotated<'a> {
             .filter(move |(_, row, is_set)| !is_set && restricts(row) && !self.is_set(row.name));
         empty.map(move |(key, row, _)| {
             let message = format!(
-                "The value is empty, so the default applies ({}): set it, or remove the annotation.",
+                "The value is empty, so the default applies ({}): set it, or remove the \
+                 annotation.",
                 row.default
             );
             self.warning(key, Reason::EmptyAnnotation, message)

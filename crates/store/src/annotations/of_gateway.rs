@@ -156,7 +156,8 @@ pub fn select(gateway: &ObjectRef, annotations: &BTreeMap<String, String>) -> Op
     Some(selected)
 }
 
-/// Unlike an Ingress, a Gateway with the switch was written for Portcullis, so every near miss is a mistake.
+/// Unlike an Ingress, a Gateway with the switch was written for Portcullis, so every near miss is a
+/// mistake.
 fn mistaken_guard(key: &str, text: &str) -> Option<&'static str> {
     let is_ours = spelling::is_meant_as_prefix(spelling::split(key, NGINX_PREFIX).0, NGINX_PREFIX);
     spelling::guard(key, NGINX_PREFIX)

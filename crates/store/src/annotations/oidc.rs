@@ -102,8 +102,8 @@ const OWN_PARAMETERS: [&str; 11] = [
 ];
 
 const PARAMETERS: Reader<Box<str>> = Reader {
-    expects: "a query such as `audience=orders&prompt=login`, with `%20` for a space, of up to 1,024 characters and \
-              without the parameters that the gateway sets",
+    expects: "a query such as `audience=orders&prompt=login`, with `%20` for a space, of up to \
+              1,024 characters and without the parameters that the gateway sets",
     read: |value| {
         let is_name = |name: &str| {
             let is_plain = name
@@ -138,17 +138,17 @@ const PAGE: Reader<Box<str>> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Requires a [login](login.md) at this OpenID Connect provider. It must equal `issuer` in the provider's discovery
-    /// document. Browsers without a session are redirected to the provider, and other clients get **401**. Needs
-    /// `oidc-secret` and `oidc-allow`.
+    /// Requires a [login](login.md) at this OpenID Connect provider. It must equal `issuer` in the
+    /// provider's discovery document. Browsers without a session are redirected to the provider,
+    /// and other clients get **401**. Needs `oidc-secret` and `oidc-allow`.
     "oidc-issuer": ISSUER => |stated, issuer| stated.route.oidc().issuer = Some(issuer),
         Closes, "no login", "https://id.example.com/realms/staff", Guard;
-    /// Secret with the keys `client-id`, `client-secret` and `cookie-secret`, and optionally `previous-cookie-secret`.
-    /// If it is missing or incomplete, all requests get 503.
+    /// Secret with the keys `client-id`, `client-secret` and `cookie-secret`, and optionally
+    /// `previous-cookie-secret`. If it is missing or incomplete, all requests get 503.
     "oidc-secret": OWN_SECRET => |stated, secret| stated.route.oidc().secret = Some(secret),
         Closes, "none", "login", Guard;
-    /// The users who may use the routes; others get **403**. `email` and `email_domain` stand for an address that the
-    /// provider has verified. `sub` alone allows every account of the provider.
+    /// The users who may use the routes; others get **403**. `email` and `email_domain` stand for
+    /// an address that the provider has verified. `sub` alone allows every account of the provider.
     "oidc-allow": CLAIM_RULES => |stated, rules| stated.route.oidc().rules = Some(rules),
         Closes, "none", "email_domain = example.com, groups = admins or support", Guard;
     /// Scopes that are requested besides `openid`.
@@ -157,11 +157,12 @@ pub const ROWS: &[Annotation] = annotations! {
     /// Time from a login, or from the last renewal, to the end of the session.
     "oidc-session-lifetime": LIFETIME => |stated, lifetime| stated.route.oidc().lifetime = Some(lifetime),
         Closes, "`8h`", "1h";
-    /// [Renews sessions](login.md#renewal) by a refresh token. A user whom the provider disables loses access within
-    /// this time, and an active one stays logged in.
+    /// [Renews sessions](login.md#renewal) by a refresh token. A user whom the provider disables
+    /// loses access within this time, and an active one stays logged in.
     "oidc-renew-interval": INTERVAL => |stated, interval| stated.route.oidc().options.renewal = Some(interval),
         Closes, "no renewal", "5m";
-    /// The backend gets the [access token](login.md#the-access-token) in this header; in `Authorization`, after `Bearer`.
+    /// The backend gets the [access token](login.md#the-access-token) in this header; in
+    /// `Authorization`, after `Bearer`.
     "oidc-access-token-header": TOKEN_FIELD => |stated, name| stated.route.oidc().options.token_field = Some(name),
         Closes, "the gateway keeps no access token", "Authorization";
     /// Further parameters for the login page of the provider.
@@ -170,7 +171,8 @@ pub const ROWS: &[Annotation] = annotations! {
     /// The page that users see after a logout. Register it at the provider.
     "oidc-logout-redirect": PAGE => |stated, page| stated.route.oidc().after_logout = Some(page),
         Ignored, "a page of the provider", "https://www.example.com/";
-    /// The backend gets all values of this claim in `X-Auth-Request-Groups`. The cookie grows with them.
+    /// The backend gets all values of this claim in `X-Auth-Request-Groups`. The cookie grows with
+    /// them.
     "oidc-pass-groups": CLAIM => |stated, claim| stated.route.oidc().options.passed_groups = Some(claim),
         Closes, "the values of `groups` that `oidc-allow` names on the host", "groups";
     /// Secret whose `ca.crt` verifies the certificate of the provider.

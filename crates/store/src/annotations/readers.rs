@@ -135,14 +135,15 @@ pub const TEXT: Reader<RequestText> = Reader {
 };
 
 pub const TEXT_WITH_GROUPS: Reader<RequestText> = Reader {
-    expects: "text, with variables such as `$request_uri` or `$http_NAME`, or `$1` to `$9` for groups of the path",
+    expects: "text, with variables such as `$request_uri` or `$http_NAME`, or `$1` to `$9` for \
+              groups of the path",
     read: |value| Ok(RequestText::parse_in_snippet(value.text, value.variables)?),
 };
 
 /// `compile` reports invalid names and closes the routes.
 pub const ROUTE_SECRET: Reader<Result<ObjectName, SecretNameError>> = Reader {
-    expects: "the name of a Secret in the namespace of the Ingress, or `NAMESPACE/NAME` with the setting \
-              `allow-cross-namespace-resources`",
+    expects: "the name of a Secret in the namespace of the Ingress, or `NAMESPACE/NAME` with the \
+              setting `allow-cross-namespace-resources`",
     read: |value| {
         let secret = named_object(&value.owner.namespace, value.text, value.namespaces());
         let reference = |name: &ObjectName| Reference {
@@ -156,8 +157,8 @@ pub const ROUTE_SECRET: Reader<Result<ObjectName, SecretNameError>> = Reader {
 };
 
 pub const CONFIG_MAP: Reader<ObjectName> = Reader {
-    expects: "the name of a ConfigMap in the namespace of the Ingress, or `NAMESPACE/NAME` with the setting \
-              `allow-cross-namespace-resources`",
+    expects: "the name of a ConfigMap in the namespace of the Ingress, or `NAMESPACE/NAME` with \
+              the setting `allow-cross-namespace-resources`",
     read: |value| {
         let name = named_object(&value.owner.namespace, value.text, value.namespaces())
             .map_err(|_| Invalid::Value)?;
@@ -176,8 +177,8 @@ pub const NETWORKS: Reader<Vec<IpNet>> = Reader {
 };
 pub const NETWORKS_EXAMPLE: &str = "10.0.0.0/8, 192.0.2.7";
 
-/// Splits a list at commas and whitespace. Fails if it has no entries: an empty list of networks would allow every
-/// client.
+/// Splits a list at commas and whitespace. Fails if it has no entries: an empty list of networks
+/// would allow every client.
 pub fn entries(value: &str) -> Result<impl Iterator<Item = &str> + Clone, Invalid> {
     let entries = value
         .split([',', ' ', '\t', '\r', '\n'])
@@ -210,7 +211,8 @@ pub fn tokens(value: &str) -> Result<HeaderValue, Invalid> {
     HeaderValue::from_str(&names.join(", ")).map_err(|_| Invalid::Value)
 }
 
-/// Each route and each request fills in the URL, and a variable can be as long as the request's target.
+/// Each route and each request fills in the URL, and a variable can be as long as the request's
+/// target.
 pub fn location(value: &str, own: &[Box<str>]) -> Result<Location, Invalid> {
     if value.len() > 8192 || value.matches('$').count() > 16 {
         return Err(Invalid::Refused(

@@ -53,19 +53,22 @@ fn unless_off<T>(text: &str, parse: impl Fn(&str) -> Option<T>) -> Result<Option
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Start of the URLs in `Location` and `Refresh` headers of the backend that `proxy-redirect-to` replaces. `~`
-    /// starts a regular expression, `~*` one that ignores case; a match replaces the whole URL.
+    /// Start of the URLs in `Location` and `Refresh` headers of the backend that
+    /// `proxy-redirect-to` replaces. `~` starts a regular expression, `~*` one that ignores case; a
+    /// match replaces the whole URL.
     "proxy-redirect-from": FROM => |stated, from| stated.replacements.redirect_from = Some(from),
         Ignored, "the setting `proxy-redirect-from`", "http://";
-    /// Replacement for `proxy-redirect-from`. `$1` to `$9` are the groups of its regular expression.
+    /// Replacement for `proxy-redirect-from`. `$1` to `$9` are the groups of its regular
+    /// expression.
     "proxy-redirect-to": TO => |stated, to| stated.replacements.redirect_to = to,
         Ignored, "no replacement", "https://";
-    /// Replaces the `Domain` of cookies that the backend sets. Supports the regular expressions and variables of
-    /// `proxy-redirect-from` and `proxy-redirect-to`.
+    /// Replaces the `Domain` of cookies that the backend sets. Supports the regular expressions and
+    /// variables of `proxy-redirect-from` and `proxy-redirect-to`.
     "proxy-cookie-domain":
         DOMAIN => |stated, domain| stated.replacements.cookies.push((ResponsePart::CookieDomain, domain)),
         Ignored, "the setting `proxy-cookie-domain`", "shop.internal $host";
-    /// Replaces the start of the `Path` of cookies that the backend sets, like `proxy-cookie-domain`.
+    /// Replaces the start of the `Path` of cookies that the backend sets, like
+    /// `proxy-cookie-domain`.
     "proxy-cookie-path": PATH => |stated, path| stated.replacements.cookies.push((ResponsePart::CookiePath, path)),
         Ignored, "the setting `proxy-cookie-path`", "/ /shop/";
 };

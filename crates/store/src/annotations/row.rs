@@ -24,14 +24,15 @@ pub struct Annotation {
     pub default: &'static str,
     pub example: &'static str,
     pub on_invalid: OnInvalid,
-    /// `None` if the annotation has no part in access control, or one that cannot be lost unnoticed.
+    /// `None` if the annotation has no part in access control, or one that cannot be lost
+    /// unnoticed.
     pub access: Option<Access>,
     /// Applies a value. Changes nothing if it returns an error.
     pub apply: fn(&mut AnnotationValue<'_>, &mut Stated) -> Result<(), Invalid>,
 }
 
-/// Syntax: documentation, `"name": READER => effect, on_invalid, default, example;`. A row for access control ends
-/// with its [`Access`].
+/// Syntax: documentation, `"name": READER => effect, on_invalid, default, example;`. A row for
+/// access control ends with its [`Access`].
 macro_rules! annotations {
     ($(
         $(#[doc = $doc:literal])+
@@ -135,7 +136,8 @@ impl<'a> AnnotationValue<'a> {
         }
     }
 
-    /// The text with the values of `$namespace` and `$ingress_name`, which can then be part of a host name.
+    /// The text with the values of `$namespace` and `$ingress_name`, which can then be part of a
+    /// host name.
     pub fn with_own_names(&self) -> String {
         replace_variables(self.text, |name| {
             let value = match name {

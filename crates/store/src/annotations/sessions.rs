@@ -65,39 +65,46 @@ const SAME_SITE: Reader<SameSite> = Reader {
 };
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Sends requests with the same value to the same endpoint. If an endpoint is added or removed, as few requests
-    /// as possible move to another one. `affinity` takes precedence. With the controller class of ingress-nginx, a
-    /// value has [the same endpoint as there](migrating-from-ingress-nginx.md#sessions).
+    /// Sends requests with the same value to the same endpoint. If an endpoint is added or removed,
+    /// as few requests as possible move to another one. `affinity` takes precedence. With the
+    /// controller class of ingress-nginx, a value has [the same endpoint as
+    /// there](migrating-from-ingress-nginx.md#sessions).
     "upstream-hash-by": TEXT_WITH_GROUPS => |stated, key| stated.sessions.hash_by = Some(key),
         Ignored, "round robin", "$http_x_tenant";
-    /// Maps each value of `upstream-hash-by` to several endpoints, and selects one of them at random.
+    /// Maps each value of `upstream-hash-by` to several endpoints, and selects one of them at
+    /// random.
     "upstream-hash-by-subset": SWITCH => |stated, on| stated.sessions.has_subsets = on,
         Ignored, "`false`", "true";
     /// Number of endpoints for `upstream-hash-by-subset`.
     "upstream-hash-by-subset-size": COUNT => |stated, size| stated.sessions.subset_size = Some(size),
         Ignored, "`3`", "2";
-    /// Load balancing algorithm: `round_robin`; `ewma` selects the endpoint with the lower response time of two;
-    /// `least_conn` selects the one with the fewest open requests. `affinity` and `upstream-hash-by` take precedence.
+    /// Load balancing algorithm: `round_robin`; `ewma` selects the endpoint with the lower response
+    /// time of two; `least_conn` selects the one with the fewest open requests. `affinity` and
+    /// `upstream-hash-by` take precedence.
     "load-balance": ALGORITHM => |stated, algorithm| stated.route.policy.balance = Some(algorithm),
         Ignored, "the setting `load-balance`", "ewma";
-    /// `cookie` enables session affinity (sticky sessions): a cookie identifies the endpoint. It contains no address,
-    /// and all replicas of the gateway interpret it in the same way. If the endpoint is removed, the session moves to
-    /// another one; if it is unreachable, another one responds. With the controller class of ingress-nginx, both
-    /// gateways [read the same cookie](migrating-from-ingress-nginx.md#sessions).
+    /// `cookie` enables session affinity (sticky sessions): a cookie identifies the endpoint. It
+    /// contains no address, and all replicas of the gateway interpret it in the same way. If the
+    /// endpoint is removed, the session moves to another one; if it is unreachable, another one
+    /// responds. With the controller class of ingress-nginx, both gateways [read the same
+    /// cookie](migrating-from-ingress-nginx.md#sessions).
     "affinity": COOKIE => |stated, ()| stated.sessions.by_cookie = true,
         Ignored, "round robin", "cookie";
-    /// `balanced`: a new endpoint takes over some of the sessions. `persistent`: a session stays with its endpoint
-    /// until that is removed. The cookie then contains a hash of the Service name and the endpoint address, so a
-    /// client that knows the name can find the address by trying all of them.
+    /// `balanced`: a new endpoint takes over some of the sessions. `persistent`: a session stays
+    /// with its endpoint until that is removed. The cookie then contains a hash of the Service name
+    /// and the endpoint address, so a client that knows the name can find the address by trying all
+    /// of them.
     "affinity-mode": MODE => |stated, mode| stated.sessions.mode = mode,
         Ignored, "`balanced`", "persistent";
-    /// Name of the session cookie. Services with the same host and cookie path need different names.
+    /// Name of the session cookie. Services with the same host and cookie path need different
+    /// names.
     "session-cookie-name": NAME => |stated, name| stated.sessions.cookie.name = name,
         Ignored, "`INGRESSCOOKIE`", "route";
     /// Lifetime of the session cookie in seconds (`Max-Age`).
     "session-cookie-max-age": LIFETIME => |stated, seconds| stated.sessions.cookie.max_age = Some(seconds),
         Ignored, "`session-cookie-expires`, otherwise the end of the browser session", "172800";
-    /// Same as `session-cookie-max-age`, but as a date (`Expires`) for browsers that do not support `Max-Age`.
+    /// Same as `session-cookie-max-age`, but as a date (`Expires`) for browsers that do not support
+    /// `Max-Age`.
     "session-cookie-expires": LIFETIME => |stated, seconds| stated.sessions.cookie.expires = Some(seconds),
         Ignored, "`session-cookie-max-age`, otherwise the end of the browser session", "172800";
     /// `Path` of the session cookie.
@@ -109,17 +116,17 @@ pub const ROWS: &[Annotation] = annotations! {
     /// `SameSite` of the session cookie. Browsers accept `None` only with `Secure`.
     "session-cookie-samesite": SAME_SITE => |stated, same_site| stated.sessions.cookie.same_site = Some(same_site),
         Ignored, "not set", "Lax";
-    /// Omits `SameSite=None` for browsers that do not support it and would reject the cookie or treat it as `Strict`:
-    /// Chrome 40 to 69, iOS 12, and Safari on macOS 10.14.
+    /// Omits `SameSite=None` for browsers that do not support it and would reject the cookie or
+    /// treat it as `Strict`: Chrome 40 to 69, iOS 12, and Safari on macOS 10.14.
     "session-cookie-conditional-samesite-none":
         SWITCH => |stated, on| stated.sessions.cookie.conditional_same_site_none = on,
         Ignored, "`false`", "true";
-    /// Sets the attribute `Secure` of the session cookie. With the controller class of ingress-nginx, `false` has no
-    /// effect.
+    /// Sets the attribute `Secure` of the session cookie. With the controller class of
+    /// ingress-nginx, `false` has no effect.
     "session-cookie-secure": SWITCH => |stated, on| stated.sessions.cookie.secure = Some(on),
         Ignored, "`true` if the client uses TLS, to the gateway or to a trusted load balancer", "true";
-    /// If the endpoint of a session does not respond and another one does: `true` moves the session to the other
-    /// endpoint, `false` tries the old one first for the next request.
+    /// If the endpoint of a session does not respond and another one does: `true` moves the session
+    /// to the other endpoint, `false` tries the old one first for the next request.
     "session-cookie-change-on-failure": SWITCH => |stated, on| stated.sessions.change_on_failure = on,
         Ignored, "`false`", "true";
 };

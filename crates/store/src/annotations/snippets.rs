@@ -1,5 +1,5 @@
-//! Snippets of nginx configuration, parsed by [`portcullis_snippets`]. Unsupported ones close the routes, because they may
-//! restrict access.
+//! Snippets of nginx configuration, parsed by [`portcullis_snippets`]. Unsupported ones close the
+//! routes, because they may restrict access.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -125,7 +125,8 @@ const CLOSES_HOSTS: OnInvalid = OnInvalid::Narrows {
     consequence: CLOSES,
 };
 
-/// Applies the directives that stand for annotations. As there, an invalid list of versions or suites is ignored.
+/// Applies the directives that stand for annotations. As there, an invalid list of versions or
+/// suites is ignored.
 fn apply_directives(
     directives: &[(&str, impl AsRef<str>)],
     owner: &ObjectName,
@@ -165,7 +166,8 @@ fn record_references(annotation: &'static str, (snippet, owner): &Owned, stated:
         .extend(snippet.services.iter().map(passed));
 }
 
-/// The location of each route has its own limits and timeouts, so those of a server only reach its own locations.
+/// The location of each route has its own limits and timeouts, so those of a server only reach its
+/// own locations.
 fn for_server(stated: &mut Stated, owned: Owned) {
     record_references("server-snippet", &owned, stated);
 
@@ -215,18 +217,19 @@ fn for_route(stated: &mut Stated, owned: Owned) {
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// nginx configuration for all routes of the hosts of the Ingress, also those of other Ingresses.
-    /// [snippets.md](snippets.md) lists the supported directives and variables. With any other that may restrict
-    /// access, requests get 503, and the diagnostic names each with an alternative. Does not apply to
-    /// ACME challenges. On a host of [another namespace](shared-hosts.md), it applies only to the
-    /// paths of its own namespace. The setting `allow-snippet-annotations` can forbid all snippet annotations.
+    /// nginx configuration for all routes of the hosts of the Ingress, also those of other
+    /// Ingresses. [snippets.md](snippets.md) lists the supported directives and variables. With any
+    /// other that may restrict access, requests get 503, and the diagnostic names each with an
+    /// alternative. Does not apply to ACME challenges. On a host of [another
+    /// namespace](shared-hosts.md), it applies only to the paths of its own namespace. The setting
+    /// `allow-snippet-annotations` can forbid all snippet annotations.
     "server-snippet": OF_SERVER => for_server,
         CLOSES_HOSTS, "none", "location = /internal { deny all; }", Guard;
     /// nginx configuration for the routes of the Ingress, see [snippets.md](snippets.md).
     "configuration-snippet": OF_ROUTE => for_route,
         Closes, "none", "more_set_headers \"X-Frame-Options: DENY\";", Guard;
-    /// nginx configuration for requests to `auth-url`: `proxy_set_header`, `set`, `auth_request_set`, `if`, and
-    /// `return`, whose status counts as that of the service.
+    /// nginx configuration for requests to `auth-url`: `proxy_set_header`, `set`,
+    /// `auth_request_set`, `if`, and `return`, whose status counts as that of the service.
     "auth-snippet": OF_LOGIN => |stated, owned| {
             record_references("auth-snippet", &owned, stated);
             stated.login.snippet = Some(owned.0.into());

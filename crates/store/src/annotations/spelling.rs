@@ -1,8 +1,8 @@
 //! The access annotation that a key was probably meant to be.
 //!
-//! Ignoring a misspelled rule would allow more clients than its author wants. Names of a [`Family`] and
-//! [`OWN_PREFIX`] exist only in Portcullis, so no working manifest of another controller has them by mistake, and a near
-//! miss closes the routes.
+//! Ignoring a misspelled rule would allow more clients than its author wants. Names of a [`Family`]
+//! and [`OWN_PREFIX`] exist only in Portcullis, so no working manifest of another controller has
+//! them by mistake, and a near miss closes the routes.
 
 use std::sync::LazyLock;
 
@@ -100,7 +100,8 @@ pub(super) fn split<'a>(key: &'a str, prefix: &str) -> (&'a str, &'a str) {
         .unwrap_or(("", key))
 }
 
-/// Whether `given` is a prefix of the gateway, a mistaken one or none, and not that of another program.
+/// Whether `given` is a prefix of the gateway, a mistaken one or none, and not that of another
+/// program.
 pub(super) fn is_meant_as_prefix(given: &str, prefix: &str) -> bool {
     let given = given.to_ascii_lowercase();
     let resembles = |word: &str, known: &str| nearest(word, [known]).is_some();

@@ -1,4 +1,5 @@
-//! Values of all annotations of an object, before they are converted to effects on routes and hosts.
+//! Values of all annotations of an object, before they are converted to effects on routes and
+//! hosts.
 
 mod canary;
 mod cors;
@@ -27,7 +28,8 @@ use self::sessions::Sessions;
 use crate::routes::Role;
 use crate::routes::effects::{Effects, HostEffects, StatedPassthrough};
 
-/// A row writes to `route` or `host`. The other fields collect values that only have an effect together.
+/// A row writes to `route` or `host`. The other fields collect values that only have an effect
+/// together.
 #[derive(Debug, Default, PartialEq)]
 pub struct Stated {
     pub route: Effects,
@@ -48,7 +50,8 @@ pub struct Stated {
 }
 
 impl Stated {
-    /// Returns the role of the object and its effects on routes and hosts. `hosts` are those in its rules.
+    /// Returns the role of the object and its effects on routes and hosts. `hosts` are those in its
+    /// rules.
     pub fn finish(mut self, hosts: &[&HostPattern]) -> (Role, Effects, HostEffects) {
         // A named location in the object's own `server-snippet` need not come from the settings.
         if let Some(snippet) = &self.host.snippet {

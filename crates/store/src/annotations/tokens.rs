@@ -59,14 +59,14 @@ const KEYS_URL: Reader<KeySource> = Reader {
 };
 
 pub(super) const CLAIM_RULES: Reader<ClaimRules> = Reader {
-    expects: "rules such as `CLAIM`, `CLAIM = VALUE` or `CLAIM = VALUE or \"OTHER VALUE\"`, separated by commas, \
-              with up to 512 names and values",
+    expects: "rules such as `CLAIM`, `CLAIM = VALUE` or `CLAIM = VALUE or \"OTHER VALUE\"`, \
+              separated by commas, with up to 512 names and values",
     read: |value| ClaimRules::parse(value.text).ok_or(Invalid::Value),
 };
 
 pub(super) const CLAIM_HEADERS: Reader<Box<[(HeaderName, ClaimName)]>> = Reader {
-    expects: "up to 32 entries `HEADER: CLAIM`, separated by commas, with different headers other than `Host` and \
-              those for framing and the connection",
+    expects: "up to 32 entries `HEADER: CLAIM`, separated by commas, with different headers other \
+              than `Host` and those for framing and the connection",
     read: |value| {
         let mut fields: Vec<(HeaderName, _)> = Vec::new();
         for entry in value
@@ -114,9 +114,9 @@ const KEYS_SECRET: Reader<ObjectName> = Reader {
 };
 
 const ISSUERS: Reader<Vec<StatedIssuer>> = Reader {
-    expects: "a YAML list of up to 8 entries, each with `issuer` and `audiences`, and optionally `required-claims`, \
-              `jwks-url`, `jwks-secret`, `jwks-config-map` and `ca-secret`, whose values are those of the annotations \
-              `jwt-*`",
+    expects: "a YAML list of up to 8 entries, each with `issuer` and `audiences`, and optionally \
+              `required-claims`, `jwks-url`, `jwks-secret`, `jwks-config-map` and `ca-secret`, \
+              whose values are those of the annotations `jwt-*`",
     read: |value| {
         let entries: Vec<BTreeMap<String, Listed>> =
             serde_saphyr::from_str_with_options(value.text, portcullis_settings::yaml::options())
@@ -185,29 +185,32 @@ fn listed_issuer(
 }
 
 pub const ROWS: &[Annotation] = annotations! {
-    /// Requires a JSON Web Token of this issuer, whose keys are found by OpenID Connect discovery. Requests without a
-    /// valid one get **401**. `cluster` stands for [ServiceAccount tokens](tokens.md#serviceaccount-tokens). See
-    /// [tokens](tokens.md).
+    /// Requires a JSON Web Token of this issuer, whose keys are found by OpenID Connect discovery.
+    /// Requests without a valid one get **401**. `cluster` stands for [ServiceAccount
+    /// tokens](tokens.md#serviceaccount-tokens). See [tokens](tokens.md).
     "jwt-issuer": ISSUER => |stated, issuer| {
             let provider = &mut stated.route.token().single.provider;
             (provider.issuer, provider.namespace) = issuer;
         },
         Closes, "no token is required", "https://login.example.com/realms/shop", Guard;
-    /// Accepts the tokens of [several issuers](tokens.md#several-issuers), each with its own keys and rules.
+    /// Accepts the tokens of [several issuers](tokens.md#several-issuers), each with its own keys
+    /// and rules.
     "jwt-issuers": ISSUERS => |stated, issuers| stated.route.token().listed = issuers,
         Closes, "only `jwt-issuer`", "[{issuer: \"https://ci.example.com\", audiences: orders-api}]", Guard;
-    /// The claim `aud` must contain one of these. `*` accepts every token of the issuer, also those for other
-    /// applications.
+    /// The claim `aud` must contain one of these. `*` accepts every token of the issuer, also those
+    /// for other applications.
     "jwt-audiences": AUDIENCES => |stated, audiences| stated.route.token().single.audiences = Some(audiences),
         Closes, "none; `jwt-issuer` requires it", "orders-api", Guard;
-    /// Claims that a token must have; with other tokens, requests get **403** ([rules](tokens.md#required-claims)).
+    /// Claims that a token must have; with other tokens, requests get **403**
+    /// ([rules](tokens.md#required-claims)).
     "jwt-required-claims": CLAIM_RULES => |stated, rules| stated.route.token().single.required = rules,
         Closes, "none", "scope = orders:read, groups = sales or support", Guard;
-    /// Request headers in which the backend gets claims. Those of the client are removed, also if the token lacks the
-    /// claim.
+    /// Request headers in which the backend gets claims. Those of the client are removed, also if
+    /// the token lacks the claim.
     "jwt-claim-headers": CLAIM_HEADERS => |stated, fields| stated.route.token().fields = fields,
         Closes, "none", "X-User: sub, X-Roles: realm_access.roles";
-    /// Where requests have the token: in `Authorization: Bearer`, as the whole value of a header, or in a cookie.
+    /// Where requests have the token: in `Authorization: Bearer`, as the whole value of a header,
+    /// or in a cookie.
     "jwt-source": SOURCE => |stated, source| stated.route.token().source = source,
         Closes, "`bearer`", "header Cf-Access-Jwt-Assertion";
     /// URL of the issuer's key set, in place of discovery.

@@ -16,7 +16,8 @@ pub enum Treatment {
     Unsupported,
     /// Turns on ModSecurity or its core rules, which only detect by default.
     Detection,
-    /// ModSecurity rules, which are never executed. If they can deny requests, the routes respond with 503.
+    /// ModSecurity rules, which are never executed. If they can deny requests, the routes respond
+    /// with 503.
     Code,
     /// nginx configuration that does not affect routes.
     UnrelatedCode,
@@ -38,8 +39,9 @@ impl Treatment {
             Self::Detection | Self::Code if !self.closes_routes(value) => Some(Problem::warning(
                 Reason::UnsupportedAnnotation,
                 format!(
-                    "{name} has no effect: attacks are not detected or logged. It closes no route, because these \
-                    rules deny no request. If the controller has a changed modsecurity.conf that does, {FIREWALL}."
+                    "{name} has no effect: attacks are not detected or logged. It closes no \
+                     route, because these rules deny no request. If the controller has a changed \
+                     modsecurity.conf that does, {FIREWALL}."
                 ),
             )),
             Self::Detection => None,
@@ -50,8 +52,8 @@ impl Treatment {
             Self::Code => Some(Problem::error(
                 Reason::SnippetRefused,
                 format!(
-                    "{name} has rules that can deny requests, and they are never executed. Requests get 503: \
-                    {FIREWALL}."
+                    "{name} has rules that can deny requests, and they are never executed. \
+                     Requests get 503: {FIREWALL}."
                 ),
             )),
             Self::UnrelatedCode => Some(Problem::error(

@@ -1,5 +1,5 @@
-//! The closed form of a refused object. It claims at least the requests of the object, with the same precedence, and
-//! answers them with 503. It needs no budget.
+//! The closed form of a refused object. It claims at least the requests of the object, with the
+//! same precedence, and answers them with 503. It needs no budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! What is counted, and the limits. A new measure needs a row here, and its count in `Version::measure`.
+//! What is counted, and the limits. A new measure needs a row here, and its count in
+//! `Version::measure`.
 
 use std::ops::{Index, IndexMut};
 
@@ -54,7 +55,8 @@ impl Measure {
                 object: MAX_ROUTES,
                 namespace: Some(75_000),
                 unit_size: 1,
-                unit: "routes (paths plus 4 for each alias, 5 for each host that is redirected or has no paths, or matches times hostnames times backends)",
+                unit: "routes (paths plus 4 for each alias, 5 for each host that is redirected or \
+                       has no paths, or matches times hostnames times backends)",
                 field: "spec.rules",
                 repair: "Use a wildcard instead of many names, or fewer paths.",
             },
@@ -72,7 +74,8 @@ impl Measure {
                 unit_size: 1 << 20,
                 unit: "MiB for compiled regular expressions",
                 field: "spec.rules",
-                repair: "Use fewer expressions in paths, matches and annotations, and + or * instead of {n,m}.",
+                repair: "Use fewer expressions in paths, matches and annotations, and + or * \
+                         instead of {n,m}.",
             },
         }
     }

@@ -1,4 +1,5 @@
-//! The accounts of files with objects of several namespaces, which would otherwise have the budgets of all of them.
+//! The accounts of files with objects of several namespaces, which would otherwise have the budgets
+//! of all of them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,7 +46,8 @@ impl SharedFile {
             .filter(|(kind, _)| kind.is_route())
     }
 
-    /// For a file that had the `former` objects. `None` if the budget of a namespace covers both versions.
+    /// For a file that had the `former` objects. `None` if the budget of a namespace covers both
+    /// versions.
     pub fn new<'a>(
         former: impl Iterator<Item = &'a ObjectKey> + Clone,
         objects: impl Iterator<Item = &'a ObjectKey> + Clone,

@@ -1,5 +1,5 @@
-//! Versions of Gateways and ListenerSets. They have no budget, but a source can refuse them, and their listeners have
-//! guards.
+//! Versions of Gateways and ListenerSets. They have no budget, but a source can refuse them, and
+//! their listeners have guards.
 
 use std::sync::Arc;
 
@@ -24,7 +24,8 @@ impl Store {
         self.gateways.put(new, &mut self.changes);
     }
 
-    /// Keeps the last good version, and closes the listeners for which `refused` has a guard that it lacks.
+    /// Keeps the last good version, and closes the listeners for which `refused` has a guard that
+    /// it lacks.
     pub(super) fn close_parent(&mut self, refused: Object) {
         let key = (refused.kind(), refused.metadata().name.clone());
         let Some(mut old) = self.last_good_parent(&key) else {

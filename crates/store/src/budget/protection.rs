@@ -1,4 +1,5 @@
-//! What a version protects, and with which guards. Two versions are compared as written, without matching requests.
+//! What a version protects, and with which guards. Two versions are compared as written, without
+//! matching requests.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -230,8 +231,9 @@ impl<'a> Protection<'a> {
             .map(|difference| difference.description)
     }
 
-    /// The first `limit` guards that the next version lacks. A path that it replaces with a shorter prefix keeps its
-    /// guard. One that it just drops does not: an open rule can lie between that and a prefix which both versions have.
+    /// The first `limit` guards that the next version lacks. A path that it replaces with a shorter
+    /// prefix keeps its guard. One that it just drops does not: an open rule can lie between that
+    /// and a prefix which both versions have.
     pub fn removed_by(&self, next: &Self, limit: usize) -> Vec<Difference> {
         if self.is_empty() {
             return Vec::new();

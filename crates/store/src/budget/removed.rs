@@ -1,5 +1,5 @@
-//! Guards that a change took from an object. A typo in a host or a path looks like an intended change, so the warning
-//! lasts until the guard is back, or for a day.
+//! Guards that a change took from an object. A typo in a host or a path looks like an intended
+//! change, so the warning lasts until the guard is back, or for a day.
 
 use portcullis_base::clock::Timestamp;
 use portcullis_base::diagnostics::{Diagnostic, ObjectRef, Reason, Severity};
@@ -42,8 +42,9 @@ impl Store {
 
         let guards = self.ledger.removed_guards.get(key)?;
         let message = format!(
-            "An earlier version had {}, and this one does not, so these requests may be served without it. If that is \
-             not intended, restore it. Otherwise the warning ends after 24 hours.",
+            "An earlier version had {}, and this one does not, so these requests may be served \
+             without it. If that is not intended, restore it. Otherwise the warning ends after 24 \
+             hours.",
             guards.first()?.description
         );
         Some(Diagnostic::new(

@@ -1,4 +1,5 @@
-//! The number of routes that an object expands to. Each alias, hostname, listener and backend gets a copy of a rule.
+//! The number of routes that an object expands to. Each alias, hostname, listener and backend gets
+//! a copy of a rule.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +14,8 @@ pub const MAX_ROUTES: usize = 50_000;
 
 /// Objects with fewer copies cost nothing, so a namespace can have any number of them.
 const FREE_COPIES: usize = 50;
-/// An alias, or a host that is redirected or has no paths, takes a few bytes to write. It counts as this many routes
-/// besides its own.
+/// An alias, or a host that is redirected or has no paths, takes a few bytes to write. It counts as
+/// this many routes besides its own.
 const HOST_WEIGHT: usize = 4;
 /// A route counts once more for each this many bytes of its path, conditions and filters.
 const BYTES_PER_ROUTE: usize = 256;
@@ -54,7 +55,8 @@ fn rule_weight(rule: &GatewayRule) -> usize {
         .sum();
     let bytes = |matched| routes * (match_size(matched) + copied_size(&rule.filters)) + of_backends;
 
-    // Header rules are shared, except that each backend with its own has a copy of those of the rule.
+    // Header rules are shared, except that each backend with its own has a copy of those of the
+    // rule.
     let with_headers = rule
         .backends
         .iter()

@@ -122,8 +122,8 @@ impl Version {
         effects.refusal == Some(Cause::Object)
     }
 
-    /// The closed form of a version that displaces `last_good`. What that protects stays closed too, because a stand-in
-    /// can lack some of its hosts and paths.
+    /// The closed form of a version that displaces `last_good`. What that protects stays closed
+    /// too, because a stand-in can lack some of its hosts and paths.
     pub(super) fn closed_with(&self, last_good: &Self) -> Self {
         match (self, last_good) {
             _ if self.has_unknown_hosts() => last_good.closed(),
@@ -145,7 +145,8 @@ impl Version {
         }
     }
 
-    /// An Ingress that moves to another controller must leave this one, and one that moves here must be reported.
+    /// An Ingress that moves to another controller must leave this one, and one that moves here
+    /// must be reported.
     pub(super) fn has_other_class_than(&self, other: &Self) -> bool {
         matches!((self, other), (Self::Ingress(old), Self::Ingress(new)) if old.class != new.class)
     }

@@ -1,5 +1,5 @@
-//! Dependencies of Gateway API objects. They are a function of the object alone, because the store computes them again
-//! when it removes the object.
+//! Dependencies of Gateway API objects. They are a function of the object alone, because the store
+//! computes them again when it removes the object.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -167,7 +167,8 @@ impl Dependent for GatewayRoute {
         };
         let mut all = with_grants(&self.owner.name, backends(Kind::Service));
         if self.owner.kind == Kind::UdpRoute {
-            // UDP endpoints are compiled with the route. The key stands for all slices of the Service.
+            // UDP endpoints are compiled with the route. The key stands for all slices of the
+            // Service.
             all.extend(backends(Kind::EndpointSlice));
         }
 

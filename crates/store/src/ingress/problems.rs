@@ -44,7 +44,7 @@ pub(super) fn check_operator_limits(
 
 pub(super) fn catch_all_forbidden(object: &ObjectRef, position: usize) -> Diagnostic {
     let message = "The setting disable-catch-all forbids rules without a host, so they are not \
-        served: add a host.";
+                   served: add a host.";
     Diagnostic::new(
         Severity::Error,
         object.clone(),
@@ -68,8 +68,8 @@ pub(super) fn check_missing_backends(ingress: &Ingress, set: &RouteSet) -> Vec<D
             path: path.index,
         }
         .to_string();
-        let message = "The path has no backend, so its requests get 503. Add backend.service, or an annotation \
-                       such as permanent-redirect or fixed-response-status.";
+        let message = "The path has no backend, so its requests get 503. Add backend.service, or \
+                       an annotation such as permanent-redirect or fixed-response-status.";
         Diagnostic::new(
             Severity::Error,
             set.object(),
@@ -96,9 +96,11 @@ fn check_empty_rules(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
     }
 
     let message = if responds(&set.effects) {
-        "The rule has no paths. For the redirect or fixed response to cover the host, add the path / with pathType Prefix."
+        "The rule has no paths. For the redirect or fixed response to cover the host, add the path \
+         / with pathType Prefix."
     } else {
-        "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a path or spec.defaultBackend."
+        "The rule has no paths and the Ingress no default backend, so its requests get 404. Add a \
+         path or spec.defaultBackend."
     };
     let empty = ingress.rules.iter().filter(|rule| rule.paths.is_empty());
     empty
@@ -149,7 +151,8 @@ pub(super) fn check_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
     if set.named_hosts().next().is_none()
         && set.tls.iter().any(|entry| entry.secret.name().is_some())
     {
-        let message = "rules without a host are served with the default certificate: add a host to the rules to use this Secret";
+        let message = "rules without a host are served with the default certificate: add a host \
+                       to the rules to use this Secret";
         return vec![set.warning("spec.tls", Reason::TlsIgnored, message)];
     }
 
@@ -174,7 +177,8 @@ pub(super) fn check_tls(ingress: &Ingress, set: &RouteSet) -> Vec<Diagnostic> {
             }
 
             let field = format!("spec.tls[{}].hosts[{}]", entry.index, written.index);
-            let message = "no rule has this host, so the certificate is not used for it: add a rule or remove the host";
+            let message = "no rule has this host, so the certificate is not used for it: add a \
+                           rule or remove the host";
             found.push(set.warning(field, Reason::TlsHostWithoutRule, message));
         }
     }

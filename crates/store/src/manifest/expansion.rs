@@ -1,4 +1,5 @@
-//! Limits for the size of a YAML file after its aliases are expanded. The number of aliases does not matter.
+//! Limits for the size of a YAML file after its aliases are expanded. The number of aliases does
+//! not matter.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -17,8 +18,9 @@ pub(super) const BYTES_PER_VALUE: usize = 4;
 pub(super) const TOO_DEEP: &str = "the document is nested more than 64 levels deep";
 pub(super) const LARGE_ANCHORS: &str =
     "the anchors of the document contain more than 50,000 values: split the document";
-pub(super) const TOO_LARGE: &str = "with its aliases expanded, the file grows by more than 250,000 values or 4 MiB \
-                                    of text, or it has more than one value in 4 bytes: split the file, or use fewer aliases";
+pub(super) const TOO_LARGE: &str = "with its aliases expanded, the file grows by more than \
+                                    250,000 values or 4 MiB of text, or it has more than one \
+                                    value in 4 bytes: split the file, or use fewer aliases";
 
 /// The growth of the documents of one file so far.
 #[derive(Default)]

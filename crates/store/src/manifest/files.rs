@@ -1,4 +1,5 @@
-//! Which files of a folder are read. The gateway follows these rules event by event; all other readers use [`Listing`].
+//! Which files of a folder are read. The gateway follows these rules event by event; all other
+//! readers use [`Listing`].
 
 use std::collections::{HashSet, VecDeque};
 use std::os::unix::fs::MetadataExt;
@@ -18,7 +19,8 @@ pub fn is_hidden(path: &Path) -> bool {
         .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
-/// The files below some roots. Symbolic links are followed, and each folder is read once, if possible without a link.
+/// The files below some roots. Symbolic links are followed, and each folder is read once, if
+/// possible without a link.
 #[derive(Debug, Default)]
 pub struct Listing {
     /// Sorted within each root.

@@ -1,6 +1,7 @@
 //! The likely causes of YAML errors, each with its line in the document.
 
-/// Typical results of copying and typing. The parser reports them in their own line or in one next to it.
+/// Typical results of copying and typing. The parser reports them in their own line or in one next
+/// to it.
 pub fn mistake_near(chunk: &str, reported: u64) -> Option<(u64, &'static str)> {
     let near = (1..=reported + 1)
         .zip(chunk.lines())

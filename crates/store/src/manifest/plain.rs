@@ -1,7 +1,8 @@
-//! Fast parser for the YAML of ordinary manifests: block collections, and flow collections and scalars within one line.
+//! Fast parser for the YAML of ordinary manifests: block collections, and flow collections and
+//! scalars within one line.
 //!
-//! It reports no errors. It declines everything else, including all that is ambiguous or near a limit, and the complete
-//! parser then reads the document.
+//! It reports no errors. It declines everything else, including all that is ambiguous or near a
+//! limit, and the complete parser then reads the document.
 
 #[cfg(test)]
 mod tests;

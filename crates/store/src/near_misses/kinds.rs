@@ -84,8 +84,8 @@ pub fn untyped(document: &Element<'_>) -> String {
         }
 
         if !entries.is_empty() && entries.iter().all(|(key, _)| schema::field(key).is_some()) {
-            return "the document has settings, not an object: move the file out of the folder, and name it with \
-                    --settings FILE"
+            return "the document has settings, not an object: move the file out of the folder, \
+                    and name it with --settings FILE"
                 .into();
         }
     }
@@ -98,11 +98,9 @@ pub fn untyped(document: &Element<'_>) -> String {
             }
             None => "the document has no apiVersion: add that of its kind".into(),
         },
-        (None, None) => {
-            "the document has no apiVersion and kind: add them, remove a --- inside an object, or \
-                         move the file out of the folder"
-                .into()
-        }
+        (None, None) => "the document has no apiVersion and kind: add them, remove a --- inside \
+                         an object, or move the file out of the folder"
+            .into(),
     }
 }
 

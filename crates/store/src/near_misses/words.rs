@@ -2,7 +2,8 @@
 
 use portcullis_base::diagnostics::quoted;
 
-/// The word of `known` that `given` probably misspells. Case is ignored, and one edit in four characters allowed.
+/// The word of `known` that `given` probably misspells. Case is ignored, and one edit in four
+/// characters allowed.
 pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     /// Limits the time for very long words.
     const MAX_LENGTH: usize = 64;
@@ -55,7 +56,8 @@ pub fn field_advice(key: &str, known: &[&str]) -> Option<String> {
     Some(format!("check the indentation: it belongs {place}"))
 }
 
-/// The message about a path that looks like a pattern, but is compared as text. `regex` says how to get one.
+/// The message about a path that looks like a pattern, but is compared as text. `regex` says how to
+/// get one.
 pub fn literal_path(path: &str, regex: &str) -> Option<String> {
     const MARKS: [&str; 8] = ["*", "(/|", ".+", "[0-9", "[a-z", "[^", "/{", "/:"];
     let start = MARKS.iter().filter_map(|mark| path.find(mark)).min();
@@ -66,8 +68,8 @@ pub fn literal_path(path: &str, regex: &str) -> Option<String> {
     };
 
     Some(format!(
-        "{} is compared as plain text, not as a pattern. The prefix {} matches all paths below it; for a regular \
-         expression, {regex}.",
+        "{} is compared as plain text, not as a pattern. The prefix {} matches all paths below \
+         it; for a regular expression, {regex}.",
         quoted(path),
         quoted(prefix)
     ))

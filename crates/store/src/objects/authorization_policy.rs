@@ -43,7 +43,8 @@ pub enum PolicyAction {
     Custom,
 }
 
-/// Matches if any term of `from`, any term of `to` and all terms of `when` match; empty lists always match.
+/// Matches if any term of `from`, any term of `to` and all terms of `when` match; empty lists
+/// always match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PolicyRule {
     pub from: Vec<Term>,

@@ -1,7 +1,7 @@
 //! The macro behind the list of objects.
 
-/// Declares `Object` and `PlainObjects`. Each variant has the name of its `Kind`, and its type has a field `metadata`
-/// and a function `decode`.
+/// Declares `Object` and `PlainObjects`. Each variant has the name of its `Kind`, and its type has
+/// a field `metadata` and a function `decode`.
 macro_rules! objects {
     (
         { $($indexed:ident($indexed_type:ty),)+ }
@@ -17,7 +17,8 @@ macro_rules! objects {
             $($($kind($module::$kind),)?)+
             GatewayRoute(Box<RouteObject>),
             ReadyPolicy(ReadyPolicy),
-            /// A policy with an invalid selector or scope: the workloads that it applies to are unknown.
+            /// A policy with an invalid selector or scope: the workloads that it applies to are
+            /// unknown.
             UnreadablePolicy(Kind, Metadata),
         }
 
@@ -44,7 +45,8 @@ macro_rules! objects {
             }
         }
 
-        /// Objects that are only looked up by name. A change recompiles the routes that refer to the object.
+        /// Objects that are only looked up by name. A change recompiles the routes that refer to
+        /// the object.
         #[derive(Default)]
         pub struct PlainObjects {
             $($(pub $module: Table<$module::$kind>,)?)+

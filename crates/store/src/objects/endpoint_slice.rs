@@ -40,7 +40,8 @@ pub struct SliceEndpoint {
 }
 
 impl Decode for EndpointSlice {
-    /// Accepts all IP addresses. `compile` checks whether they are allowed, which depends on the source.
+    /// Accepts all IP addresses. `compile` checks whether they are allowed, which depends on the
+    /// source.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
@@ -49,7 +50,8 @@ impl Decode for EndpointSlice {
         if let Some(field) = object.get("addressType")
             && !matches!(field.text(diagnostics)?, "IPv4" | "IPv6")
         {
-            let message = "only the address types IPv4 and IPv6 are supported; for a host name, use a Service of type ExternalName";
+            let message = "only the address types IPv4 and IPv6 are supported; for a host name, \
+                           use a Service of type ExternalName";
             diagnostics.error(&field, Reason::UnsupportedAddressType, message);
             return None;
         }

@@ -1,4 +1,5 @@
-//! A limit on the lists of an Ingress or a route. An entry such as `{}` takes three bytes, and hundreds when decoded.
+//! A limit on the lists of an Ingress or a route. An entry such as `{}` takes three bytes, and
+//! hundreds when decoded.
 
 use super::{Element, Kind};
 

@@ -1,8 +1,8 @@
-//! Decoding of [`Element`]s. Each [`Field`] knows its path; problems are added to [`Diagnostics`]. An invalid value
-//! counts as missing. Messages quote at most a short, escaped part of the input.
+//! Decoding of [`Element`]s. Each [`Field`] knows its path; problems are added to [`Diagnostics`].
+//! An invalid value counts as missing. Messages quote at most a short, escaped part of the input.
 //!
-//! Policies are decoded strictly ([`Diagnostics::be_strict`]): an unknown or invalid field could be one that narrows
-//! the policy, so it makes the whole object invalid.
+//! Policies are decoded strictly ([`Diagnostics::be_strict`]): an unknown or invalid field could be
+//! one that narrows the policy, so it makes the whole object invalid.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -75,7 +75,8 @@ impl<'a> Field<'a> {
         self.element
     }
 
-    /// Entries of a mapping. Reports other types except null. Null values are skipped, except in strict mode.
+    /// Entries of a mapping. Reports other types except null. Null values are skipped, except in
+    /// strict mode.
     pub fn entries(
         &'a self,
         diagnostics: &mut Diagnostics,
@@ -114,8 +115,8 @@ impl<'a> Field<'a> {
             .map(|(at, element)| self.child(Step::Item(at), element))
     }
 
-    /// Decodes the items of a list, without those that `decode` rejects. In strict mode, null items are errors: an
-    /// empty rule would match everything.
+    /// Decodes the items of a list, without those that `decode` rejects. In strict mode, null items
+    /// are errors: an empty rule would match everything.
     pub fn list<T>(
         &'a self,
         diagnostics: &mut Diagnostics,

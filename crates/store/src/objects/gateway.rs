@@ -305,7 +305,8 @@ impl ListenerSpec {
         self.tls.as_ref().map_or(&[], |tls| &tls.certificates)
     }
 
-    /// Whether the gateway provides its certificates, as for a `tls` entry of an Ingress without `secretName`.
+    /// Whether the gateway provides its certificates, as for a `tls` entry of an Ingress without
+    /// `secretName`.
     pub fn uses_default_certificate(&self) -> bool {
         self.tls
             .as_ref()

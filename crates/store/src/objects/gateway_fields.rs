@@ -1,7 +1,7 @@
 //! The fields of the kinds of the Gateway API 1.7, in both channels.
 //!
-//! Any other field, or a value of another type, could restrict access, so the decoders close what it covers. The only
-//! exceptions are the [`Harmless`] fields.
+//! Any other field, or a value of another type, could restrict access, so the decoders close what
+//! it covers. The only exceptions are the [`Harmless`] fields.
 
 use super::{Diagnostics, Element, Field, Kind};
 use Shape::{Bool, Elsewhere, Harmless, Labels, List, Map, Number, OneOf, Only, Text, Unsupported};
@@ -22,7 +22,8 @@ pub(super) enum Shape {
     Harmless,
     /// Known, but not implemented. Accepted only if it is empty.
     Unsupported,
-    /// Like `Unsupported`, but also accepts a mapping with only this key, and `"true"` or `"false"`.
+    /// Like `Unsupported`, but also accepts a mapping with only this key, and `"true"` or
+    /// `"false"`.
     Only(&'static str),
 }
 

@@ -1,7 +1,7 @@
 //! All kinds of routes of the Gateway API, decoded into one type.
 //!
-//! An unsupported value or an unknown field closes its rule, because ignoring a condition or a filter could expose a
-//! backend. An unknown field outside of rules closes all of them.
+//! An unsupported value or an unknown field closes its rule, because ignoring a condition or a
+//! filter could expose a backend. An unknown field outside of rules closes all of them.
 
 pub(super) mod annotated;
 mod attempts;
@@ -72,7 +72,8 @@ impl RouteObject {
         let has_guard = annotated.as_ref().is_some_and(|set| !set.guards.is_empty());
 
         if let Some(problems) = check_object(object, fields::route(kind)) {
-            // The unknown field may be its misspelled `spec`, `parentRefs` or `rules`. It would then close too little.
+            // The unknown field may be its misspelled `spec`, `parentRefs` or `rules`. It would
+            // then close too little.
             let is_guarded = has_guard || rules.iter().any(|rule| rule.filters.guard.is_some());
             if spec.is_null() || is_guarded && (parents.is_empty() || rules.is_empty()) {
                 diagnostics.error(&spec, Reason::UnsupportedValue, problems);

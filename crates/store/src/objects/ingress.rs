@@ -86,15 +86,17 @@ pub enum IngressBackend {
     Resource,
     /// The path has no backend, which is valid in a folder if an annotation responds in its place.
     Missing,
-    /// The path, its type or its backend is invalid. Its requests must be rejected: otherwise a shorter path would
-    /// serve them.
+    /// The path, its type or its backend is invalid. Its requests must be rejected: otherwise a
+    /// shorter path would serve them.
     Invalid,
 }
 
 impl Ingress {
-    /// Decodes without diagnostics, even if the Ingress cannot be served. `None` without a valid name.
+    /// Decodes without diagnostics, even if the Ingress cannot be served. `None` without a valid
+    /// name.
     ///
-    /// Invalid hosts in `tls` are kept for the caller to reject: an entry without hosts would mean those of all rules.
+    /// Invalid hosts in `tls` are kept for the caller to reject: an entry without hosts would mean
+    /// those of all rules.
     pub fn read(document: &Element<'_>) -> Option<Self> {
         let metadata = Metadata::read(Kind::Ingress, document)?;
         let root = Field::root(document);
@@ -227,7 +229,8 @@ impl IngressTls {
         }
     }
 
-    /// For an unreadable entry. Treated as a missing Secret, so that a host keeps its previous certificate.
+    /// For an unreadable entry. Treated as a missing Secret, so that a host keeps its previous
+    /// certificate.
     fn unusable(index: usize) -> Self {
         Self {
             index,
@@ -254,7 +257,8 @@ impl TlsSecretName {
             Some(name) if is_subdomain(name) => Self::Named(name.to_owned()),
             Some(name) => {
                 let message = format!(
-                    "{} is not a valid name of a Secret; the Secret must be in the namespace of the Ingress",
+                    "{} is not a valid name of a Secret; the Secret must be in the namespace of \
+                     the Ingress",
                     quoted(name)
                 );
                 diagnostics.error(field, Reason::InvalidName, message);
@@ -293,7 +297,8 @@ fn decode_host<'a>(field: &Field<'a>, diagnostics: &mut Diagnostics) -> Option<&
     let host = field.text(diagnostics)?;
     let problem = match HostPattern::parse(host) {
         Ok(_) if !host.starts_with('[') && host.contains(':') => {
-            "a port is not allowed here: remove it, the settings http-port and https-port select the ports"
+            "a port is not allowed here: remove it, the settings http-port and https-port select \
+             the ports"
                 .to_owned()
         }
         Ok(_) => return Some(host),
@@ -429,7 +434,8 @@ impl IngressBackend {
         let name = field.text(diagnostics)?;
         if !is_subdomain(name) {
             let message = format!(
-                "{} is not a valid name of a Service: for a host or a URL, name a Service of type ExternalName",
+                "{} is not a valid name of a Service: for a host or a URL, name a Service of type \
+                 ExternalName",
                 quoted(name)
             );
             diagnostics.error(&field, Reason::InvalidName, message);

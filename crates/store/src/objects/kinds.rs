@@ -9,7 +9,8 @@ use super::{
 /// Result of decoding one document.
 pub enum Decoded {
     Object(Object),
-    /// The object is invalid as a whole. Its name, if it is readable, lets callers keep an earlier version.
+    /// The object is invalid as a whole. Its name, if it is readable, lets callers keep an earlier
+    /// version.
     Unusable(Kind, Option<ObjectName>),
     Unknown(Unknown),
 }
@@ -82,8 +83,8 @@ impl Object {
             return unusable(kind, Some(name), diagnostics);
         }
 
-        // Without a valid selector, a policy must still be known: otherwise its last good version would count as
-        // deleted.
+        // Without a valid selector, a policy must still be known: otherwise its last good version
+        // would count as deleted.
         let is_policy = matches!(kind, Kind::AuthorizationPolicy | Kind::PeerAuthentication);
         let unreadable = is_policy.then(|| Self::UnreadablePolicy(kind, metadata.clone()));
         match Self::decode_as(kind, metadata, &root, diagnostics).or(unreadable) {

@@ -160,7 +160,8 @@ fn decode_name(
     }
 }
 
-/// Whether the annotations cannot be told apart, so that any restriction could be lost. Reports that.
+/// Whether the annotations cannot be told apart, so that any restriction could be lost. Reports
+/// that.
 pub(super) fn has_unreadable_annotations(
     object: &Field<'_>,
     diagnostics: &mut Diagnostics,
@@ -192,7 +193,8 @@ pub(super) fn has_unreadable_annotations(
     true
 }
 
-/// Whether a guard is outside of `metadata.annotations` because of a typo or a wrong indentation. Reports that.
+/// Whether a guard is outside of `metadata.annotations` because of a typo or a wrong indentation.
+/// Reports that.
 fn has_stray_guard(parent: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
     let is_guard = |key: &str| {
         key.split_once('/')
@@ -214,7 +216,8 @@ fn has_stray_guard(parent: &Field<'_>, diagnostics: &mut Diagnostics) -> bool {
     let Some((_, field)) = stray else {
         return false;
     };
-    let message = "access rules are only read in metadata.annotations: correct the spelling or the indentation";
+    let message = "access rules are only read in metadata.annotations: correct the spelling or \
+                   the indentation";
     diagnostics.error(&field, Reason::UnknownField, message);
     true
 }

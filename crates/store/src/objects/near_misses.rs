@@ -6,13 +6,14 @@ use super::{Diagnostics, Element, Field, Kind, Object};
 use crate::near_misses::words::{field_advice, nearest};
 
 /// The fields of `ObjectMeta`.
-const METADATA: &str = "name namespace annotations labels creationTimestamp deletionGracePeriodSeconds \
-    deletionTimestamp finalizers generateName generation managedFields ownerReferences resourceVersion selfLink uid";
+const METADATA: &str = "name namespace annotations labels creationTimestamp \
+                        deletionGracePeriodSeconds deletionTimestamp finalizers generateName \
+                        generation managedFields ownerReferences resourceVersion selfLink uid";
 
 const SERVICE_SPEC: &str = "type externalName ports selector allocateLoadBalancerNodePorts clusterIP clusterIPs \
-    externalIPs externalTrafficPolicy healthCheckNodePort internalTrafficPolicy ipFamilies ipFamilyPolicy \
-    loadBalancerClass loadBalancerIP loadBalancerSourceRanges publishNotReadyAddresses sessionAffinity \
-    sessionAffinityConfig trafficDistribution";
+     externalIPs externalTrafficPolicy healthCheckNodePort internalTrafficPolicy ipFamilies \
+     ipFamilyPolicy loadBalancerClass loadBalancerIP loadBalancerSourceRanges \
+     publishNotReadyAddresses sessionAffinity sessionAffinityConfig trafficDistribution";
 
 /// The warnings about `document`, from which `object` was decoded.
 pub(super) fn of_object(object: &Object, document: &Element<'_>) -> Vec<Diagnostic> {
@@ -33,7 +34,8 @@ pub(super) fn of_object(object: &Object, document: &Element<'_>) -> Vec<Diagnost
     found.into_list()
 }
 
-/// Reports the fields for which there is advice. Others may be newer than `known`, or hold YAML anchors.
+/// Reports the fields for which there is advice. Others may be newer than `known`, or hold YAML
+/// anchors.
 fn check_spelling<'a>(
     mapping: &Field<'_>,
     known: impl Iterator<Item = &'a str> + Clone,

@@ -16,19 +16,21 @@ const LISTED_POLICIES: &str = "portcullis.dev/authorization-policies";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pod {
     pub metadata: Metadata,
-    /// `status.podIPs` or `status.podIP`, canonical and without duplicates. Empty if the pod has finished, because
-    /// another pod may have its address.
+    /// `status.podIPs` or `status.podIP`, canonical and without duplicates. Empty if the pod has
+    /// finished, because another pod may have its address.
     pub addresses: Vec<IpAddr>,
     pub service_account: String,
-    /// `metadata.uid` and `spec.nodeName`, or empty. They decide whose certificates the agent of a node may request.
+    /// `metadata.uid` and `spec.nodeName`, or empty. They decide whose certificates the agent of a
+    /// node may request.
     pub uid: Box<str>,
     pub node: Box<str>,
     /// The phase is `Failed`.
     pub failed: bool,
     /// The pod uses the address of its node, where other processes listen too.
     pub host_network: bool,
-    /// The pod or its node proxy accepts HBONE tunnels: the annotation `ambient.istio.io/redirection` is `enabled`, or
-    /// the label or annotation `networking.istio.io/tunnel` contains `http`.
+    /// The pod or its node proxy accepts HBONE tunnels: the annotation
+    /// `ambient.istio.io/redirection` is `enabled`, or the label or annotation
+    /// `networking.istio.io/tunnel` contains `http`.
     pub hbone: bool,
     /// Policies in the annotation, see [`read_listed`](Self::read_listed).
     pub listed: Vec<ObjectName>,
@@ -44,9 +46,9 @@ impl Pod {
         )
     }
 
-    /// Reads the references to policies. Call this only for files of the gateway's operator: in a cluster, everyone
-    /// who can annotate a pod could choose its policies. An invalid reference is reported and kept as a missing
-    /// policy, which denies connections.
+    /// Reads the references to policies. Call this only for files of the gateway's operator: in a
+    /// cluster, everyone who can annotate a pod could choose its policies. An invalid reference is
+    /// reported and kept as a missing policy, which denies connections.
     pub fn read_listed(&mut self, pod: &Element<'_>, diagnostics: &mut Diagnostics) {
         let annotations = pod
             .get("metadata")
@@ -76,7 +78,8 @@ impl Pod {
                 Some((namespace, name)) => ObjectName::new(namespace, name),
                 None => {
                     let message = format!(
-                        "{} is not of the form NAMESPACE/NAME: all connections to the pod are denied",
+                        "{} is not of the form NAMESPACE/NAME: all connections to the pod are \
+                         denied",
                         super::quoted(entry)
                     );
                     faults.push(self.policy_list_error(Reason::InvalidPolicyKey, message));

@@ -1,6 +1,6 @@
-//! `Authorization` documents: the JSON form of the protobuf message `istio.security.Authorization`, with
-//! lowerCamelCase names, base64 bytes and omitted defaults. The fields `trustDomains` and `notTrustDomains` are
-//! extensions of Portcullis.
+//! `Authorization` documents: the JSON form of the protobuf message `istio.security.Authorization`,
+//! with lowerCamelCase names, base64 bytes and omitted defaults. The fields `trustDomains` and
+//! `notTrustDomains` are extensions of Portcullis.
 //!
 //! Decoding is strict: ignoring an unknown field could widen the policy.
 

@@ -1,4 +1,5 @@
-//! Secrets and ConfigMaps for writers: with their original data, and the version that a write replaces.
+//! Secrets and ConfigMaps for writers: with their original data, and the version that a write
+//! replaces.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -87,7 +88,8 @@ impl RawSecret {
 
     /// Decodes a Secret that will be changed and written back.
     ///
-    /// The data is decoded strictly, because a write would drop an unreadable value. Errors never quote it.
+    /// The data is decoded strictly, because a write would drop an unreadable value. Errors never
+    /// quote it.
     pub fn decode(
         name: ObjectName,
         document: &Element<'_>,

@@ -8,8 +8,8 @@ use portcullis_snapshot::mesh::policies::Authorization;
 use super::policy_document::{self, reach};
 use super::{Diagnostics, Element, Kind, Metadata, Object, ObjectName, is_label, quoted};
 
-/// An `istio.security.Authorization` document: a compiled policy, as `portcullis policy compile` prints it. Only read
-/// from files of the gateway's operator; API servers do not have this kind.
+/// An `istio.security.Authorization` document: a compiled policy, as `portcullis policy compile`
+/// prints it. Only read from files of the gateway's operator; API servers do not have this kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadyPolicy {
     /// Only the name is set.
@@ -20,7 +20,8 @@ pub struct ReadyPolicy {
 }
 
 impl ReadyPolicy {
-    /// Whether `element` looks like such a document: it has no other kind, and at least one of the typical fields.
+    /// Whether `element` looks like such a document: it has no other kind, and at least one of the
+    /// typical fields.
     pub fn is_meant(element: &Element<'_>) -> bool {
         let kind = match element.get("kind") {
             Some(kind) => *kind == Element::String("Authorization".into()),
@@ -31,7 +32,8 @@ impl ReadyPolicy {
         kind && element.get("apiVersion").is_none()
     }
 
-    /// `None` without a valid name. With an invalid scope, the result is an [`Object::UnreadablePolicy`].
+    /// `None` without a valid name. With an invalid scope, the result is an
+    /// [`Object::UnreadablePolicy`].
     pub fn decode(element: &Element<'_>, diagnostics: &mut Diagnostics) -> Option<Object> {
         let name = match name_of(element) {
             Ok(name) => name,
@@ -92,7 +94,8 @@ impl ReadyPolicy {
     }
 }
 
-/// The name of a document, or the invalid field and the problem. The default namespace is `default`.
+/// The name of a document, or the invalid field and the problem. The default namespace is
+/// `default`.
 fn name_of(element: &Element<'_>) -> Result<ObjectName, (&'static str, String)> {
     let name = element.get_str("name").unwrap_or_default();
     if !is_name(name) {
@@ -121,7 +124,8 @@ fn name_of(element: &Element<'_>) -> Result<ObjectName, (&'static str, String)> 
     }
 }
 
-/// Like names of Kubernetes objects, but with underscores, which the names of converted policies have.
+/// Like names of Kubernetes objects, but with underscores, which the names of converted policies
+/// have.
 pub fn is_name(name: &str) -> bool {
     let known =
         |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_.".contains(&byte);

@@ -33,16 +33,17 @@ const MAX_TICKET_KEYS: usize = 16;
 /// `type` of Secrets with a workload certificate, as written by Citadel.
 const KEY_AND_CERTIFICATE: &str = "istio.io/key-and-cert";
 
-/// `v1 Secret`. Certificates and keys are parsed when the object is read, and the original bytes are dropped. `Debug`
-/// output has no secret data.
+/// `v1 Secret`. Certificates and keys are parsed when the object is read, and the original bytes
+/// are dropped. `Debug` output has no secret data.
 #[derive(Clone)]
 pub struct Secret {
     pub metadata: Metadata,
-    /// `type`, mostly for messages: except for ticket keys, the keys of `data` determine the use of a Secret.
+    /// `type`, mostly for messages: except for ticket keys, the keys of `data` determine the use of
+    /// a Secret.
     pub kind: Arc<str>,
     pub origin: SecretOrigin,
-    /// From `tls.crt` and `tls.key`, or `cert-chain.pem` and `key.pem`. For the latter, both must exist unless the
-    /// Secret has the matching type.
+    /// From `tls.crt` and `tls.key`, or `cert-chain.pem` and `key.pem`. For the latter, both must
+    /// exist unless the Secret has the matching type.
     pub pair: Option<Result<Arc<KeyPair>, KeyPairError>>,
     /// Names of the fields with the pair, for diagnostics.
     pub fields: PairFields,
@@ -229,7 +230,8 @@ impl Secret {
 impl Decode for Secret {
     /// Parses the data for every use that a Secret can have, because its users are not known here.
     ///
-    /// `stringData` takes precedence over `data`, as in the Kubernetes API. An invalid pair is kept as its error.
+    /// `stringData` takes precedence over `data`, as in the Kubernetes API. An invalid pair is kept
+    /// as its error.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
@@ -379,8 +381,8 @@ fn decode_authorities(
     }))
 }
 
-/// Parses all values as ticket keys, in descending order of their names: names that start with a date sort the newest
-/// first. Invalid values are reported and ignored.
+/// Parses all values as ticket keys, in descending order of their names: names that start with a
+/// date sort the newest first. Invalid values are reported and ignored.
 fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> SharedKeys {
     let names = decode_keys(object, diagnostics);
     if names.len() > MAX_TICKET_KEYS {
@@ -411,7 +413,8 @@ fn decode_ticket_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> Shar
     keys.into()
 }
 
-/// Collects values that are password hashes or could be API keys. Others are ignored, because most Secrets have another purpose.
+/// Collects values that are password hashes or could be API keys. Others are ignored, because most
+/// Secrets have another purpose.
 fn decode_users(object: &Field<'_>, diagnostics: &mut Diagnostics) -> UserLists {
     let file =
         decode_value(object, "auth", diagnostics).map(|file| Arc::new(Users::of_file(&file)));
@@ -475,7 +478,8 @@ fn decode_keys(object: &Field<'_>, diagnostics: &mut Diagnostics) -> BTreeSet<St
 
 type Bytes = Zeroizing<Vec<u8>>;
 
-/// An invalid value counts as empty, so that the certificate is reported as invalid, not as missing.
+/// An invalid value counts as empty, so that the certificate is reported as invalid, not as
+/// missing.
 fn decode_value(object: &Field<'_>, key: &str, diagnostics: &mut Diagnostics) -> Option<Bytes> {
     MAPS.into_iter()
         .find_map(|(map, decode)| Some(decode(&object.get(map)?.get(key)?, diagnostics)))

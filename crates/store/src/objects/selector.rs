@@ -6,8 +6,9 @@ use super::metadata::decode_map;
 use super::{Diagnostics, Field};
 use portcullis_base::diagnostics::Reason;
 
-/// Labels in `selector.matchLabels`; empty if the policy applies to all workloads. `None` if it is invalid: then the
-/// workloads are unknown, and denying all connections in the namespace would be too much.
+/// Labels in `selector.matchLabels`; empty if the policy applies to all workloads. `None` if it is
+/// invalid: then the workloads are unknown, and denying all connections in the namespace would be
+/// too much.
 pub(super) fn decode(
     spec: &Field<'_>,
     diagnostics: &mut Diagnostics,

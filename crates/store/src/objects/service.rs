@@ -82,7 +82,8 @@ impl Decode for Service {
     }
 }
 
-/// The API server sets both fields; manifests may have only one. For headless Services the value is the string `None`.
+/// The API server sets both fields; manifests may have only one. For headless Services the value is
+/// the string `None`.
 fn decode_addresses(spec: &Field<'_>, diagnostics: &mut Diagnostics) -> Vec<IpAddr> {
     let mut addresses = Vec::new();
     let mut seen = BTreeSet::new();

@@ -59,8 +59,8 @@ impl BackendHost {
         Ok(host)
     }
 
-    /// Returns `None` if the result is not a valid host, or if the template needs a port number but the port is set
-    /// by name.
+    /// Returns `None` if the result is not a valid host, or if the template needs a port number but
+    /// the port is set by name.
     pub fn fill(&self, backend: &ServiceBackend) -> Option<HeaderValue> {
         let port = match backend.port {
             ServicePortRef::Number(port) => Some(port),

@@ -1,5 +1,5 @@
-//! Options of an object for its routes and hosts. `None` means that the default applies: the settings for Ingresses,
-//! the specification for routes of the Gateway API.
+//! Options of an object for its routes and hosts. `None` means that the default applies: the
+//! settings for Ingresses, the specification for routes of the Gateway API.
 
 use std::sync::Arc;
 
@@ -228,7 +228,8 @@ pub struct StatedTls {
 }
 
 impl StatedTls {
-    /// The options of a route on a host with these. As in ingress-nginx, a route with a Secret sets all of them.
+    /// The options of a route on a host with these. As in ingress-nginx, a route with a Secret sets
+    /// all of them.
     #[must_use]
     pub fn inherited_by(&self, own: Option<&Self>) -> Self {
         match own.cloned() {
@@ -265,11 +266,12 @@ pub struct ErrorEffects {
     pub is_own_backend: bool,
 }
 
-/// Options for whole hosts, including the rules of other objects. `compile::routing::ownership` limits them if another namespace
-/// owns the host.
+/// Options for whole hosts, including the rules of other objects. `compile::routing::ownership`
+/// limits them if another namespace owns the host.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HostEffects {
-    /// Annotation that may restrict access to the hosts but cannot be enforced: all requests get 503.
+    /// Annotation that may restrict access to the hosts but cannot be enforced: all requests
+    /// get 503.
     pub refusal: Option<Cause>,
     /// `server-snippet`.
     pub snippet: Option<Arc<Snippet>>,
@@ -286,7 +288,8 @@ pub struct HostEffects {
     pub paths: PathSyntax,
     /// Additional names for the hosts, unless an object has rules for them. Sorted.
     pub aliases: Box<[HostPattern]>,
-    /// Hosts that are redirected to those of the object, with or without `www.`, unless an object has rules for them.
+    /// Hosts that are redirected to those of the object, with or without `www.`, unless an object
+    /// has rules for them.
     pub redirected: Box<[HostPattern]>,
     /// Routes of the Gateway API take the hosts even if they are younger.
     pub prefers_gateway_api: bool,
@@ -306,7 +309,8 @@ pub enum PathSyntax {
     Plain,
     /// Regular expressions. Applies to all paths of the hosts.
     Patterns,
-    /// The value is invalid. Paths are matched in both syntaxes, so that access restrictions cover both.
+    /// The value is invalid. Paths are matched in both syntaxes, so that access restrictions cover
+    /// both.
     Unreadable,
 }
 
@@ -439,7 +443,8 @@ impl Effects {
         self.oidc.get_or_insert_default()
     }
 
-    /// Services for external authentication, mirroring and snippets, each with the annotation that names it.
+    /// Services for external authentication, mirroring and snippets, each with the annotation that
+    /// names it.
     pub fn other_services(&self) -> impl Iterator<Item = (&'static str, &ServiceBackend)> {
         let login = self.login.as_ref().map(|login| ("auth-url", &login.server));
         let mirror = self
@@ -457,7 +462,8 @@ impl Effects {
         )
     }
 
-    /// The options of a route with the defaults of its Gateway. `own` are the names of its annotations.
+    /// The options of a route with the defaults of its Gateway. `own` are the names of its
+    /// annotations.
     #[must_use]
     pub fn with_gateway_defaults(&self, gateway: &Arc<Self>, own: &[&str]) -> Self {
         let mut all = Self {

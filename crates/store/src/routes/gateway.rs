@@ -42,7 +42,8 @@ pub struct GatewayRoute {
     pub rules: Box<[GatewayRule]>,
     /// The annotations, as a route set without rules.
     pub annotated: Option<Arc<RouteSet>>,
-    /// Bytes of the regular expressions in `rules`. Those beyond the budget of an object are not parsed.
+    /// Bytes of the regular expressions in `rules`. Those beyond the budget of an object are not
+    /// parsed.
     pub pattern_text: usize,
 }
 
@@ -136,8 +137,8 @@ impl GatewayRoute {
 }
 
 impl RouteSet {
-    /// For the annotations of a route or Gateway: a guard that can only be enforced for HTTP requests, which is any
-    /// except address lists and limits.
+    /// For the annotations of a route or Gateway: a guard that can only be enforced for HTTP
+    /// requests, which is any except address lists and limits.
     pub fn http_restriction(&self) -> Option<&'static str> {
         let is_for_connections =
             |name: &str| name.ends_with("-source-range") || name.contains("limit");
@@ -206,7 +207,8 @@ pub struct RuleMatch {
     pub written: Option<Specificity>,
 }
 
-/// Whether a match has a method, and its numbers of headers and query parameters. The greater one takes precedence.
+/// Whether a match has a method, and its numbers of headers and query parameters. The greater one
+/// takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Specificity(bool, u16, u16);
 

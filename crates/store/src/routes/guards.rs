@@ -1,4 +1,5 @@
-//! The guards that an object names, as written, so that two versions can be compared even if one cannot be used.
+//! The guards that an object names, as written, so that two versions can be compared even if one
+//! cannot be used.
 
 use portcullis_snapshot::backends::clusters::hash;
 

@@ -1,5 +1,5 @@
-//! The paths of a route set as regular expressions. Any path can become one, because `use-regex` of another Ingress
-//! applies to the whole host. `compile` builds the automata of those that do.
+//! The paths of a route set as regular expressions. Any path can become one, because `use-regex` of
+//! another Ingress applies to the whole host. `compile` builds the automata of those that do.
 
 use std::sync::{Arc, Weak};
 

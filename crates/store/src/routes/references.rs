@@ -1,4 +1,5 @@
-//! References of a route set to other objects. The store indexes route sets by them, and sources watch the objects.
+//! References of a route set to other objects. The store indexes route sets by them, and sources
+//! watch the objects.
 
 use std::sync::Arc;
 
@@ -27,7 +28,8 @@ pub enum SecretNameError {
     #[error("is not a valid name")]
     Malformed,
     #[error(
-        "is in another namespace: use an object in the same namespace, or for an Ingress set allow-cross-namespace-resources"
+        "is in another namespace: use an object in the same namespace, or for an Ingress set \
+         allow-cross-namespace-resources"
     )]
     OtherNamespace,
 }

@@ -1,6 +1,7 @@
-//! Translates the ConfigMaps of TCP and UDP services (`tcp-services-configmap`, `udp-services-configmap`). Their keys
-//! are ports and their values `NAMESPACE/SERVICE:PORT[:PROXY[:PROXY]]`: the first `PROXY` reads a PROXY protocol
-//! header from clients, the second one sends a header to the backend.
+//! Translates the ConfigMaps of TCP and UDP services (`tcp-services-configmap`,
+//! `udp-services-configmap`). Their keys are ports and their values
+//! `NAMESPACE/SERVICE:PORT[:PROXY[:PROXY]]`: the first `PROXY` reads a PROXY protocol header from
+//! clients, the second one sends a header to the backend.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +40,8 @@ enum LineError {
     #[error("the key must be a port from 1 to 65535")]
     Port,
     #[error(
-        "the value must be NAMESPACE/SERVICE:PORT, optionally followed by :PROXY, ::PROXY or :PROXY:PROXY"
+        "the value must be NAMESPACE/SERVICE:PORT, optionally followed by :PROXY, ::PROXY or \
+         :PROXY:PROXY"
     )]
     Service,
 }

@@ -298,9 +298,10 @@ mod tests {
             details: Some(&details),
             ..entry()
         };
-        let form = "$remote_addr - $remote_user \"$request\" $status $body_bytes_sent \"$http_referer\" \
-                    $request_length $request_time [$proxy_upstream_name] [$proxy_alternative_upstream_name] \
-                    $upstream_addr $upstream_response_length $upstream_response_time $upstream_status $req_id";
+        let form = "$remote_addr - $remote_user \"$request\" $status $body_bytes_sent \
+                    \"$http_referer\" $request_length $request_time [$proxy_upstream_name] \
+                    [$proxy_alternative_upstream_name] $upstream_addr $upstream_response_length \
+                    $upstream_response_time $upstream_status $req_id";
         assert_eq!(
             line(form, Escape::Default, &entry),
             "192.0.2.1 - - \"GET /a?b HTTP/2.0\" 404 12 \"https://a.test/\" 5 0.002 [shop-web-80] [-] \

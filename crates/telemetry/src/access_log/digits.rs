@@ -30,7 +30,8 @@ pub fn milliseconds(out: &mut Vec<u8>, duration: Duration) {
     thousandths::<1_000>(out, duration, || duration.as_secs_f64() * 1e3);
 }
 
-/// `STEP` is the last decimal in nanoseconds. Halfway between two steps, the error of `float` decides.
+/// `STEP` is the last decimal in nanoseconds. Halfway between two steps, the error of `float`
+/// decides.
 fn thousandths<const STEP: u64>(
     out: &mut Vec<u8>,
     duration: Duration,

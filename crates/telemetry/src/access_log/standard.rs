@@ -109,7 +109,8 @@ pub fn json(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
     out.extend_from_slice(b"\"}\n");
 }
 
-/// Writes fields that are omitted if they are empty. Inlined, so that each constant is copied without a call.
+/// Writes fields that are omitted if they are empty. Inlined, so that each constant is copied
+/// without a call.
 struct Optional<'a, E> {
     out: &'a mut Vec<u8>,
     escape: E,

@@ -9,7 +9,8 @@ use memchr::{memchr, memchr_iter, memrchr};
 
 /// The wait for the reader of a full pipe that another process has made non-blocking.
 const PAUSE: Duration = Duration::from_millis(10);
-/// A pipe takes a write of up to this many bytes as a whole, without bytes of other processes in between.
+/// A pipe takes a write of up to this many bytes as a whole, without bytes of other processes in
+/// between.
 pub const PIPE_BUF: usize = 4096;
 
 /// Numbers of lines.

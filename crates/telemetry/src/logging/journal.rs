@@ -18,7 +18,8 @@ pub(super) enum Destination {
 
 impl Destination {
     pub fn of_stderr() -> Self {
-        // A process whose output is redirected still inherits the variable, so its value must match.
+        // A process whose output is redirected still inherits the variable, so its value must
+        // match.
         match (env::var("JOURNAL_STREAM"), device_and_inode_of_stderr()) {
             (Ok(journal), Ok(stderr)) if journal == stderr => Self::Journal,
             _ => Self::Stream,

@@ -1,4 +1,5 @@
-//! The queue of finished spans and the task that exports it. Workers never wait: a full queue drops spans.
+//! The queue of finished spans and the task that exports it. Workers never wait: a full queue drops
+//! spans.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -225,7 +226,8 @@ impl Exporter {
         }
     }
 
-    /// Waits until the collector may be called, and returns its authority. `None` if the spans must be dropped.
+    /// Waits until the collector may be called, and returns its authority. `None` if the spans must
+    /// be dropped.
     async fn next_call(&mut self) -> Option<String> {
         if let Some((paused, until)) = &self.paused {
             tokio::select! {

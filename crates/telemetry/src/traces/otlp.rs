@@ -1,4 +1,5 @@
-//! The messages and fields of OTLP (`opentelemetry.proto.collector.trace.v1`) that the gateway sends.
+//! The messages and fields of OTLP (`opentelemetry.proto.collector.trace.v1`) that the gateway
+//! sends.
 
 use prost::{Message, Oneof};
 

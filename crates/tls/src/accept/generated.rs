@@ -1,6 +1,8 @@
-//! The generated default certificate for clients that support only RSA, such as some load balancers.
+//! The generated default certificate for clients that support only RSA, such as some load
+//! balancers.
 //!
-//! An RSA key takes about a tenth of a second, so the first such client causes it, on a thread of its own.
+//! An RSA key takes about a tenth of a second, so the first such client causes it, on a thread of
+//! its own.
 
 use std::sync::{Arc, LazyLock};
 
@@ -14,7 +16,8 @@ pub fn is_needed(client: ClientKeys) -> bool {
 }
 
 pub async fn with_rsa() -> Option<Arc<CertifiedKey>> {
-    // The first keeps the key if its client leaves, and the second lets other clients wait without a thread.
+    // The first keeps the key if its client leaves, and the second lets other clients wait without
+    // a thread.
     static PAIR: LazyLock<Option<KeyPair>> =
         LazyLock::new(|| KeyPair::generate_default_with_rsa().ok());
     static READY: OnceCell<Option<&KeyPair>> = OnceCell::const_new();

@@ -9,7 +9,8 @@ use rustls_pki_types::ServerName;
 use super::Hello;
 
 impl Hello<'_> {
-    /// Calls `decide` with the ClientHello that rustls would send to `host`. `None` if that is no valid server name.
+    /// Calls `decide` with the ClientHello that rustls would send to `host`. `None` if that is no
+    /// valid server name.
     pub fn simulate<T>(host: &str, decide: impl FnOnce(&Hello<'_>) -> T) -> Option<T> {
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).ok()?;
         let config = ClientConfig::builder_with_provider(portcullis_certs::crypto::provider());

@@ -32,11 +32,13 @@ pub struct BackendTlsOptions<'a> {
 /// Verification of backend certificates.
 pub enum BackendTrust {
     Any,
-    /// The chain leads to a public root or to one of the machine, and the certificate covers the server name.
+    /// The chain leads to a public root or to one of the machine, and the certificate covers the
+    /// server name.
     Public,
     /// Like `Public`, with these CAs and this maximum number of intermediates.
     IssuedBy(Arc<ClientAuthorities>, usize),
-    /// Like `IssuedBy`, but the certificate must have one of these names instead of the server name.
+    /// Like `IssuedBy`, but the certificate must have one of these names instead of the server
+    /// name.
     Named(Arc<ClientAuthorities>, Box<[ExpectedName]>),
 }
 

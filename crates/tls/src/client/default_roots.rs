@@ -1,5 +1,6 @@
-//! Verification of servers without a configured CA. The roots of the machine belong to private CAs, so they get the
-//! verifier for those (`docs/adr/0070-one-verifier-for-private-cas.md`), and are only read when one is needed.
+//! Verification of servers without a configured CA. The roots of the machine belong to private CAs,
+//! so they get the verifier for those (`docs/adr/0070-one-verifier-for-private-cas.md`), and are
+//! only read when one is needed.
 
 use std::sync::{Arc, LazyLock};
 

@@ -58,7 +58,8 @@ fn about_own_certificate(error: &Error) -> Option<TlsFault> {
     }
 }
 
-/// The fault in an error of a [`SecuredStream`]. It compares texts, because the h2 crate keeps nothing else.
+/// The fault in an error of a [`SecuredStream`]. It compares texts, because the h2 crate keeps
+/// nothing else.
 pub fn fault_in(error: &dyn std::error::Error) -> Option<TlsFault> {
     let text = error.to_string();
     TlsFault::ALL
@@ -66,8 +67,9 @@ pub fn fault_in(error: &dyn std::error::Error) -> Option<TlsFault> {
         .find(|fault| text == fault.description())
 }
 
-/// A connection whose read errors name a late [`TlsFault`]. In TLS 1.3, a server judges the client's certificate after
-/// the client has finished. In TLS 1.2, it may ask for another handshake.
+/// A connection whose read errors name a late [`TlsFault`]. In TLS 1.3, a server judges the
+/// client's certificate after the client has finished. In TLS 1.2, it may ask for another
+/// handshake.
 pub struct SecuredStream {
     pub tls: BackendTlsStream,
     /// No data has arrived since rustls refused a renegotiation.

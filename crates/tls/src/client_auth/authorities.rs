@@ -15,12 +15,12 @@ use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use super::{ChainTrust, Verification};
 use crate::path::{ChainRefusal, Profile, Purpose, RevocationList, Trust, TrustError};
 
-/// Maximum total size of the authority names in a CertificateRequest; with more, none are sent. A handshake message is
-/// limited to 64 KiB.
+/// Maximum total size of the authority names in a CertificateRequest; with more, none are sent. A
+/// handshake message is limited to 64 KiB.
 const MAX_HINTS: usize = 16 * 1024;
 
-/// `ca.crt` and `ca.crl` of a Secret, parsed when a host first uses them, because many Secrets have an unused `ca.crt`.
-/// Secrets with equal content share one instance.
+/// `ca.crt` and `ca.crl` of a Secret, parsed when a host first uses them, because many Secrets have
+/// an unused `ca.crt`. Secrets with equal content share one instance.
 pub struct ClientCa {
     certificates: Box<[u8]>,
     lists: Option<Box<[u8]>>,
@@ -199,7 +199,8 @@ impl ClientAuthorities {
         &self.hints
     }
 
-    /// Whether a revocation list has expired at `now`, in which case the clients of its issuer are rejected.
+    /// Whether a revocation list has expired at `now`, in which case the clients of its issuer are
+    /// rejected.
     pub fn has_expired_list(&self, now: Timestamp) -> bool {
         self.list_ends.iter().any(|end| now >= *end)
     }

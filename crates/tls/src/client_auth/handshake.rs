@@ -1,5 +1,5 @@
-//! Handshakes with client authentication at the edge. Any client that proves possession of its private key is
-//! accepted; the verification result is stored for its requests.
+//! Handshakes with client authentication at the edge. Any client that proves possession of its
+//! private key is accepted; the verification result is stored for its requests.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -17,8 +17,9 @@ tokio::task_local! {
     static VERIFICATION: Cell<Option<Verification>>;
 }
 
-/// Runs a handshake and returns the result of its certificate verification. The verifier and the ticketer are shared
-/// by all handshakes of a policy, so the result is passed in a task-local variable.
+/// Runs a handshake and returns the result of its certificate verification. The verifier and the
+/// ticketer are shared by all handshakes of a policy, so the result is passed in a task-local
+/// variable.
 pub async fn with_verification<H: Future>(handshake: H) -> (H::Output, Option<Verification>) {
     let handshake = async {
         let output = handshake.await;
@@ -39,7 +40,8 @@ pub fn continue_verification<T>(
     })
 }
 
-/// Accepts clients without a certificate or with an invalid one, and stores the verification result.
+/// Accepts clients without a certificate or with an invalid one, and stores the verification
+/// result.
 #[derive(Debug)]
 pub struct AnyClient(pub Arc<ClientAuthorities>);
 
@@ -94,8 +96,9 @@ impl ExpectedClient for ValidClient {
     }
 }
 
-/// Session tickets that are only valid for hosts with the same authorities; rustls binds them to the server name. Only
-/// clients with a valid certificate get one, so that others can present another certificate next time.
+/// Session tickets that are only valid for hosts with the same authorities; rustls binds them to
+/// the server name. Only clients with a valid certificate get one, so that others can present
+/// another certificate next time.
 #[derive(Debug)]
 pub struct BoundTickets {
     pub tickets: Arc<Tickets>,

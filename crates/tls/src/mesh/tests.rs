@@ -104,7 +104,8 @@ fn certificates_with_unreadable_names_are_rejected() {
     let ours = authority("ours");
     let trust = trust(&ours.pem(), &["cluster.local"]).unwrap();
     let uri = b"spiffe://cluster.local/ns/app/sa/web";
-    // Content of the extension (RFC 5280, section 4.2.1.6): a sequence of names, in which a URI has tag 6.
+    // Content of the extension (RFC 5280, section 4.2.1.6): a sequence of names, in which a URI has
+    // tag 6.
     let certificate = |second: &[u8]| {
         let mut names = [&[0x86, uri.len() as u8][..], uri].concat();
         if !second.is_empty() {

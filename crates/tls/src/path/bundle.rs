@@ -1,4 +1,5 @@
-//! The certificates of a `ca.crt`. One whose issuer is also there is an intermediate; all others are anchors.
+//! The certificates of a `ca.crt`. One whose issuer is also there is an intermediate; all others
+//! are anchors.
 
 use std::collections::{HashMap, HashSet};
 
@@ -8,7 +9,8 @@ use super::names::Name;
 use super::signature::SignatureBudget;
 use super::{ChainError, MAX_LENGTH, PathCertificate, TrustError};
 
-/// Signatures that are verified to sort one bundle. Only certificates without matching key identifiers need one.
+/// Signatures that are verified to sort one bundle. Only certificates without matching key
+/// identifiers need one.
 const MAX_SIGNATURES: usize = 256;
 /// Versions of the issuer that are remembered for one certificate.
 const MAX_ISSUERS: usize = 8;
@@ -165,7 +167,8 @@ fn has_issued(
     match child.signed.verify(&issuer.key, signatures) {
         Ok(()) => true,
         Err(ChainError::BadSignature) => false,
-        // The signature cannot be checked, so the name decides unless the identifiers contradict it.
+        // The signature cannot be checked, so the name decides unless the identifiers contradict
+        // it.
         Err(_) => !issuer.has_other_key_id(key_id),
     }
 }

@@ -111,8 +111,8 @@ impl PathCertificate {
         self.subject == self.issuer
     }
 
-    /// Whether `key_id`, the authority key identifier of a certificate or list, is of this key. `None` if either has no
-    /// identifier. It is only a hint: the signature decides.
+    /// Whether `key_id`, the authority key identifier of a certificate or list, is of this key.
+    /// `None` if either has no identifier. It is only a hint: the signature decides.
     pub(super) fn is_identified_by(&self, key_id: Option<&[u8]>) -> Option<bool> {
         Some(self.extensions.key_id.as_deref()? == key_id?)
     }
@@ -166,7 +166,8 @@ impl PathCertificate {
             .is_none_or(|bits| bits & any_of != 0)
     }
 
-    /// Whether it is the certificate of this server. As in nginx, the common name counts if there is no DNS name.
+    /// Whether it is the certificate of this server. As in nginx, the common name counts if there
+    /// is no DNS name.
     pub fn is_for(&self, server: &ServerName<'_>) -> bool {
         self.has_name(server) || self.common_names().iter().any(|name| name.covers(server))
     }
@@ -256,7 +257,8 @@ impl Extensions {
         let mut seen = BTreeSet::new();
 
         for extension in x509.extensions() {
-            // Only version 3 has extensions, each at most once (RFC 5280, sections 4.1.2.9 and 4.2).
+            // Only version 3 has extensions, each at most once (RFC 5280, sections 4.1.2.9 and
+            // 4.2).
             let is_allowed =
                 x509.version() == X509Version::V3 && seen.insert(extension.oid.as_bytes());
             let defect = match extensions.read(extension, issuer) {

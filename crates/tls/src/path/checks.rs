@@ -1,5 +1,5 @@
-//! Validates one path (RFC 5280, section 6.1). As in OpenSSL, the extensions and dates of the anchor count too, and an
-//! extended key usage of a CA restricts its leaves.
+//! Validates one path (RFC 5280, section 6.1). As in OpenSSL, the extensions and dates of the
+//! anchor count too, and an extended key usage of a CA restricts its leaves.
 
 use portcullis_base::clock::Timestamp;
 
@@ -27,7 +27,8 @@ pub struct Checks<'a> {
 }
 
 impl<'a> Checks<'a> {
-    /// Checks the signatures, then each certificate, then the policies of a path that the search built.
+    /// Checks the signatures, then each certificate, then the policies of a path that the search
+    /// built.
     ///
     /// `path` ends with its anchor. An error comes with the certificate that causes it.
     pub fn check(

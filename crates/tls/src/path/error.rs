@@ -11,7 +11,8 @@ macro_rules! chain_errors {
         }
 
         impl ChainError {
-            /// Value of the `ssl-client-verify` header, in the words of OpenSSL, which nginx passes to backends.
+            /// Value of the `ssl-client-verify` header, in the words of OpenSSL, which nginx passes
+            /// to backends.
             pub fn verify_header(self) -> &'static str {
                 match self {
                     $(Self::$name => concat!("FAILED:", $openssl),)+
@@ -74,7 +75,8 @@ impl ChainError {
 #[error("the certificate {certificate} {}", error.predicate())]
 pub struct ChainRefusal {
     pub error: ChainError,
-    /// Subject and serial number of the certificate that causes it, which may be that of a CA. In printable ASCII.
+    /// Subject and serial number of the certificate that causes it, which may be that of a CA. In
+    /// printable ASCII.
     pub certificate: String,
 }
 

@@ -18,7 +18,8 @@ pub enum BundleWarning {
     Unusable(String, ChainRefusal),
     /// The constraints of its issuer on names or policies apply to its certificates too.
     Constrained(String),
-    /// Lists are required, but none covers this intermediate, so its own revocation would go unnoticed.
+    /// Lists are required, but none covers this intermediate, so its own revocation would go
+    /// unnoticed.
     Unlisted(String),
     /// The issuer of a list, and why it is not used.
     UnusedList(String, &'static str),

@@ -1,4 +1,5 @@
-//! Revocation lists for path validation (RFC 5280, section 5). A list may lack extensions and `nextUpdate`.
+//! Revocation lists for path validation (RFC 5280, section 5). A list may lack extensions and
+//! `nextUpdate`.
 
 use std::ops::Range;
 
@@ -228,7 +229,8 @@ impl RevocationList {
         Name::read(name).is_some_and(|name| name == self.issuer)
     }
 
-    /// Whether it has the issuer and the serial number of `certificate`, whichever key has signed it.
+    /// Whether it has the issuer and the serial number of `certificate`, whichever key has signed
+    /// it.
     pub(super) fn has_entry_for(&self, certificate: &PathCertificate) -> bool {
         self.issuer == certificate.issuer && self.revoked.contains(&certificate.serial, self.der())
     }
@@ -246,7 +248,8 @@ impl RevocationList {
             && !self.is_unsupported
     }
 
-    /// Whether the lack of an entry shows that `certificate`, which is of its issuer, is not revoked.
+    /// Whether the lack of an entry shows that `certificate`, which is of its issuer, is not
+    /// revoked.
     pub(super) fn covers(&self, certificate: &PathCertificate) -> bool {
         let scope = &self.scope;
         let is_for_other_kind = if certificate.is_ca() {
@@ -280,8 +283,8 @@ impl RevocationList {
             > (other.this_update, other.number.len(), &other.number)
     }
 
-    /// Whether it is a later version of `other`. As long as its signature has not been verified, the key identifier
-    /// stands for the key.
+    /// Whether it is a later version of `other`. As long as its signature has not been verified,
+    /// the key identifier stands for the key.
     pub fn replaces(&self, other: &Self) -> bool {
         self.is_same_series(other)
             && self.is_newer_than(other)

@@ -49,8 +49,9 @@ impl Constraints {
         Some(read)
     }
 
-    /// A name must be in one of the permitted subtrees of its kind, if there are any, and in no excluded one. A name that
-    /// cannot be compared is rejected if there is any constraint for its kind.
+    /// A name must be in one of the permitted subtrees of its kind, if there are any, and in no
+    /// excluded one. A name that cannot be compared is rejected if there is any constraint for its
+    /// kind.
     pub fn check(&self, names: &[GeneralName], comparisons: &mut usize) -> Result<(), ChainError> {
         // A peer can supply both the names and the constraints, so their product has a budget.
         let work = names
@@ -81,7 +82,8 @@ impl Constraints {
     }
 }
 
-/// An example of a host name that the constraints of a certificate permit in URIs, if there are any.
+/// An example of a host name that the constraints of a certificate permit in URIs, if there are
+/// any.
 pub fn permitted_uri_host(certificate: &[u8]) -> Option<String> {
     let permitted = PathCertificate::parse(certificate)?
         .extensions

@@ -125,8 +125,8 @@ impl GeneralName {
     }
 }
 
-/// Whether a name of a certificate covers `host`. A wildcard is one whole label, above at least two others (RFC 9525,
-/// section 6.3).
+/// Whether a name of a certificate covers `host`. A wildcard is one whole label, above at least two
+/// others (RFC 9525, section 6.3).
 fn covers(name: &[u8], host: &str) -> bool {
     let host = host.strip_suffix('.').unwrap_or(host);
     match (name.strip_prefix(b"*."), host.split_once('.')) {

@@ -1,7 +1,7 @@
 //! Certificate policies (RFC 5280, section 6.1). The gateway requires none, but a CA can.
 //!
-//! It only matters whether the tree of valid policies is empty, so its lowest level is enough. That keeps the work linear
-//! (RFC 9618).
+//! It only matters whether the tree of valid policies is empty, so its lowest level is enough. That
+//! keeps the work linear (RFC 9618).
 
 use std::collections::BTreeSet;
 

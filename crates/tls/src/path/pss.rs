@@ -1,5 +1,5 @@
-//! RSASSA-PSS (RFC 8017, section 8.1.2) with any salt. The safe API of aws-lc-rs requires one as long as the hash, but
-//! OpenSSL before 3.1 signs with the longest that fits.
+//! RSASSA-PSS (RFC 8017, section 8.1.2) with any salt. The safe API of aws-lc-rs requires one as
+//! long as the hash, but OpenSSL before 3.1 signs with the longest that fits.
 
 #![allow(unsafe_code)]
 
@@ -30,8 +30,8 @@ pub fn verify(key: &[u8], parameters: Parameters, message: &[u8], signature: &[u
     let hash = method(parameters.hash);
     let mask_hash = method(parameters.mask_hash);
 
-    // SAFETY: Each pointer comes with the length of its slice, and AWS-LC keeps none of them. `rsa` is only used if it is
-    // not null, and is freed once; `RSA_free` accepts null.
+    // SAFETY: Each pointer comes with the length of its slice, and AWS-LC keeps none of them. `rsa`
+    // is only used if it is not null, and is freed once; `RSA_free` accepts null.
     unsafe {
         let rsa = RSA_public_key_from_bytes(key.as_ptr(), key.len());
         let is_valid = !rsa.is_null()

@@ -1,7 +1,7 @@
 //! Builds paths from a certificate to an anchor, depth first, until one is valid (RFC 4158).
 //!
-//! Only paths that reach an anchor cost signatures, and those are verified from the top. So a peer cannot make the gateway
-//! compute with a key that no trusted CA has certified.
+//! Only paths that reach an anchor cost signatures, and those are verified from the top. So a peer
+//! cannot make the gateway compute with a key that no trusted CA has certified.
 
 use portcullis_base::clock::Timestamp;
 

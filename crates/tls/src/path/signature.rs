@@ -97,7 +97,8 @@ impl PublicKey {
         }
     }
 
-    /// Returns whether the signature is valid, or an error if its algorithm or the key is unsupported.
+    /// Returns whether the signature is valid, or an error if its algorithm or the key is
+    /// unsupported.
     #[inline]
     fn verify_with_webpki(&self, signed: &Signed<'_>) -> Result<bool, ChainError> {
         // webpki has one algorithm for each combination of a signature type and a key type.
@@ -173,7 +174,8 @@ fn hash_of(identifier: Element<'_>) -> Option<&'static digest::Algorithm> {
     }
 }
 
-/// A certificate or a list that remembers its signer, so that the signature of a trusted one is verified only once.
+/// A certificate or a list that remembers its signer, so that the signature of a trusted one is
+/// verified only once.
 pub(super) struct SignedBytes {
     der: Box<[u8]>,
     signer: OnceLock<PublicKey>,

@@ -60,8 +60,8 @@ impl Wire {
         })
     }
 
-    /// Like [`client`](Self::client), with a client certificate in PEM. The first read fails if the server rejects
-    /// it.
+    /// Like [`client`](Self::client), with a client certificate in PEM. The first read fails if the
+    /// server rejects it.
     pub fn mutual(tcp: TcpStream, sni: &str, chain_pem: &str, key_pem: &str) -> io::Result<Self> {
         let config = mutual_config(chain_pem, key_pem)?;
         let name = ServerName::try_from(sni.to_owned()).map_err(io::Error::other)?;
@@ -133,7 +133,8 @@ impl Wire {
         }
     }
 
-    /// Reads more data into `input`. Returns 0 at the end of the connection, regardless of how it closed.
+    /// Reads more data into `input`. Returns 0 at the end of the connection, regardless of how it
+    /// closed.
     pub fn fill(&mut self) -> io::Result<usize> {
         let mut buffer = [0; 16 * 1024];
         let read = match &mut self.stream {

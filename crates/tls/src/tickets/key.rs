@@ -1,4 +1,5 @@
-//! Session ticket key: parsing of key files, and authenticated encryption with the key. `Debug` prints no key.
+//! Session ticket key: parsing of key files, and authenticated encryption with the key. `Debug`
+//! prints no key.
 
 use std::fmt;
 
@@ -33,7 +34,8 @@ pub struct NoRandom;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TicketKeyError {
     #[error(
-        "a session ticket key must have 80 or 48 random bytes, raw or in base64, but this one has {0}"
+        "a session ticket key must have 80 or 48 random bytes, raw or in base64, but this one has \
+         {0}"
     )]
     Length(usize),
     #[error("the session ticket key is not random: all its bytes are equal")]
@@ -45,8 +47,8 @@ pub enum TicketKeyError {
 impl TicketKey {
     /// Parses a file of 80 or 48 random bytes, raw or in base64.
     ///
-    /// Key and public name are derived from all bytes, so that replicas with the same file have the same key, and no
-    /// part of the file is ever sent.
+    /// Key and public name are derived from all bytes, so that replicas with the same file have the
+    /// same key, and no part of the file is ever sent.
     pub fn parse(file: &[u8]) -> Result<Self, TicketKeyError> {
         let decoded = if FILE_LENGTHS.contains(&file.len()) {
             None
@@ -100,8 +102,8 @@ impl TicketKey {
         Self::new(*name, Zeroizing::new(*rest.first_chunk()?))
     }
 
-    /// Returns `name ‖ nonce ‖ ciphertext ‖ tag`. The name and `context` are authenticated; opening requires the same
-    /// context.
+    /// Returns `name ‖ nonce ‖ ciphertext ‖ tag`. The name and `context` are authenticated; opening
+    /// requires the same context.
     pub(super) fn seal(&self, plain: &[u8], context: &[u8]) -> Option<Vec<u8>> {
         let mut nonce = [0; NONCE_LEN];
         rand::fill(&mut nonce).ok()?;

@@ -1,4 +1,5 @@
-//! The protocol `GRPC`. Messages are written by their field numbers, without the types of the gateway.
+//! The protocol `GRPC`. Messages are written by their field numbers, without the types of the
+//! gateway.
 
 use std::sync::Arc;
 

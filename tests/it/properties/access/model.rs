@@ -1,4 +1,5 @@
-//! Expected behavior of a route: which clients it admits, and which headers the gateway vouches for.
+//! Expected behavior of a route: which clients it admits, and which headers the gateway vouches
+//! for.
 
 use crate::properties::client::{Probe, Protocol};
 

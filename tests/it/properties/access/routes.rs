@@ -13,7 +13,8 @@ use crate::properties::objects::{Route, backend_ref, listeners, parent};
 use crate::properties::servers::PROBE;
 use crate::properties::{one_in, pick};
 
-/// Header rules for the backend; an empty value clears the header. The credentials among them are valid.
+/// Header rules for the backend; an empty value clears the header. The credentials among them are
+/// valid.
 const RULES: &[(&str, &[&str])] = &[
     ("authorization", &["Bearer robot", PASSWORD, ""]),
     ("cookie", &["sid=robot", ""]),
@@ -174,7 +175,8 @@ impl Builder<'_> {
     fn login(&mut self) {
         use Login::*;
         let mut kinds = vec![Service, Service, External, OwnHostWithoutRoute];
-        // A token for all backends would also reach a login service behind a route, which accepts it.
+        // A token for all backends would also reach a login service behind a route, which accepts
+        // it.
         if !self
             .cluster
             .headers

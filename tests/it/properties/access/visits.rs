@@ -1,4 +1,5 @@
-//! Requests to one route: strangers, then a user, then strangers and clients with some of the credentials.
+//! Requests to one route: strangers, then a user, then strangers and clients with some of the
+//! credentials.
 
 use data_encoding::HEXLOWER;
 use fastrand::Rng;
@@ -93,7 +94,8 @@ pub fn random(rng: &mut Rng, site: &Site, known: &Known) -> Vec<Visit> {
         certificate: true,
     };
     let mut visits = Vec::new();
-    // The language changes, so that cached refusals of the first strangers do not hide a leak to the later ones.
+    // The language changes, so that cached refusals of the first strangers do not hide a leak to
+    // the later ones.
     for (has, language) in [(stranger, "de"), (user, "en"), (stranger, "en")] {
         for protocol in Protocol::ALL {
             visits.push(visit(rng, site, known, has, protocol, language));

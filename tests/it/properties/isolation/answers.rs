@@ -36,7 +36,8 @@ impl Answer {
     }
 }
 
-/// One answer for each probe of `owner`, then the result of a TLS 1.2 handshake. Sends each when it is needed.
+/// One answer for each probe of `owner`, then the result of a TLS 1.2 handshake. Sends each when it
+/// is needed.
 pub fn observe(
     owner: &Owner,
     gateway: &Gateway,

@@ -13,8 +13,8 @@ use crate::properties::objects::{
 };
 use crate::properties::{one_in, pick};
 
-/// Annotations that affect a whole host in ingress-nginx, or name shared state. The owner's names replace `HOST`,
-/// `OTHER` (any of its hosts) and `NAMESPACE`.
+/// Annotations that affect a whole host in ingress-nginx, or name shared state. The owner's names
+/// replace `HOST`, `OTHER` (any of its hosts) and `NAMESPACE`.
 const ANNOTATIONS: &[&[(&str, &str)]] = &[
     &[("app-root", "/blog")],
     &[("auth-tls-secret", "missing")],
@@ -317,7 +317,8 @@ fn add_paths(
     } else if rng.bool() {
         route.path("Prefix", "/", "web");
     }
-    // As a regular expression, `/app` would be more specific for `/application` than the owner's `/`.
+    // As a regular expression, `/app` would be more specific for `/application` than the owner's
+    // `/`.
     let are_patterns =
         is_ingress && (has(annotations, "use-regex") || has(annotations, "rewrite-target"));
     if are_patterns {

@@ -1,6 +1,8 @@
-//! How servers find the resource for a request target, and the spellings that exploit their differences.
+//! How servers find the resource for a request target, and the spellings that exploit their
+//! differences.
 //!
-//! Each model is the most lenient configuration of its server: it serves what the server would refuse by default.
+//! Each model is the most lenient configuration of its server: it serves what the server would
+//! refuse by default.
 
 use fastrand::Rng;
 use percent_encoding::percent_decode_str;

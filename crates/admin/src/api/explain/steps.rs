@@ -182,7 +182,8 @@ impl<'a> Steps<'a> {
                     date(pair.accepted_until)
                 );
                 if pair.lineage.is_bare() && pair.issuer_url.is_some() {
-                    text += " The chain is only the leaf: unless clients trust its issuer itself, append that.";
+                    text += " The chain is only the leaf: unless clients trust its issuer itself, \
+                             append that.";
                 }
                 self.add_about(
                     Stage::Tls,
@@ -264,7 +265,8 @@ impl<'a> Steps<'a> {
         }
     }
 
-    /// Names the rule that matches, or says that none does. `response` is the gateway's own, if any.
+    /// Names the rule that matches, or says that none does. `response` is the gateway's own, if
+    /// any.
     fn explain_match(&mut self, shares: &[&ServedRoute], response: Option<&LocalResponse>) {
         match (shares.first(), response) {
             (Some(first), _) => {
@@ -407,14 +409,15 @@ impl<'a> Steps<'a> {
                 )
             }
             None => format!(
-                "No Ingress or route has the host {host} on this port. Check its spelling, and ingressClassName or parentRefs. \
-                 portcullis hosts lists the hosts that are served."
+                "No Ingress or route has the host {host} on this port. Check its spelling, and \
+                 ingressClassName or parentRefs. portcullis hosts lists the hosts that are served."
             ),
         };
         self.add(Stage::Route, state, text);
     }
 
-    /// Describes the stage `access`. Returns the status if the state of a server or the body decides it.
+    /// Describes the stage `access`. Returns the status if the state of a server or the body
+    /// decides it.
     fn explain_admission(
         &mut self,
         policy: &RoutePolicy,
@@ -556,7 +559,8 @@ impl<'a> Steps<'a> {
         self.explain_backend(forwarding, shares)
     }
 
-    /// Adds the last step of a forwarded request. `is_checked` says that it must authenticate first.
+    /// Adds the last step of a forwarded request. `is_checked` says that it must authenticate
+    /// first.
     fn explain_backend_response(
         &mut self,
         forwarding: &Forwarding,
@@ -615,7 +619,8 @@ impl<'a> Steps<'a> {
         Some(self.fail(Reason::BodyTooLarge))
     }
 
-    /// Lists what `policy` requires. `authenticates` says whether this client must present credentials.
+    /// Lists what `policy` requires. `authenticates` says whether this client must present
+    /// credentials.
     fn explain_access_rules(&mut self, policy: &RoutePolicy, authenticates: bool) {
         if authenticates && policy.satisfy == Satisfy::Any {
             self.add_rule("One way to authenticate is enough (satisfy: any).");
@@ -842,6 +847,7 @@ fn describe_slow_start(cluster: &Cluster) -> Option<String> {
     let seconds = cluster.balancing.slow_start?.as_secs();
     let starting = cluster.starting().count();
     Some(format!(
-        "New endpoints reach their full share of requests in {seconds} s. In slow start: {starting}."
+        "New endpoints reach their full share of requests in {seconds} s. In slow start: \
+         {starting}."
     ))
 }

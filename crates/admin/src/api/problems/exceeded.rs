@@ -1,5 +1,5 @@
-//! Requests that recently exceeded a size limit or a timeout, or got no valid response, as rows of `problems`. Any
-//! client can cause them, so they are only warnings.
+//! Requests that recently exceeded a size limit or a timeout, or got no valid response, as rows of
+//! `problems`. Any client can cause them, so they are only warnings.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -76,8 +76,9 @@ fn describe(action: Shedding, stats: &OverloadStats) -> (Reason, &'static str, S
             raise,
         ),
         Shedding::RequestBuffer => {
-            let repair = "Raise request-buffer-limit, check that request-buffer-dir is writable and has free space, or \
-                 set proxy-request-buffering to off for large uploads.";
+            let repair = "Raise request-buffer-limit, check that request-buffer-dir is writable \
+                          and has free space, or set proxy-request-buffering to off for large \
+                          uploads.";
             (
                 Reason::RequestBufferFull,
                 "Requests refused because there was no room to buffer their body",
@@ -87,7 +88,8 @@ fn describe(action: Shedding, stats: &OverloadStats) -> (Reason, &'static str, S
         Shedding::BackendLimit => {
             let backend = stats.backend().unwrap_or_else(|| "the backend".into());
             let repair = format!(
-                "Check why {backend} is slow, or raise max-connections and the limit on open files."
+                "Check why {backend} is slow, or raise max-connections and the limit on open \
+                 files."
             );
             (
                 Reason::BackendLimit,

@@ -17,7 +17,8 @@ use crate::monitor::relays::Transport;
 const MAX_NAMED: usize = 20;
 
 impl Checks<'_> {
-    /// The worst problem of a backend: it has no endpoints, policies deny clients, or endpoints fail.
+    /// The worst problem of a backend: it has no endpoints, policies deny clients, or endpoints
+    /// fail.
     pub(super) fn check_backend(
         &mut self,
         served: &ServedRoute,
@@ -206,8 +207,9 @@ impl Checks<'_> {
             symptom: "No response",
             object: Some(ObjectRef::new(Kind::Service, service)),
             message: format!(
-                "Endpoint {endpoint} of Service {service} does not respond before its clients give up. It can be \
-                 ejected only if proxy-read-timeout is shorter than their timeout."
+                "Endpoint {endpoint} of Service {service} does not respond before its clients \
+                 give up. It can be ejected only if proxy-read-timeout is shorter than their \
+                 timeout."
             ),
             repair: self.repairs.ejected(service, endpoint),
             since: self.now,

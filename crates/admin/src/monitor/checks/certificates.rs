@@ -121,7 +121,8 @@ impl Checks<'_> {
         let mut results = Vec::new();
         for mut certificate in snapshot.certificates_of(listener, name) {
             if listener.uses_default_certificate {
-                // As in a handshake, a valid certificate replaces an invalid one, but none of an Ingress.
+                // As in a handshake, a valid certificate replaces an invalid one, but none of an
+                // Ingress.
                 certificate = snapshot.certificates.valid_or_fallback(
                     certificate,
                     Some(name),
@@ -415,7 +416,8 @@ impl Checks<'_> {
         })
     }
 
-    /// A problem of the Secret that should be in use. The host is degraded while its last good certificate is valid.
+    /// A problem of the Secret that should be in use. The host is degraded while its last good
+    /// certificate is valid.
     fn unusable_secret(
         &self,
         tls: TlsState,
@@ -473,7 +475,8 @@ impl Checks<'_> {
         })
     }
 
-    /// The Secret that is configured for the host, and the most severe diagnostic about that reference.
+    /// The Secret that is configured for the host, and the most severe diagnostic about that
+    /// reference.
     fn reference(
         &self,
         host: &HostPattern,

@@ -23,8 +23,8 @@ impl Checks<'_> {
             return None;
         };
 
-        let text = "Check that the server runs and the gateway can reach it, or correct rate-limit-server and its \
-                    Secret";
+        let text = "Check that the server runs and the gateway can reach it, or correct \
+                    rate-limit-server and its Secret";
         Some(Problem {
             state: State::Degraded,
             reason: Reason::LimitServerUnavailable,

@@ -12,7 +12,8 @@ use crate::monitor::hosts::ServedRoute;
 use crate::monitor::problem::{Problem, State};
 
 impl Checks<'_> {
-    /// Reports the first name of the route that no longer resolves, and whose last addresses are used.
+    /// Reports the first name of the route that no longer resolves, and whose last addresses are
+    /// used.
     pub(super) fn dns_outage(&self, served: &ServedRoute) -> Option<Problem> {
         let route = &served.route;
         let clusters = &self.configuration.snapshot.clusters;

@@ -1,4 +1,5 @@
-//! Authorization policies that close a backend to clients without a mesh identity, such as browsers.
+//! Authorization policies that close a backend to clients without a mesh identity, such as
+//! browsers.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -13,7 +14,8 @@ use portcullis_snapshot::mesh::policies::{
 use super::Checks;
 use crate::monitor::problem::{Problem, State};
 
-/// Each address takes a decision of its own. With more, an endpoint is not reported as closed to all clients.
+/// Each address takes a decision of its own. With more, an endpoint is not reported as closed to
+/// all clients.
 const MAX_BOUNDARIES: usize = 200;
 
 impl Checks<'_> {
@@ -54,7 +56,8 @@ impl Checks<'_> {
             (_, Reason::WaypointRequired) => (
                 None,
                 format!(
-                    "The label istio.io/ingress-use-waypoint closes {backend} to Ingresses and routes."
+                    "The label istio.io/ingress-use-waypoint closes {backend} to Ingresses and \
+                     routes."
                 ),
             ),
             _ => (
@@ -83,8 +86,8 @@ impl Checks<'_> {
     }
 }
 
-/// The decision if `endpoint` denies `client`, or else all client addresses. If no ALLOW policy matches, it names the
-/// first one.
+/// The decision if `endpoint` denies `client`, or else all client addresses. If no ALLOW policy
+/// matches, it names the first one.
 pub fn denial<'a>(
     snapshot: &'a Snapshot,
     cluster: &Cluster,
@@ -161,7 +164,8 @@ pub fn denial<'a>(
     Some(decision)
 }
 
-/// The client addresses at which a decision can change: the first in and the first after each network.
+/// The client addresses at which a decision can change: the first in and the first after each
+/// network.
 fn boundaries(policy: &Authorization) -> impl Iterator<Item = IpAddr> {
     let matches = policy
         .groups

@@ -55,8 +55,8 @@ impl Checks<'_> {
         };
 
         let action = format!(
-            "Check that the provider runs and the gateway can reach it, or correct {prefix}-issuer and \
-                 {prefix}-ca-secret"
+            "Check that the provider runs and the gateway can reach it, or correct \
+             {prefix}-issuer and {prefix}-ca-secret"
         );
         Some(Problem {
             state,

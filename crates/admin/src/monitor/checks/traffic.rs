@@ -1,5 +1,5 @@
-//! Problems that only the traffic of the last minute shows: a backend that responds with errors, or clients that do not
-//! trust the certificate.
+//! Problems that only the traffic of the last minute shows: a backend that responds with errors, or
+//! clients that do not trust the certificate.
 
 use super::Checks;
 use crate::monitor::history::History;

@@ -58,7 +58,8 @@ impl Repairs<'_> {
         }
         Repair {
             text: format!(
-                "Force a renewal in the ACME client that issued it, such as cert-manager or certbot. {text}"
+                "Force a renewal in the ACME client that issued it, such as cert-manager or \
+                 certbot. {text}"
             ),
             code,
         }
@@ -91,27 +92,41 @@ impl Repairs<'_> {
         // Without a missing flag, an issuer that can serve the host is already enabled.
         match (self.missing_flag(host), self.mode()) {
             (None, _) if has_tls => Repair {
-                text: "Wait until the gateway has a certificate for the host, which must be in spec.tls. To check".into(),
+                text: "Wait until the gateway has a certificate for the host, which must be in \
+                       spec.tls. To check"
+                    .into(),
                 code: self.command("certs"),
             },
             (None, _) => Repair {
-                text: "List the host in its Ingress, so that the gateway gets a certificate for it".into(),
+                text: "List the host in its Ingress, so that the gateway gets a certificate for it"
+                    .into(),
                 code: format!("spec:\n  tls:\n  - hosts: [\"{host}\"]"),
             },
             (Some(flag), Mode::Folder) => {
-                let listed = if has_tls { "" } else { ", and list the host in spec.tls of its Ingress" };
+                let listed = if has_tls {
+                    ""
+                } else {
+                    ", and list the host in spec.tls of its Ingress"
+                };
                 Repair {
-                    text: format!("Copy a certificate and its key into the folder. Or add {flag} to your command{listed}"),
+                    text: format!(
+                        "Copy a certificate and its key into the folder. Or add {flag} to your \
+                         command{listed}"
+                    ),
                     code: format!("portcullis serve {} {flag} OTHER_FLAGS", self.folders()),
                 }
             }
             (Some(flag), Mode::Proxy) => Repair {
                 text: format!("Add {flag} to the command"),
-                code: format!("portcullis proxy {} TARGET {flag} OTHER_FLAGS", quote(&host.to_string())),
+                code: format!(
+                    "portcullis proxy {} TARGET {flag} OTHER_FLAGS",
+                    quote(&host.to_string())
+                ),
             },
-            (Some(_), Mode::Cluster | Mode::Demo) => {
-                secret_entry("Name a Secret with a certificate for this host in its Ingress", host)
-            }
+            (Some(_), Mode::Cluster | Mode::Demo) => secret_entry(
+                "Name a Secret with a certificate for this host in its Ingress",
+                host,
+            ),
         }
     }
 
@@ -126,7 +141,8 @@ impl Repairs<'_> {
                 code: self.command("certs"),
             },
             _ => secret_entry(
-                "Remove the cause of this error, or name a Secret with a certificate in the Ingress",
+                "Remove the cause of this error, or name a Secret with a certificate in the \
+                 Ingress",
                 host,
             ),
         }
@@ -181,8 +197,8 @@ impl Repairs<'_> {
             return check;
         }
         let text = format!(
-            "Restore the certificate with serial {old_serial}, or put a complete chain from a CA that clients trust \
-             into Secret {secret}. To see the chain"
+            "Restore the certificate with serial {old_serial}, or put a complete chain from a CA \
+             that clients trust into Secret {secret}. To see the chain"
         );
         Repair { text, ..check }
     }

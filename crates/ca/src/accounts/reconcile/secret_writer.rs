@@ -1,7 +1,7 @@
 //! Applies the planned actions of one reconciliation to Secrets.
 //!
-//! Limits the writes of each namespace, so that the next reconciliation starts soon and sees the changes of other
-//! namespaces.
+//! Limits the writes of each namespace, so that the next reconciliation starts soon and sees the
+//! changes of other namespaces.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,8 @@ use crate::ownership::{Ownership, Writer};
 use crate::renewal::RenewalAction;
 use crate::store::{CaStore, Namespace, RawSecret, StoreError};
 
-/// Only successful writes count: they cause the next reconciliation, and failures must not block a namespace.
+/// Only successful writes count: they cause the next reconciliation, and failures must not block a
+/// namespace.
 const WRITES_PER_NAMESPACE: usize = 128;
 
 /// Writes the Secrets of one reconciliation, up to a share for each namespace.
@@ -60,8 +61,9 @@ impl<'a, S: CaStore> SecretWriter<'a, S> {
         )
     }
 
-    /// Carries out `action` on the Secret `name`, and calls `issue` if that needs a new certificate.
-    /// The write is deferred if the namespace has used its share, or another writer was faster.
+    /// Carries out `action` on the Secret `name`, and calls `issue` if that needs a new
+    /// certificate. The write is deferred if the namespace has used its share, or another writer
+    /// was faster.
     pub async fn apply(
         &self,
         name: &ObjectName,

@@ -31,7 +31,8 @@ struct CachedManifest {
 }
 
 impl Manifests {
-    /// The objects of the CA in `state` are no manifests, even if they are below one of the `folders`.
+    /// The objects of the CA in `state` are no manifests, even if they are below one of the
+    /// `folders`.
     pub fn new(folders: Vec<PathBuf>, state: &Path) -> Self {
         Self {
             folders,
@@ -70,7 +71,8 @@ impl Manifests {
         for _ in 0..MAX_ATTEMPTS {
             let files = read_listed(&listing, &known);
 
-            // A file that moves meanwhile is in neither place, which would delete the keys of its accounts.
+            // A file that moves meanwhile is in neither place, which would delete the keys of its
+            // accounts.
             let again = self.list();
             if again.manifests().eq(listing.manifests()) {
                 *known = files;
@@ -92,8 +94,8 @@ impl Manifests {
     }
 }
 
-/// Parses the listed manifests. One that cannot be read keeps its content from `before`, so that its
-/// accounts do not count as deleted.
+/// Parses the listed manifests. One that cannot be read keeps its content from `before`, so that
+/// its accounts do not count as deleted.
 fn read_listed(
     listing: &Listing,
     before: &BTreeMap<PathBuf, CachedManifest>,

@@ -54,8 +54,8 @@ impl Watches {
         })
     }
 
-    /// Returns the number of changes as a token. Every [`RESCAN`] it calls `scan` for a hash over all
-    /// files, to detect changes that caused no event.
+    /// Returns the number of changes as a token. Every [`RESCAN`] it calls `scan` for a hash over
+    /// all files, to detect changes that caused no event.
     pub fn change_token(
         &self,
         scan: impl FnOnce() -> Result<ChangeToken, StoreError>,

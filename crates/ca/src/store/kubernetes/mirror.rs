@@ -1,7 +1,7 @@
 //! Local copy of all objects of one kind, updated by a [`Watch`].
 //!
-//! The result of a new list replaces the copy only when it is complete, so an interrupted list never looks like
-//! deletions.
+//! The result of a new list replaces the copy only when it is complete, so an interrupted list
+//! never looks like deletions.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -53,8 +53,9 @@ impl<T: Clone + PartialEq> Mirror<T> {
         self.items().is_some()
     }
 
-    /// Makes a write of the CA visible before the watch reports it, if the copy still has the state that the write
-    /// replaced. The watch can be faster than the response, and would not report a later change again.
+    /// Makes a write of the CA visible before the watch reports it, if the copy still has the state
+    /// that the write replaced. The watch can be faster than the response, and would not report a
+    /// later change again.
     pub fn put_written(
         &self,
         name: ObjectName,

@@ -1,4 +1,5 @@
-//! The objects of one kind in the namespaces of the CA, with one watch for all namespaces or one for each.
+//! The objects of one kind in the namespaces of the CA, with one watch for all namespaces or one
+//! for each.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +15,8 @@ pub enum Scoped<T> {
 }
 
 impl<T: Clone + PartialEq> Scoped<T> {
-    /// `None` until a list is complete. A namespace that cannot be listed does not affect the others.
+    /// `None` until a list is complete. A namespace that cannot be listed does not affect the
+    /// others.
     pub fn all(&self) -> Option<Vec<T>> {
         match self {
             Self::Cluster(mirror) => mirror.all(),

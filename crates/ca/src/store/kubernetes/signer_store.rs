@@ -44,7 +44,8 @@ pub struct SignerObjects {
 impl SignerStore {
     /// Starts to watch the requests for `signer`, its ClusterTrustBundle and the ledger.
     ///
-    /// An empty `scope` means all namespaces. Must be called within a Tokio runtime, which then runs the watches.
+    /// An empty `scope` means all namespaces. Must be called within a Tokio runtime, which then
+    /// runs the watches.
     pub fn follow(
         api: Api,
         signer: &SignerName,

@@ -128,8 +128,8 @@ fn without_a_default_the_handshake_fails() {
     expect_none(&resolver, "b.test");
 }
 
-/// The client of rustls removes a trailing dot, so the test edits its ClientHello. TLS 1.2 does not encrypt the
-/// certificate.
+/// The client of rustls removes a trailing dot, so the test edits its ClientHello. TLS 1.2 does not
+/// encrypt the certificate.
 #[test]
 fn case_and_a_trailing_dot_are_ignored() {
     let (named, resolver) = (pair(&["Shop.test"]), Resolver::new(pair(&[])));

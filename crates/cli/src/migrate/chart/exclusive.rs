@@ -1,5 +1,5 @@
-//! Values that belong to the installation of ingress-nginx. In a second installation they would take its traffic, or
-//! refer to its pods.
+//! Values that belong to the installation of ingress-nginx. In a second installation they would
+//! take its traffic, or refer to its pods.
 
 use std::net::IpAddr;
 
@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use super::{Values, is_set};
 use crate::migrate::controller::{difference, is_template, string};
 
-/// Values that refer to the image of ingress-nginx, or to something that only one installation can have.
+/// Values that refer to the image of ingress-nginx, or to something that only one installation can
+/// have.
 const EXCLUSIVE: [&str; 12] = [
     "nameOverride",
     "fullnameOverride",
@@ -56,13 +57,16 @@ const ANNOTATIONS: [&str; 4] = [
 ];
 
 /// Last words of annotations that name a DNS record, an address or a load balancer.
-const IDENTITIES: &str = "address addresses allocations dnsnames domainname eip fqdn hostname hostnames id ids ip \
-                          ipaddrs ips ipv4 ipv6 key loadbalancerips name names neg vip";
+const IDENTITIES: &str = "address addresses allocations dnsnames domainname eip fqdn hostname \
+                          hostnames id ids ip ipaddrs ips ipv4 ipv6 key loadbalancerips name \
+                          names neg vip";
 
-/// Words of annotations about things that load balancers share. Without them, the new one could be more open.
-const SHARED: &str = "acl allowed allowlist backend bucket cert certificate certificates check firewall flavor group \
-                      groups health healthcheck network policy pool profile project proxy range ranges resolver \
-                      security source ssl subnet subnets tls vpc vswitch whitelist zone";
+/// Words of annotations about things that load balancers share. Without them, the new one could be
+/// more open.
+const SHARED: &str = "acl allowed allowlist backend bucket cert certificate certificates check \
+                      firewall flavor group groups health healthcheck network policy pool profile \
+                      project proxy range ranges resolver security source ssl subnet subnets tls \
+                      vpc vswitch whitelist zone";
 
 const SELECTOR_LABELS: [&str; 3] = [
     "app.kubernetes.io/name",
@@ -171,7 +175,8 @@ impl Values {
             selectors.retain(|selector| selects_controller(selector, &name, &labels, spreads));
 
             if !selectors.is_empty() {
-                let message = "selects the pods of ingress-nginx, so --write-values selects the new ones instead";
+                let message = "selects the pods of ingress-nginx, so --write-values selects the \
+                               new ones instead";
                 found.push(difference(
                     path.into(),
                     Reason::ReplacedSelector,
@@ -196,7 +201,8 @@ fn left_out(field: String, why: &str) -> Diagnostic {
 
 /// Whether an annotation of a Service claims a DNS name, an address or a load balancer.
 ///
-/// Providers have no common names for these annotations, so the words of the key and the value decide.
+/// Providers have no common names for these annotations, so the words of the key and the value
+/// decide.
 fn claims_identity(key: &str, value: &str) -> bool {
     if key.starts_with("external-dns.") {
         return true;

@@ -1,4 +1,5 @@
-//! Parses requests from lists and access logs. Only safe methods (RFC 9110, section 9.2.1) are sent: GET and HEAD.
+//! Parses requests from lists and access logs. Only safe methods (RFC 9110, section 9.2.1) are
+//! sent: GET and HEAD.
 
 use std::fmt;
 
@@ -28,8 +29,8 @@ pub enum Line {
 }
 
 impl Line {
-    /// Parses a line of a list (`/path`, `HEAD /path`, `https://shop.example.com/path`) or of an access log: JSON, or
-    /// text with the request in quotes, as written by nginx and Portcullis.
+    /// Parses a line of a list (`/path`, `HEAD /path`, `https://shop.example.com/path`) or of an
+    /// access log: JSON, or text with the request in quotes, as written by nginx and Portcullis.
     pub fn parse(line: &str) -> Self {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {

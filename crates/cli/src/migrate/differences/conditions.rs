@@ -1,4 +1,5 @@
-//! The conditions under which a known difference affects an Ingress. Each returns a request that shows it.
+//! The conditions under which a known difference affects an Ingress. Each returns a request that
+//! shows it.
 //!
 //! Each function is named after its row in `OF_INGRESSES`, whose message explains the difference.
 
@@ -278,8 +279,8 @@ pub fn alias_of_one_label(case: &Case<'_>) -> Option<String> {
     Some(format!("http://{}/", alias.to_string().replace('*', "a.b")))
 }
 
-/// Finds an Ingress that the gateway serves although ingress-nginx fails on it: for an invalid buffer
-/// size, custom headers without an allowlist, or an IP address as an ExternalName.
+/// Finds an Ingress that the gateway serves although ingress-nginx fails on it: for an invalid
+/// buffer size, custom headers without an allowlist, or an IP address as an ExternalName.
 pub fn served_where_nginx_fails(case: &Case<'_>) -> Option<String> {
     let is_size = |text: &str| {
         let number = text

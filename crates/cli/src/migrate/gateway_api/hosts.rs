@@ -51,7 +51,8 @@ pub(super) struct ConvertedHost {
 }
 
 pub(super) struct TlsListener {
-    /// Listeners with the same Secret share a ListenerSet, so that cert-manager issues one certificate for them.
+    /// Listeners with the same Secret share a ListenerSet, so that cert-manager issues one
+    /// certificate for them.
     pub set: ObjectName,
     pub is_passthrough: bool,
     /// Empty for TLS passthrough and for the default certificate.
@@ -151,7 +152,10 @@ impl<'a> Converter<'a> {
         }
 
         if !matches!(host.pattern, HostPattern::Exact(_)) {
-            converted.warnings.insert("the routes also match deeper subdomains, and unmatched paths of other routes' hosts");
+            converted.warnings.insert(
+                "the routes also match deeper subdomains, and unmatched paths of other routes' \
+                 hosts",
+            );
         }
         Ok(converted)
     }
@@ -159,7 +163,8 @@ impl<'a> Converter<'a> {
     fn check_route(&self, route: &Route) -> Result<(), String> {
         if self.oversized.contains(&route.owner) {
             return Err(format!(
-                "the paths of Ingress {} would repeat more than {} MiB of annotations: write its routes by hand",
+                "the paths of Ingress {} would repeat more than {} MiB of annotations: write its \
+                 routes by hand",
                 route.owner,
                 MAX_REPEATED >> 20
             ));
@@ -170,7 +175,8 @@ impl<'a> Converter<'a> {
         Ok(())
     }
 
-    /// Adds the `rules` of one path with their annotations, and warns about what does not carry over.
+    /// Adds the `rules` of one path with their annotations, and warns about what does not carry
+    /// over.
     fn add_http_route(
         &self,
         converted: &mut ConvertedHost,
@@ -201,7 +207,8 @@ impl<'a> Converter<'a> {
             converted
                 .tls_policies
                 .insert(key.service.clone(), policy.clone());
-            let warning = "the CA of proxy-ssl-secret is copied to a ConfigMap, which must be renewed separately";
+            let warning = "the CA of proxy-ssl-secret is copied to a ConfigMap, which must be \
+                           renewed separately";
             if policy.authorities.is_some() {
                 converted.warnings.insert(warning);
             }
@@ -278,15 +285,17 @@ impl<'a> Converter<'a> {
                     .any(|route| route.owner.namespace != name.namespace)
             {
                 return Err(format!(
-                    "server-snippet, ssl-ciphers or spec.tls of Ingress {name} depends on the namespace that owns the \
-                     host: write the routes by hand, and create those of the owner first"
+                    "server-snippet, ssl-ciphers or spec.tls of Ingress {name} depends on the \
+                     namespace that owns the host: write the routes by hand, and create those of \
+                     the owner first"
                 ));
             }
 
             let verifies = *certificates != ClientCertificates::default();
             if verifies && *first_verification.get_or_insert(certificates) != certificates {
                 return Err(format!(
-                    "auth-tls-* of Ingress {name} differs from another Ingress of the host: remove one"
+                    "auth-tls-* of Ingress {name} differs from another Ingress of the host: \
+                     remove one"
                 ));
             }
             if (verifies || set.host_effects.snippet.is_some())
@@ -339,7 +348,8 @@ impl<'a> Converter<'a> {
         }))
     }
 
-    /// Secrets with their Ingress: those in use, or the first one for the host if the input has no Secrets.
+    /// Secrets with their Ingress: those in use, or the first one for the host if the input has no
+    /// Secrets.
     fn secrets(&self, host: &HostPattern) -> Vec<(&'a ObjectName, &'a ObjectName)> {
         if let Some(bindings) = self.snapshot.certificates.get(host) {
             return bindings
@@ -427,7 +437,8 @@ impl<'a> Converter<'a> {
         self.supported.get(ingress)?.get(name).copied()
     }
 
-    /// Location and status of a redirect without a path in the Ingress: `app-root`, `www.` or a trailing slash.
+    /// Location and status of a redirect without a path in the Ingress: `app-root`, `www.` or a
+    /// trailing slash.
     fn generated_redirect(&self, host: &Host, route: &Route) -> Option<(String, String)> {
         let RouteAction::Redirect(redirect) = &route.action else {
             return None;

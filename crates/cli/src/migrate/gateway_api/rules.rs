@@ -73,7 +73,8 @@ pub(super) fn convert(
     Ok(rules)
 }
 
-/// Longer expressions take precedence in both APIs, so each kind of path grows by a constant length.
+/// Longer expressions take precedence in both APIs, so each kind of path grows by a constant
+/// length.
 fn paths(siblings: &Siblings<'_>, kind: PathMatch, path: &str) -> Vec<Value> {
     let of = |kind: &str, value: &str| json!({ "type": kind, "value": value });
     let starting_with = |text: &str| of("RegularExpression", &format!("{}.*", escape(text)));

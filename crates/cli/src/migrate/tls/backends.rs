@@ -1,4 +1,5 @@
-//! Tries a handshake with one endpoint of each TLS backend, with the options of its route. It sends no request.
+//! Tries a handshake with one endpoint of each TLS backend, with the options of its route. It sends
+//! no request.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -131,7 +132,8 @@ impl<'a> Backend<'a> {
             };
         }
 
-        let result = "not tried, because no endpoint accepts a connection from here: run this command in the cluster";
+        let result = "not tried, because no endpoint accepts a connection from here: run this \
+                      command in the cluster";
         (Severity::Warning, Reason::BackendNotTried, result.into())
     }
 

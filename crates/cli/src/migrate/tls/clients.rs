@@ -1,5 +1,5 @@
-//! Counts the requests in an access log whose TLS version or cipher suite is not supported. The format does not matter:
-//! both have names that nothing else has.
+//! Counts the requests in an access log whose TLS version or cipher suite is not supported. The
+//! format does not matter: both have names that nothing else has.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
@@ -60,7 +60,8 @@ pub fn count(path: &Path) -> anyhow::Result<Vec<Diagnostic>> {
 
     ensure!(
         counts.with_tls > 0,
-        "no line of {} has a TLS version and a cipher suite: add $ssl_protocol and $ssl_cipher to log-format-upstream",
+        "no line of {} has a TLS version and a cipher suite: add $ssl_protocol and $ssl_cipher to \
+         log-format-upstream",
         path.display()
     );
     Ok(counts.report())
@@ -125,8 +126,8 @@ impl Counts {
                 .map(|client| format!(", such as {client},"))
                 .unwrap_or_default();
             let message = format!(
-                "{requests} of {all} requests, from {} addresses{example} used {name}. These clients are lost unless they \
-                 also support TLS 1.2 with ECDHE and AES-GCM",
+                "{requests} of {all} requests, from {} addresses{example} used {name}. These \
+                 clients are lost unless they also support TLS 1.2 with ECDHE and AES-GCM",
                 clients.len()
             );
             Diagnostic::general(

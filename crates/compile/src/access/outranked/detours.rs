@@ -1,7 +1,9 @@
-//! Rules that give a Service the same path as a guarded rule does, because one of the two rewrites it.
+//! Rules that give a Service the same path as a guarded rule does, because one of the two rewrites
+//! it.
 //!
-//! The gateway refuses a request that is rewritten further into a protected path than its rule leads. Where the rule
-//! itself leads there, or only a limit is lost, the request is forwarded, and so is reported here.
+//! The gateway refuses a request that is rewritten further into a protected path than its rule
+//! leads. Where the rule itself leads there, or only a limit is lost, the request is forwarded, and
+//! so is reported here.
 
 use portcullis_base::work;
 use portcullis_snapshot::routing::hosts::guards::Guard;

@@ -50,7 +50,8 @@ impl Example {
         scripts
     }
 
-    /// Whether a rule that wins this request is a deliberate exception. The arguments are the stems of the paths.
+    /// Whether a rule that wins this request is a deliberate exception. The arguments are the stems
+    /// of the paths.
     pub fn is_exception(&self, winner: &str, guarded: &str) -> bool {
         if self.is_start {
             winner.len() >= guarded.len()

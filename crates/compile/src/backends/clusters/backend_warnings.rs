@@ -10,10 +10,12 @@ use portcullis_store::routes::RouteSet;
 
 use super::BackendProblem;
 
-pub const DEFINE_SERVICE: &str = " Correct the name or the errors of the Service, or add it; for a local server, with type: ExternalName and externalName: localhost.";
+pub const DEFINE_SERVICE: &str = " Correct the name or the errors of the Service, or add it; for \
+                                  a local server, with type: ExternalName and externalName: \
+                                  localhost.";
 
-pub const DEFINE_ENDPOINTS: &str = " In a folder, a selector finds no pods: add an EndpointSlice, or set \
-                                    type: ExternalName with the host in externalName.";
+pub const DEFINE_ENDPOINTS: &str = " In a folder, a selector finds no pods: add an EndpointSlice, \
+                                    or set type: ExternalName with the host in externalName.";
 
 type Affects = fn(&RouteSet) -> bool;
 
@@ -25,7 +27,8 @@ pub fn about(cluster: &Cluster, settings: &Settings) -> Option<(BackendProblem, 
 
     if let socket @ Endpoint::Unix(_) = &**cluster.endpoints.first()? {
         let message = format!(
-            "TLS to {socket} is not supported, so requests get 502. Set backend-protocol to HTTP or GRPC."
+            "TLS to {socket} is not supported, so requests get 502. Set backend-protocol to HTTP \
+             or GRPC."
         );
         let has_tls: Affects = |set| {
             matches!(
@@ -44,8 +47,8 @@ pub fn about(cluster: &Cluster, settings: &Settings) -> Option<(BackendProblem, 
         .iter()
         .find_map(|endpoint| Some((endpoint, own_port(endpoint, settings)?)))?;
     let message = format!(
-        "With these settings, {endpoint} is the gateway itself, so requests come back to it. Correct the port of \
-         the backend, or change the setting {setting}."
+        "With these settings, {endpoint} is the gateway itself, so requests come back to it. \
+         Correct the port of the backend, or change the setting {setting}."
     );
     let problem = BackendProblem {
         severity: Severity::Warning,

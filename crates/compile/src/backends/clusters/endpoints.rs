@@ -260,8 +260,8 @@ fn too_many_endpoints(service: &ObjectName, port: &Port, limit: usize) -> Backen
     )
 }
 
-/// Ready endpoints; if there are none, those that still serve while they terminate. Sorted and without duplicates:
-/// several slices may have the same endpoint.
+/// Ready endpoints; if there are none, those that still serve while they terminate. Sorted and
+/// without duplicates: several slices may have the same endpoint.
 fn addresses<'a>(
     slices: impl Iterator<Item = &'a Arc<EndpointSlice>>,
     port: &Port,

@@ -1,4 +1,5 @@
-//! Endpoints that are not ready. Only the admin page needs them, so they are not part of the snapshot.
+//! Endpoints that are not ready. Only the admin page needs them, so they are not part of the
+//! snapshot.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

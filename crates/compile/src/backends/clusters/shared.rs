@@ -1,4 +1,5 @@
-//! In ingress-nginx, the selection of endpoints belongs to the Service port, not to the Ingress that states it.
+//! In ingress-nginx, the selection of endpoints belongs to the Service port, not to the Ingress
+//! that states it.
 
 use portcullis_settings::Settings;
 use portcullis_snapshot::backends::clusters::ClusterKey;
@@ -8,7 +9,8 @@ use portcullis_store::Store;
 use super::{Mention, mention};
 use crate::routing::classes::Classes;
 
-/// Each option is that of the oldest Ingress that has it. Only rules count, and those stay in their namespace.
+/// Each option is that of the oldest Ingress that has it. Only rules count, and those stay in their
+/// namespace.
 pub(super) fn of(
     store: &Store,
     classes: &Classes,

@@ -1,7 +1,8 @@
 //! Compilation of AuthorizationPolicies.
 //!
-//! HTTP attributes cannot be evaluated for connections. An ALLOW policy loses each rule that uses one, a DENY policy
-//! only the attribute. A DENY rule never matches if its `from`, `to` or a `when` has no other attribute.
+//! HTTP attributes cannot be evaluated for connections. An ALLOW policy loses each rule that uses
+//! one, a DENY policy only the attribute. A DENY rule never matches if its `from`, `to` or a `when`
+//! has no other attribute.
 
 use std::collections::BTreeSet;
 
@@ -22,8 +23,8 @@ const OWN_TRUST_DOMAIN: &str = "cluster.local";
 /// The segments that follow the trust domain in a principal: `ns/NAMESPACE/sa/NAME`.
 const PATH_SEGMENTS: usize = 4;
 
-/// `None` if the action is not supported for connections. An invalid policy denies: as ALLOW without rules, or as DENY
-/// of all connections.
+/// `None` if the action is not supported for connections. An invalid policy denies: as ALLOW
+/// without rules, or as DENY of all connections.
 pub(super) fn compile(mesh: &Mesh, policy: &AuthorizationPolicy) -> Option<Authorization> {
     let action = match policy.action {
         PolicyAction::Allow => Action::Allow,
@@ -149,8 +150,9 @@ pub(super) fn string_match(text: &str) -> StringMatch {
 
 impl Mesh {
     /// Expands a principal of the own trust domain to all aliases. Only complete principals
-    /// (`TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`) and prefixes such as `TRUST-DOMAIN/ns/NAMESPACE/*` are expanded. In a
-    /// complete one, as in Istio, the trust domain can be a pattern for one of the names.
+    /// (`TRUST-DOMAIN/ns/NAMESPACE/sa/NAME`) and prefixes such as `TRUST-DOMAIN/ns/NAMESPACE/*` are
+    /// expanded. In a complete one, as in Istio, the trust domain can be a pattern for one of the
+    /// names.
     fn principals(&self, principal: &str) -> Vec<String> {
         let Some((trust_domain, rest)) = principal.split_once('/') else {
             return vec![principal.into()];
@@ -181,7 +183,8 @@ impl Mesh {
         }
     }
 
-    /// All names of the own trust domain if `name` is one of them, otherwise only `name`. Without duplicates.
+    /// All names of the own trust domain if `name` is one of them, otherwise only `name`. Without
+    /// duplicates.
     fn trust_domains<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let aliases = self.trust_domain_aliases.iter().map(String::as_str);
         let ours: Vec<&str> = std::iter::once(self.trust_domain.as_str())
@@ -287,16 +290,17 @@ impl Acceptance {
 fn consequence(policy: &AuthorizationPolicy) -> &'static str {
     match policy.action {
         PolicyAction::Deny if policy.rules.iter().any(can_match_connections) => {
-            "DENY policy with HTTP attributes is enforced without the HTTP rules. This will be more \
-             restrictive than requested."
+            "DENY policy with HTTP attributes is enforced without the HTTP rules. This will be \
+             more restrictive than requested."
         }
         PolicyAction::Deny => {
-            "After omitting unsupported HTTP attributes, this DENY policy has no enforceable rules at ztunnel \
-             and will have no effect. Deploy a waypoint proxy and use a targetRef to enforce this policy."
+            "After omitting unsupported HTTP attributes, this DENY policy has no enforceable rules \
+             at ztunnel and will have no effect. Deploy a waypoint proxy and use a targetRef to \
+             enforce this policy."
         }
         _ => {
-            "Within an ALLOW policy, rules matching HTTP attributes are omitted. This will be more restrictive \
-             than requested."
+            "Within an ALLOW policy, rules matching HTTP attributes are omitted. This will be more \
+             restrictive than requested."
         }
     }
 }

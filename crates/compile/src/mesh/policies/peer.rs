@@ -1,8 +1,8 @@
 //! Effective PeerAuthentications of workloads.
 //!
-//! There are three levels: mesh, namespace and workload. The oldest object on a level wins; if its mode is unset, the
-//! level above decides. The result is a DENY for plaintext, never an ALLOW, which could override other policies.
-//! DISABLE also accepts mTLS, like PERMISSIVE.
+//! There are three levels: mesh, namespace and workload. The oldest object on a level wins; if its
+//! mode is unset, the level above decides. The result is a DENY for plaintext, never an ALLOW,
+//! which could override other policies. DISABLE also accepts mTLS, like PERMISSIVE.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -206,7 +206,8 @@ impl Transport<'_> {
             .map(|(_, port, _)| port)
     }
 
-    /// Reference of the workload: its own policy if a port differs, otherwise the static policy if it is strict.
+    /// Reference of the workload: its own policy if a port differs, otherwise the static policy if
+    /// it is strict.
     pub(super) fn key(&self) -> Option<ObjectName> {
         if self.has_exceptions {
             self.converted_name()
@@ -223,8 +224,8 @@ impl Transport<'_> {
         ))
     }
 
-    /// The policy for the selected object, if a port differs. Groups and rules have the order of istiod, so that
-    /// documents are identical byte for byte.
+    /// The policy for the selected object, if a port differs. Groups and rules have the order of
+    /// istiod, so that documents are identical byte for byte.
     fn converted(&self) -> Option<Authorization> {
         let exceptions: Vec<u16> = self.exceptions().collect();
         if exceptions.is_empty() {
@@ -243,9 +244,9 @@ impl Transport<'_> {
         Some(deny(self.converted_name()?, groups))
     }
 
-    /// "No identity and none of these ports", in a single group because groups are ORed. As in istiod, the condition
-    /// on the identity precedes the ports if it comes from the selected object, and follows them if it comes from the
-    /// level above.
+    /// "No identity and none of these ports", in a single group because groups are ORed. As in
+    /// istiod, the condition on the identity precedes the ports if it comes from the selected
+    /// object, and follows them if it comes from the level above.
     fn strict_except(&self, exempt: &[u16]) -> Group {
         let mut rules = Vec::new();
         if self.selected.is_some_and(is_strict) {

@@ -1,7 +1,8 @@
 //! Compilation of AuthorizationPolicies with a target, which a waypoint enforces.
 //!
-//! Each policy is compiled twice: for HTTP requests and for other connections. An attribute that cannot be evaluated
-//! counts against the client: an ALLOW policy loses the rule, and in a DENY policy the attribute matches.
+//! Each policy is compiled twice: for HTTP requests and for other connections. An attribute that
+//! cannot be evaluated counts against the client: an ALLOW policy loses the rule, and in a DENY
+//! policy the attribute matches.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -262,8 +263,8 @@ fn request_values(texts: &[String], compile: impl Fn(&str) -> RequestMatch) -> V
     Values::Request(texts.iter().map(|text| compile(text)).collect())
 }
 
-/// Requests are compared with normalized escapes, so a pattern such as `/caf%c3%a9*` must have them too. Its segments
-/// stay: without its empty one, `//*` would match every path.
+/// Requests are compared with normalized escapes, so a pattern such as `/caf%c3%a9*` must have them
+/// too. Its segments stay: without its empty one, `//*` would match every path.
 fn path_matches(text: &str, effect: MatchEffect) -> impl Iterator<Item = RequestMatch> {
     // The operators of a template must stay unescaped.
     let segments = text.split('/').map(|segment| match segment {
@@ -306,7 +307,8 @@ fn unmatchable(text: &str) -> Option<&'static str> {
 
 /// The name of the attribute of `clause`, if no waypoint can evaluate it.
 fn unsupported(clause: &Clause) -> Option<&str> {
-    // Envoy takes every `*` in a namespace for a wildcard, but only one at the start or the end is compiled.
+    // Envoy takes every `*` in a namespace for a wildcard, but only one at the start or the end is
+    // compiled.
     let is_glob = |text: &String| {
         let literal = text.strip_prefix('*').or_else(|| text.strip_suffix('*'));
         literal.unwrap_or(text).contains('*')

@@ -82,8 +82,8 @@ impl<'a> Applicable<'a> {
 
         let name = self.0.keys().next_back()?;
         let message = format!(
-            "Service {service} has more than {MAX_RULES} jwtRules in all, so its requests get 503: merge the rules \
-             of an issuer, or target single Services"
+            "Service {service} has more than {MAX_RULES} jwtRules in all, so its requests get \
+             503: merge the rules of an issuer, or target single Services"
         );
         let object = ObjectRef::new(Kind::RequestAuthentication, name);
         Some(Finding::error(Reason::OverBudget, message).at(object, "spec.jwtRules"))

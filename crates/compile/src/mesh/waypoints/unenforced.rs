@@ -78,8 +78,8 @@ impl TargetedObjects<'_> {
                 ];
                 found.extend(self.report_policies(&targets, || {
                     format!(
-                        "Gateway {name} is not a waypoint, so its routes are served without the policy. Set \
-                         annotations that do the same (docs/gateway-api.md)."
+                        "Gateway {name} is not a waypoint, so its routes are served without the \
+                         policy. Set annotations that do the same (docs/gateway-api.md)."
                     )
                 }));
             }

@@ -55,8 +55,8 @@ impl<'a> AddressPool<'a> {
         };
 
         let message = format!(
-            "Addresses of type {} are not supported: use IPAddress, or remove spec.addresses and point the DNS record \
-             at status.addresses.",
+            "Addresses of type {} are not supported: use IPAddress, or remove spec.addresses and \
+             point the DNS record at status.addresses.",
             address.kind
         );
         Err(GatewayProblem::new(Reason::UnsupportedAddress, message))
@@ -68,9 +68,9 @@ impl<'a> AddressPool<'a> {
         match (&self.settings.gateway_addresses, &requested[..]) {
             (GatewayAddresses::Shared, []) => Ok(Placement::Shared),
             (GatewayAddresses::Shared, _) => {
-                let message = "Gateways share the addresses of Ingresses: remove spec.addresses and request the \
-                               address in the Service of the controller, or set gateway-addresses to service for a \
-                               load balancer with this address.";
+                let message = "Gateways share the addresses of Ingresses: remove spec.addresses \
+                               and request the address in the Service of the controller, or set \
+                               gateway-addresses to service for a load balancer with this address.";
                 Err(GatewayProblem::new(Reason::AddressNotUsable, message))
             }
             (GatewayAddresses::Service, [] | [_]) => self.service(name),
@@ -96,7 +96,8 @@ impl<'a> AddressPool<'a> {
                     .is_none_or(|only| **only == *service.namespace)
         };
 
-        let message = "gateway-addresses: service requires a cluster, and publish-service in a watched namespace.";
+        let message = "gateway-addresses: service requires a cluster, and publish-service in a \
+                       watched namespace.";
         let published = publish_service
             .as_ref()
             .filter(is_watched)
@@ -116,7 +117,8 @@ impl<'a> AddressPool<'a> {
         for text in requested {
             let Some(address) = text.parse().ok().filter(is_ours) else {
                 let message = format!(
-                    "The address {text} is not in a network of gateway-addresses: add it there, or remove spec.addresses."
+                    "The address {text} is not in a network of gateway-addresses: add it there, \
+                     or remove spec.addresses."
                 );
                 return Err(GatewayProblem::new(Reason::AddressNotUsable, message));
             };
@@ -221,8 +223,8 @@ fn shared_sites(
         String::new()
     };
     Err(format!(
-        "use 80 for HTTP or 443 for TLS, add {port}{local}{suffix} to the setting gateway-ports, or set \
-                 gateway-addresses to service"
+        "use 80 for HTTP or 443 for TLS, add {port}{local}{suffix} to the setting gateway-ports, \
+         or set gateway-addresses to service"
     ))
 }
 

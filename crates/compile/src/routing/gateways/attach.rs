@@ -23,10 +23,11 @@ pub(super) type ByHost = BTreeMap<HostPattern, Vec<Arc<Attachment>>>;
 
 /// The number of routes that a host on a listener counts as.
 const HOST_WEIGHT: usize = 2;
-/// What a hostname adds to that in the sums of a namespace and a file. Other routes may not share its host.
+/// What a hostname adds to that in the sums of a namespace and a file. Other routes may not share
+/// its host.
 const HOSTNAME_WEIGHT: usize = 3;
-/// Pairs of hostname and listener of a route, and of the routes that are closed together. The Gateway API allows 1,024
-/// for each Gateway.
+/// Pairs of hostname and listener of a route, and of the routes that are closed together. The
+/// Gateway API allows 1,024 for each Gateway.
 const MAX_ATTACHMENTS: usize = 5000;
 /// Limit for parentRefs times listeners times hostnames. The Gateway API allows 32,768.
 const MAX_COMBINATIONS: usize = 1_000_000;
@@ -142,7 +143,8 @@ impl GatewayState {
         }
     }
 
-    /// `unattached` are those of the dirty routes that lack attachments. Marks the hosts that they can close.
+    /// `unattached` are those of the dirty routes that lack attachments. Marks the hosts that they
+    /// can close.
     fn track_unattached(
         &mut self,
         unattached: &HashMap<ObjectKey, &Arc<GatewayRoute>>,
@@ -289,7 +291,8 @@ impl GatewayState {
         )
     }
 
-    /// Adds `change` to the route count of the listeners, and marks what the attachments of one route affect.
+    /// Adds `change` to the route count of the listeners, and marks what the attachments of one
+    /// route affect.
     fn record(
         &mut self,
         store: &Store,
@@ -325,18 +328,21 @@ impl GatewayState {
     pub(super) fn oversize(&self, route: &GatewayRoute) -> Option<GatewayProblem> {
         if self.fan_out.refuses(&route.key()) {
             let message = format!(
-                "The routes of its namespace with more than {FREE_LISTENERS} listeners or {FREE_HOSTNAMES} hostnames exceed \
- the limit of {MAX_NAMESPACE_ROUTES} routes (matches times listeners times hostnames), so its hosts get 503 for that \
- namespace. Select listeners by sectionName, or use a wildcard instead of many names."
+                "The routes of its namespace with more than {FREE_LISTENERS} listeners or \
+                 {FREE_HOSTNAMES} hostnames exceed the limit of {MAX_NAMESPACE_ROUTES} routes \
+                 (matches times listeners times hostnames), so its hosts get 503 for that \
+                 namespace. Select listeners by sectionName, or use a wildcard instead of many \
+                 names."
             );
             return Some(GatewayProblem::new(Reason::OverBudget, message));
         }
 
         if let Some(file) = self.fan_out.full_file(&route.key()) {
             let message = format!(
-                "With this route, those of its file with more than {FREE_LISTENERS} listeners or {FREE_HOSTNAMES} \
- hostnames exceed the limit of {} routes (matches times listeners times hostnames), so its hosts get 503 for its \
- namespace. Select listeners by sectionName, or split the file.",
+                "With this route, those of its file with more than {FREE_LISTENERS} listeners or \
+                 {FREE_HOSTNAMES} hostnames exceed the limit of {} routes (matches times \
+                 listeners times hostnames), so its hosts get 503 for its namespace. Select \
+                 listeners by sectionName, or split the file.",
                 file.limit(MAX_NAMESPACE_ROUTES)
             );
             return Some(GatewayProblem::new(Reason::OverBudget, message));
@@ -351,9 +357,10 @@ impl GatewayState {
             return None;
         }
         let message = format!(
-            "Its matches times backends times hostnames times listeners exceed the limit of {MAX_ROUTES} routes, or its \
- hostnames times listeners that of {MAX_ATTACHMENTS}, so the routes of its namespace get 503 on its hosts. Select \
- listeners by sectionName, or split the route."
+            "Its matches times backends times hostnames times listeners exceed the limit of \
+             {MAX_ROUTES} routes, or its hostnames times listeners that of {MAX_ATTACHMENTS}, so \
+             the routes of its namespace get 503 on its hosts. Select listeners by sectionName, \
+             or split the route."
         );
         Some(GatewayProblem::new(Reason::OverBudget, message))
     }
@@ -378,7 +385,8 @@ fn copies(route: &GatewayRoute, attachments: &[Attachment]) -> usize {
         .saturating_mul(route.weight().max(1).saturating_add(HOST_WEIGHT))
 }
 
-/// No namespace is charged for a refused route. Its matches are closed one by one as far as the Gateway API allows them.
+/// No namespace is charged for a refused route. Its matches are closed one by one as far as the
+/// Gateway API allows them.
 fn is_large_and_refused(route: &GatewayRoute) -> bool {
     const MAX_MATCHES: usize = 16 * 128;
     let matches: usize = route.rules.iter().map(|rule| rule.matches.len()).sum();
@@ -399,8 +407,8 @@ fn check_combinations(
     }
 
     let message = format!(
-        "Its parentRefs times hostnames times the listeners of {kind} {name} exceed the limit of {MAX_COMBINATIONS}, so \
- the routes of its namespace get 503 on its hosts. Split the route."
+        "Its parentRefs times hostnames times the listeners of {kind} {name} exceed the limit of \
+         {MAX_COMBINATIONS}, so the routes of its namespace get 503 on its hosts. Split the route."
     );
     Err(GatewayProblem::new(Reason::OverBudget, message))
 }

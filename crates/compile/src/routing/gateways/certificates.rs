@@ -1,5 +1,5 @@
-//! References to certificates: Secrets of listeners and Gateways, and ConfigMaps and ClusterTrustBundles with CA
-//! certificates.
+//! References to certificates: Secrets of listeners and Gateways, and ConfigMaps and
+//! ClusterTrustBundles with CA certificates.
 
 use std::sync::Arc;
 
@@ -61,7 +61,8 @@ impl Certificates {
         recheck_at: None,
     };
 
-    /// The certificate that a Gateway presents to backends. If its Secret is invalid, the one of `previous` stays.
+    /// The certificate that a Gateway presents to backends. If its Secret is invalid, the one of
+    /// `previous` stays.
     pub fn for_backends<'a>(
         store: &Store,
         gateway: &ObjectKey,

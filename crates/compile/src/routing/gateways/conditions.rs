@@ -53,7 +53,8 @@ impl GatewayState {
             .all()
             .any(|validation| validation.is_optional)
         {
-            let message = "Clients without a valid certificate are allowed: backends must check ssl-client-verify.";
+            let message = "Clients without a valid certificate are allowed: backends must check \
+                           ssl-client-verify.";
             conditions.push(Condition::notice(
                 "InsecureFrontendValidationMode",
                 Reason::ConfigurationChanged,
@@ -154,8 +155,8 @@ impl GatewayState {
             conditions.push(Condition::notice("Conflicted", *reason, message));
         }
         if listener.overlaps {
-            let message = "The hostname overlaps with that of another listener on the port. Requests on a connection \
-                           for the other listener get 421.";
+            let message = "The hostname overlaps with that of another listener on the port. \
+                           Requests on a connection for the other listener get 421.";
             conditions.push(Condition::notice(
                 "OverlappingTLSConfig",
                 Reason::OverlappingHostnames,
@@ -407,12 +408,16 @@ fn closed(Closure { cause, object }: &Closure) -> Condition {
 
 fn about_kept<'a>(kept: impl Iterator<Item = (&'a HostPattern, &'a ObjectName)>) -> String {
     let sentences = kept.map(|(host, ingress)| {
-        format!("Ingress {ingress} keeps host {host} until it is deleted or has portcullis.dev/prefer-gateway-api.")
+        format!(
+            "Ingress {ingress} keeps host {host} until it is deleted or has \
+             portcullis.dev/prefer-gateway-api."
+        )
     });
     sentences.collect::<Vec<_>>().join(" ")
 }
 
-/// The conditions `Accepted` and `Programmed` of a Gateway. One working listener is enough for both.
+/// The conditions `Accepted` and `Programmed` of a Gateway. One working listener is enough for
+/// both.
 fn accepted_and_programmed(parent: &Parent) -> [Condition; 2] {
     let listeners = &parent.listeners;
     let valid = listeners

@@ -13,8 +13,8 @@ use super::assessments::GatewayProblem;
 use super::listeners::CheckedListener;
 use super::protocol::Protocol;
 
-/// Rejects conflicting listeners and marks overlapping ones. In a conflict between objects, the first listener is
-/// served; within one object, none is.
+/// Rejects conflicting listeners and marks overlapping ones. In a conflict between objects, the
+/// first listener is served; within one object, none is.
 pub(super) fn resolve(listeners: &mut [&mut CheckedListener]) {
     let mut conflicts = BTreeMap::new();
     let mut overlaps = Vec::new();
@@ -183,9 +183,9 @@ fn advice(checked: &CheckedListener, rival: &CheckedListener, field: &str) -> St
         return format!("Use another {field}, or attach the routes to that listener.");
     }
     format!(
-        "Both Gateways have the same address. For an internal and an external Gateway, give each its own: set \
-         gateway-addresses to service, or use a second installation with its own GatewayClass. Otherwise use another \
-         {field}."
+        "Both Gateways have the same address. For an internal and an external Gateway, give each \
+         its own: set gateway-addresses to service, or use a second installation with its own \
+         GatewayClass. Otherwise use another {field}."
     )
 }
 

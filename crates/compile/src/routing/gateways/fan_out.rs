@@ -1,4 +1,5 @@
-//! The sums, for each namespace and each file, of the routes that are copied to many listeners or hostnames.
+//! The sums, for each namespace and each file, of the routes that are copied to many listeners or
+//! hostnames.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -8,7 +9,8 @@ use portcullis_store::Store;
 use portcullis_store::budget::FileBudget;
 use portcullis_store::routes::gateway::ObjectKey;
 
-/// A hostname on up to this many listeners costs nothing, so a namespace can have any number of such routes.
+/// A hostname on up to this many listeners costs nothing, so a namespace can have any number of
+/// such routes.
 pub(super) const FREE_LISTENERS: usize = 4;
 /// This many hostnames of a route can be free, which is as many as the Gateway API allows.
 pub(super) const FREE_HOSTNAMES: usize = 16;
@@ -37,8 +39,8 @@ pub(super) struct Copies {
 }
 
 impl FanOut {
-    /// Replaces the costs of routes. Returns the routes that must be attached with them: beyond a limit, those of a
-    /// namespace or a file are attached together.
+    /// Replaces the costs of routes. Returns the routes that must be attached with them: beyond a
+    /// limit, those of a namespace or a file are attached together.
     pub fn update(
         &mut self,
         store: &Store,
@@ -94,7 +96,8 @@ impl FanOut {
         true
     }
 
-    /// The oldest routes of a file get its room. After the first route that does not fit, none of its namespace does.
+    /// The oldest routes of a file get its room. After the first route that does not fit, none of
+    /// its namespace does.
     fn check_files(&self, store: &Store) -> OrdMap<ObjectKey, FileBudget> {
         let all = self.accounts.values().flat_map(|account| &account.routes);
         let in_file =

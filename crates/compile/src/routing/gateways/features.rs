@@ -1,6 +1,8 @@
-//! `status.supportedFeatures` of the GatewayClass, from which the conformance suite selects its tests.
+//! `status.supportedFeatures` of the GatewayClass, from which the conformance suite selects its
+//! tests.
 
-/// Sorted, as the API requires. The names are those of Gateway API 1.7, and the two for retries that it removed.
+/// Sorted, as the API requires. The names are those of Gateway API 1.7, and the two for retries
+/// that it removed.
 pub const SUPPORTED: &[&str] = &[
     "BackendTLSPolicy",
     "BackendTLSPolicySANValidation",

@@ -49,7 +49,8 @@ impl GatewayCompiler<'_> {
         let mut contested = Vec::new();
         let unattached = state.unattached.clone();
 
-        // All are cleared first: if a listener changes, the hostname of a route can move to another host.
+        // All are cleared first: if a listener changes, the hostname of a route can move to another
+        // host.
         let cleared: Vec<_> = dirty
             .hosts
             .iter()
@@ -296,7 +297,8 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         }
     }
 
-    /// The Ingress that keeps the host from the `attachments` of a listener. Reports the losing namespaces.
+    /// The Ingress that keeps the host from the `attachments` of a listener. Reports the losing
+    /// namespaces.
     fn keeper<'i>(
         &mut self,
         ingresses: &HostIngresses<'i, '_>,
@@ -378,7 +380,8 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             let closed: Vec<_> = exposed.chain(oversized.iter().copied()).collect();
 
             if routes.iter().all(|route| route.is_http()) {
-                // A handshake uses the most specific hostname, so that of a guest needs the options of the owner.
+                // A handshake uses the most specific hostname, so that of a guest needs the options
+                // of the owner.
                 let is_of_guests = routes.iter().all(|route| ownership.is_guest(&route.owner));
                 let own = attachments.iter().map(|attachment| &*attachment.route);
                 let own = own.filter(|route| is_of_guests && !ownership.is_guest(&route.owner));
@@ -406,8 +409,9 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
         }
     }
 
-    /// `routes` are sorted, the oldest first. `sets` are the annotations for the host. The namespaces of `closed`
-    /// have a refused route, whose paths could have restricted those of their other routes.
+    /// `routes` are sorted, the oldest first. `sets` are the annotations for the host. The
+    /// namespaces of `closed` have a refused route, whose paths could have restricted those of
+    /// their other routes.
     fn build_host(
         &mut self,
         target: RuleTarget<'_>,

@@ -1,5 +1,5 @@
-//! The certificates of a listener. Each Secret passes the gate; then previous certificates stay for the names that the
-//! result lacks.
+//! The certificates of a listener. Each Secret passes the gate; then previous certificates stay for
+//! the names that the result lacks.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -30,8 +30,8 @@ use crate::tls::cipher_suites;
 /// Previous certificates that one listener keeps for single names.
 const MAX_LEFTOVERS: usize = 8;
 
-/// The certificates of the previous generation, by the ID of a listener. That is empty for client certificates, and for
-/// all certificates of older versions.
+/// The certificates of the previous generation, by the ID of a listener. That is empty for client
+/// certificates, and for all certificates of older versions.
 pub(super) type Inherited = BTreeMap<String, Vec<Arc<HostCertificates>>>;
 
 /// The certificates that a listener served before, one in each entry.
@@ -364,7 +364,8 @@ impl<'a> ListenerCertificates<'a> {
         Some(GatewayProblem::new(Reason::InvalidCertificateRef, message))
     }
 
-    /// A name that the listener for `host` serves and `pair` covers, and that lacks another certificate.
+    /// A name that the listener for `host` serves and `pair` covers, and that lacks another
+    /// certificate.
     fn needed_name(
         &self,
         id: &ListenerId,
@@ -456,8 +457,8 @@ fn report_other_name(
 
     let secret = secret_of(served.first()?)?;
     let message = format!(
-        "the certificate of Secret {secret} does not cover {host}, the hostname of listener {}: correct the hostname, or \
-         get a certificate for it",
+        "the certificate of Secret {secret} does not cover {host}, the hostname of listener {}: \
+         correct the hostname, or get a certificate for it",
         id.name
     );
     let object = ObjectRef::new(id.parent.0, &id.parent.1);

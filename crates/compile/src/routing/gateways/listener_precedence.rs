@@ -1,8 +1,9 @@
 //! Hosts that a listener leaves to a wider one.
 //!
-//! A request goes to the listener with the most specific hostname, even if that has no route for it. A listener of
-//! another namespace could thus take the host of an older route. It cedes that host instead, unless the namespace of
-//! the route attaches to it too, or it has an even older route for the host.
+//! A request goes to the listener with the most specific hostname, even if that has no route for
+//! it. A listener of another namespace could thus take the host of an older route. It cedes that
+//! host instead, unless the namespace of the route attaches to it too, or it has an even older
+//! route for the host.
 
 use std::sync::Arc;
 
@@ -147,7 +148,8 @@ impl GatewayState {
         }
     }
 
-    /// Marks the hosts whose cessions depend on the listeners of the `changed` parents, in their old or new version.
+    /// Marks the hosts whose cessions depend on the listeners of the `changed` parents, in their
+    /// old or new version.
     pub(super) fn track_cessions(
         &self,
         before: &Parents,

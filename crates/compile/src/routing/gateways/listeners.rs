@@ -1,4 +1,5 @@
-//! Checks of a single listener: protocol, route kinds, port, certificates and client certificate validation.
+//! Checks of a single listener: protocol, route kinds, port, certificates and client certificate
+//! validation.
 
 use std::sync::Arc;
 
@@ -38,7 +39,8 @@ pub(super) struct CheckedListener {
     pub for_routes: Option<Arc<CheckedForRoutes>>,
     /// Its `ExternalAuth` filters, and the outcome of resolving their Services.
     pub filters: Option<(Arc<ListenerFilters>, ConditionResult)>,
-    /// Fields that are not understood and could restrict access. The listener keeps its hostname, and serves nothing.
+    /// Fields that are not understood and could restrict access. The listener keeps its hostname,
+    /// and serves nothing.
     pub closed_by: Option<GatewayProblem>,
     /// A younger listener of another namespace that conflicts with this one.
     pub contested_by: Option<Arc<ListenerId>>,
@@ -114,7 +116,8 @@ impl CheckedListener {
         }
     }
 
-    /// The checks after those for conflicts: a listener that is closed or has no valid CA keeps its hostname.
+    /// The checks after those for conflicts: a listener that is closed or has no valid CA keeps its
+    /// hostname.
     pub fn conclude(&mut self, store: &Store) {
         self.opened = self.check_ports(store);
         if let (Ok(()), Some(problem)) = (&self.accepted, &self.closed_by) {

@@ -1,4 +1,5 @@
-//! Facts from the last check of all listeners. A check of single ListenerSets neither causes nor ends a conflict.
+//! Facts from the last check of all listeners. A check of single ListenerSets neither causes nor
+//! ends a conflict.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ pub(super) struct Occupancy {
     /// The protocol of each TCP port that had a listener.
     protocols: BTreeMap<SiteKey, Option<Protocol>>,
     has_protocol_conflict: bool,
-    /// Hostnames of the listeners that lost a conflict, if they can affect a listener with an exact hostname.
+    /// Hostnames of the listeners that lost a conflict, if they can affect a listener with an exact
+    /// hostname.
     contested: HostTree<()>,
 }
 
@@ -42,7 +44,8 @@ impl Occupancy {
         occupancy
     }
 
-    /// Whether `listener` is involved in no conflict that exists, and has the protocol of its ports.
+    /// Whether `listener` is involved in no conflict that exists, and has the protocol of its
+    /// ports.
     pub fn admits(&self, listener: &CheckedListener) -> bool {
         !self.has_protocol_conflict
             && listener.is_exact()

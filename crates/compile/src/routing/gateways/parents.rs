@@ -121,8 +121,9 @@ fn without_parameters(has_parameters: bool, field: &str) -> ConditionResult {
         return Err(GatewayProblem::new(
             Reason::InvalidParameters,
             format!(
-                "{field} is not supported: remove it. Configure the pods with settings or Helm values, and the load \
-                 balancer of a Gateway with spec.infrastructure.annotations and gateway-addresses: service."
+                "{field} is not supported: remove it. Configure the pods with settings or Helm \
+                 values, and the load balancer of a Gateway with spec.infrastructure.annotations \
+                 and gateway-addresses: service."
             ),
         ));
     }
@@ -174,7 +175,8 @@ pub(super) fn check_all(
     for (gateway, class) in gateways {
         parents.extend(checker.check_gateway(gateway, class, &mut addresses));
     }
-    // A ListenerSet of an old Gateway must not take a hostname from a Gateway that is older than the set.
+    // A ListenerSet of an old Gateway must not take a hostname from a Gateway that is older than
+    // the set.
     parents.sort_by_key(|(_, parent)| parent.since());
 
     let mut listeners: Vec<_> = parents
@@ -188,8 +190,8 @@ pub(super) fn check_all(
     parents.into_iter().collect()
 }
 
-/// A ListenerSet without regard to other listeners. `None` if it or its Gateway does not exist, or if that belongs to
-/// another controller.
+/// A ListenerSet without regard to other listeners. `None` if it or its Gateway does not exist, or
+/// if that belongs to another controller.
 pub(super) fn check_set(
     gate: &RenewalGate<'_>,
     snapshot: &Snapshot,

@@ -8,8 +8,8 @@ use portcullis_store::routes::gateway::{Filters, RuleMatch};
 use super::listeners::CheckedListener;
 use super::protocol::Protocol;
 
-/// The port is that of the filter, of its scheme, or of the listener. If a proxy in front changes the scheme, the port
-/// of the listener is not the one of the client, so that of the request stays.
+/// The port is that of the filter, of its scheme, or of the listener. If a proxy in front changes
+/// the scheme, the port of the listener is not the one of the client, so that of the request stays.
 pub(super) fn compile(
     filters: &Filters,
     matched: &RuleMatch,

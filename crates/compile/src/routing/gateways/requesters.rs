@@ -1,5 +1,5 @@
-//! Listeners without `certificateRefs` request a certificate for their hostname. Their routes request one for each
-//! host that this does not cover.
+//! Listeners without `certificateRefs` request a certificate for their hostname. Their routes
+//! request one for each host that this does not cover.
 
 use std::sync::Arc;
 

@@ -297,7 +297,8 @@ impl<'a> RouteBuilder<'a> {
         }
     }
 
-    /// Adds the `ExternalAuth` filters of a rule. `None` if a Service or its BackendTLSPolicy is invalid.
+    /// Adds the `ExternalAuth` filters of a rule. `None` if a Service or its BackendTLSPolicy is
+    /// invalid.
     fn add_auth_filters(
         &mut self,
         policy: &mut Arc<RoutePolicy>,
@@ -334,7 +335,8 @@ impl<'a> RouteBuilder<'a> {
         Some(())
     }
 
-    /// Applies the filters of a rule or of a backend. The policy stays shared unless one changes it.
+    /// Applies the filters of a rule or of a backend. The policy stays shared unless one changes
+    /// it.
     fn apply_filters(
         &mut self,
         filters: &Filters,
@@ -346,7 +348,8 @@ impl<'a> RouteBuilder<'a> {
             let change = Change::HeaderFilter(Identity::of(headers));
             self.derived().change(&mut built.policy, change, |policy| {
                 let rules = Arc::make_mut(policy.headers.get_or_insert_default());
-                // Fields are added last, but `set` and `remove` of a backend override the `add` of its rule.
+                // Fields are added last, but `set` and `remove` of a backend override the `add` of
+                // its rule.
                 let replaced: HashSet<_> = headers.request.iter().map(|(name, _)| name).collect();
                 rules.added.retain(|(name, _)| !replaced.contains(name));
                 rules.extend(headers);
@@ -457,7 +460,8 @@ impl<'a> RouteBuilder<'a> {
         route
     }
 
-    /// Sets the protocol and TLS for a backend. `None` if the backend or its BackendTLSPolicy is invalid.
+    /// Sets the protocol and TLS for a backend. `None` if the backend or its BackendTLSPolicy is
+    /// invalid.
     fn resolve_backend(
         &mut self,
         backend: &BackendRef,

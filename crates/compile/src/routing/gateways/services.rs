@@ -1,7 +1,7 @@
 //! LoadBalancer Services of Gateways (`gateway-addresses: service`).
 //!
-//! The leader creates them beside `publish-service` and assigns their target ports. All replicas read the ports from
-//! there.
+//! The leader creates them beside `publish-service` and assigns their target ports. All replicas
+//! read the ports from there.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ pub struct GatewayService {
     pub ports: BTreeSet<(PortProtocol, u16)>,
 }
 
-/// A DNS label. The digest is long enough that a tenant cannot choose the name of another Gateway's Service.
+/// A DNS label. The digest is long enough that a tenant cannot choose the name of another Gateway's
+/// Service.
 pub(super) fn name_of(published: &ObjectName, gateway: &ObjectName) -> ObjectName {
     let digest =
         HEXLOWER.encode(digest(&SHA256, format!("{published} {gateway}").as_bytes()).as_ref());

@@ -23,7 +23,8 @@ pub(super) fn is_solver_route(route: &GatewayRoute) -> bool {
     only_challenges(Candidate::all(route).map(|candidate| &*candidate.matched.path))
 }
 
-/// The attachment whose namespace owns the host on a listener. `attachments` are sorted, the oldest first.
+/// The attachment whose namespace owns the host on a listener. `attachments` are sorted, the oldest
+/// first.
 pub(super) fn oldest<'a>(
     mut attachments: impl Iterator<Item = &'a Arc<Attachment>> + Clone,
 ) -> Option<&'a Attachment> {
@@ -49,8 +50,8 @@ pub(super) fn claims<'a>(ingresses: &HostIngresses<'a, '_>) -> Vec<&'a Arc<Route
     claims
 }
 
-/// The one of the `claims` that keeps the host from the `attachments` of a listener. It wins a tie, because files
-/// usually have no creation time.
+/// The one of the `claims` that keeps the host from the `attachments` of a listener. It wins a tie,
+/// because files usually have no creation time.
 pub(super) fn keeper<'a>(
     claims: &[&'a Arc<RouteSet>],
     parent: &Parent,

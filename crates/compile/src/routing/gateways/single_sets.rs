@@ -1,5 +1,5 @@
-//! Checks changed ListenerSets without the other listeners, if the result of those cannot change. That is the usual
-//! case: each set has hostnames of its own, on ports that are already in use.
+//! Checks changed ListenerSets without the other listeners, if the result of those cannot change.
+//! That is the usual case: each set has hostnames of its own, on ports that are already in use.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,8 @@ impl GatewayState {
         })
     }
 
-    /// Returns whether `listener` overlaps with a wider one. `None` if it changes the result of another listener.
+    /// Returns whether `listener` overlaps with a wider one. `None` if it changes the result of
+    /// another listener.
     fn check_overlap(
         &self,
         listener: &CheckedListener,

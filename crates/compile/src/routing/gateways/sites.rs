@@ -188,8 +188,9 @@ impl GatewayCompiler<'_> {
         }
     }
 
-    /// The Ingress of a solver is more specific than a route for a wildcard, and would take all requests for its host.
-    /// The listener therefore gets that host with only the challenges, and other paths fall through to the wildcard.
+    /// The Ingress of a solver is more specific than a route for a wildcard, and would take all
+    /// requests for its host. The listener therefore gets that host with only the challenges, and
+    /// other paths fall through to the wildcard.
     fn add_solver(&mut self, store: &Store, site: SiteKey, host: &HostPattern) -> Option<()> {
         let name = self
             .snapshot

@@ -228,8 +228,8 @@ impl GatewayCompiler<'_> {
             .iter()
             .find_map(|parent| route.parent_key(parent))?;
         let message = format!(
-            "The route is not served: {kind} {name} does not exist, or lacks a GatewayClass with the controllerName \
-             {}. Correct the name, or add these objects.",
+            "The route is not served: {kind} {name} does not exist, or lacks a GatewayClass with \
+             the controllerName {}. Correct the name, or add these objects.",
             self.snapshot.settings.gateway_controller
         );
         Some(Diagnostic::new(
@@ -260,7 +260,8 @@ impl GatewayCompiler<'_> {
         let name = closure.cause.name();
         let gateway = closure.object;
         let message = format!(
-            "The annotation {name} of {gateway} requires HTTP, so connections are closed: use another Gateway."
+            "The annotation {name} of {gateway} requires HTTP, so connections are closed: use \
+             another Gateway."
         );
         Some(Diagnostic::new(
             Severity::Error,
@@ -404,7 +405,8 @@ fn differs<K: Ord, V: PartialEq>(
 
 /// The first problem is the cause of the others, such as that of `Programmed`.
 fn first_problem(object: &ObjectRef, field: &str, conditions: &[Condition]) -> Option<Diagnostic> {
-    // The decoder reports unsupported values in rules, with their field, and hosts report their conflicts.
+    // The decoder reports unsupported values in rules, with their field, and hosts report their
+    // conflicts.
     let is_reported = |condition: &Condition| {
         condition.message.starts_with("Dropped Rule")
             || condition.reason == Some(Reason::HostNotOwned)

@@ -1,5 +1,6 @@
-//! Refused routes that lack some of their attachments, because even closing them all would cost too much. Their requests
-//! would reach routes with the same or a wider hostname, so those of the same namespace are closed.
+//! Refused routes that lack some of their attachments, because even closing them all would cost too
+//! much. Their requests would reach routes with the same or a wider hostname, so those of the same
+//! namespace are closed.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
 //! Aliases of hosts (`server-alias`): additional names with the same routes.
 //!
-//! Only the owner of a host defines its aliases, and of its route sets only the oldest one with aliases. If several
-//! hosts request the same alias, the host of the oldest route set gets it, as in ingress-nginx. Whether the alias is
-//! used also depends on the other claims to its name: see [`HostIngresses`].
+//! Only the owner of a host defines its aliases, and of its route sets only the oldest one with
+//! aliases. If several hosts request the same alias, the host of the oldest route set gets it, as
+//! in ingress-nginx. Whether the alias is used also depends on the other claims to its name: see
+//! [`HostIngresses`].
 
 use std::sync::Arc;
 
@@ -129,7 +130,8 @@ impl<'a> Aliases<'a, '_> {
         first.is_some_and(|first| first.name() == set.name())
     }
 
-    /// The oldest set with rules for `host`. Other claims are left out, so that aliases do not depend on aliases.
+    /// The oldest set with rules for `host`. Other claims are left out, so that aliases do not
+    /// depend on aliases.
     fn oldest(self, host: &HostPattern) -> Option<&'a Arc<RouteSet>> {
         let sets = self
             .store
@@ -140,8 +142,8 @@ impl<'a> Aliases<'a, '_> {
     }
 }
 
-/// The namespaces whose rules for `origin` do not fit into the aliases of `requester`. `sets` are sorted, the oldest
-/// first. The owner comes before its guests, and if it does not fit, none does.
+/// The namespaces whose rules for `origin` do not fit into the aliases of `requester`. `sets` are
+/// sorted, the oldest first. The owner comes before its guests, and if it does not fit, none does.
 pub(super) fn without_room<'a>(
     requester: &'a RouteSet,
     origin: &HostPattern,
@@ -209,7 +211,8 @@ pub(super) fn too_many_routes(
     };
 
     let message = format!(
-        "The paths of host {origin} times its {} aliases exceed the limit of {MAX_ROUTES} routes. {consequence}.",
+        "The paths of host {origin} times its {} aliases exceed the limit of {MAX_ROUTES} routes. \
+         {consequence}.",
         requester.host_effects.aliases.len()
     );
     Diagnostic::new(

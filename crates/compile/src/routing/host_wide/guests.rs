@@ -1,4 +1,5 @@
-//! Restrictions of the owner that no option of a guest lifts. The proxy enforces those that depend on the request.
+//! Restrictions of the owner that no option of a guest lifts. The proxy enforces those that depend
+//! on the request.
 
 use std::sync::Arc;
 
@@ -15,8 +16,9 @@ use portcullis_store::routes::RouteSet;
 use super::HostWide;
 use crate::routing::ownership::Ownership;
 
-const STILL_RESTRICTED: &str = "does not lift the restrictions in the server-snippet of the owner, as it can in ingress-nginx. \
-                     To admit more clients, change that snippet";
+const STILL_RESTRICTED: &str = "does not lift the restrictions in the server-snippet of the \
+                                owner, as it can in ingress-nginx. To admit more clients, change \
+                                that snippet";
 
 impl HostWide {
     pub(super) fn is_guest(&self, object: &ObjectName) -> bool {
@@ -25,7 +27,8 @@ impl HostWide {
             .is_some_and(|owner| owner.namespace != object.namespace)
     }
 
-    /// Reports the options and paths of `guests` that take precedence over the owner's snippet in ingress-nginx.
+    /// Reports the options and paths of `guests` that take precedence over the owner's snippet in
+    /// ingress-nginx.
     pub(super) fn report_restricted_guests(
         &self,
         settings: &Settings,
@@ -70,8 +73,8 @@ impl HostWide {
                 .flat_map(|entry| &entry.rules);
             for rule in rules.filter(|rule| is_taken(&rule.path)) {
                 let consequence = format!(
-                    "is not served: a location in the server-snippet of the owner gets the requests for {}. Use a \
-                     more specific path",
+                    "is not served: a location in the server-snippet of the owner gets the \
+                     requests for {}. Use a more specific path",
                     quoted(&rule.path)
                 );
                 found.extend(ownership.report(

@@ -15,8 +15,9 @@ use crate::backends::backend_tls;
 impl HostWide {
     /// Builds the route, if a snippet forwards at all.
     ///
-    /// As in nginx, it has no annotations and no redirect to HTTPS. The restrictions of the settings apply. `resolve`
-    /// returns the policy for some options, and the annotation that closes their routes.
+    /// As in nginx, it has no annotations and no redirect to HTTPS. The restrictions of the
+    /// settings apply. `resolve` returns the policy for some options, and the annotation that
+    /// closes their routes.
     pub fn location_route(
         &self,
         host: &HostPattern,

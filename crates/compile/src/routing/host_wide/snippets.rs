@@ -48,8 +48,8 @@ pub(crate) fn refusal(settings: &Settings, set: &RouteSet) -> Option<Cause> {
         .filter(|cause| settings.allow_snippet_annotations || *cause == Cause::Object)
 }
 
-/// Whether the snippet of a server has the same effect as part of a route. It has not if it takes part in the selection
-/// of the route, or could skip the statements of the route.
+/// Whether the snippet of a server has the same effect as part of a route. It has not if it takes
+/// part in the selection of the route, or could skip the statements of the route.
 pub(crate) fn fits_routes(snippet: &Snippet) -> bool {
     fn fits(statement: &Statement) -> bool {
         match statement {

@@ -85,7 +85,8 @@ impl<'a> Hosts<'a> {
             .or_else(|| lost_outside_policy(canary, main))?;
 
         let message = format!(
-            "The access rules of a canary are not read, so requests are served without its {lost}: set them on Ingress {}.",
+            "The access rules of a canary are not read, so requests are served without its \
+             {lost}: set them on Ingress {}.",
             main.name()
         );
         Some(canary.warning("metadata.annotations", Reason::MisplacedAnnotation, message))

@@ -212,8 +212,8 @@ impl<'a> Hosts<'a> {
         }
     }
 
-    /// Rejects requests that invalid paths could have matched. This can affect more than the rule, so only paths of
-    /// the same namespace are closed: these would expose what the rule protects.
+    /// Rejects requests that invalid paths could have matched. This can affect more than the rule,
+    /// so only paths of the same namespace are closed: these would expose what the rule protects.
     fn close_invalid_paths(
         &mut self,
         ingresses: &HostIngresses<'_, '_>,
@@ -310,7 +310,8 @@ fn path_conflict(set: &RouteSet, rule: &Rule, host: &HostPattern, winner: &Route
         (
             Reason::DuplicatePath,
             format!(
-                "Path {path} of host {host} is a duplicate in this Ingress; only the first one is used."
+                "Path {path} of host {host} is a duplicate in this Ingress; only the first one is \
+                 used."
             ),
         )
     } else {
@@ -318,7 +319,8 @@ fn path_conflict(set: &RouteSet, rule: &Rule, host: &HostPattern, winner: &Route
         (
             Reason::PathConflict,
             format!(
-                "Path {path} of host {host} belongs to the older Ingress {winner}: change the path or the host."
+                "Path {path} of host {host} belongs to the older Ingress {winner}: change the \
+                 path or the host."
             ),
         )
     };

@@ -17,8 +17,8 @@ impl<'a> Hosts<'a> {
         self.settings.is_nginx()
     }
 
-    /// The set whose annotations apply to the paths without a rule: the oldest one of the owner. ACME solvers
-    /// come last.
+    /// The set whose annotations apply to the paths without a rule: the oldest one of the owner.
+    /// ACME solvers come last.
     pub(super) fn covering_set(
         &self,
         ingresses: &HostIngresses<'a, '_>,

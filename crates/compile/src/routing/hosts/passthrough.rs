@@ -29,10 +29,9 @@ pub(crate) fn diagnose(set: &RouteSet, settings: &Settings) -> Option<Diagnostic
         return None;
     }
 
-    let mut message =
-        "It has no effect without the flag --enable-ssl-passthrough (setting enable-ssl-passthrough): the \
-                       gateway terminates TLS."
-            .to_owned();
+    let mut message = "It has no effect without the flag --enable-ssl-passthrough (setting \
+                       enable-ssl-passthrough): the gateway terminates TLS."
+        .to_owned();
     if has_tls_backend(set, settings) {
         message +=
             " It connects to the backend with TLS; for one without, set backend-protocol to HTTP.";
@@ -62,8 +61,8 @@ pub(super) fn tls_backends<'a>(
 }
 
 impl Hosts<'_> {
-    /// Passthrough would take all connections from the owner, and without it the gateway would bypass the TLS of the
-    /// guest's backend.
+    /// Passthrough would take all connections from the owner, and without it the gateway would
+    /// bypass the TLS of the guest's backend.
     pub(super) fn close_passthrough_of_guests(
         &self,
         ingresses: &HostIngresses<'_, '_>,
@@ -117,8 +116,9 @@ impl Hosts<'_> {
             if let Some(closure) = &closed_by {
                 let annotation = closure.cause.name();
                 let message = format!(
-                    "TLS connections for host {} are closed: {annotation} restricts access, and cannot be enforced for \
-                     connections that are passed through. Remove one of the two.",
+                    "TLS connections for host {} are closed: {annotation} restricts access, and \
+                     cannot be enforced for connections that are passed through. Remove one of \
+                     the two.",
                     host.pattern
                 );
                 let finding = Finding::error(Reason::PassthroughRefused, message);
@@ -180,7 +180,8 @@ fn root<'a>(routes: &'a PathMap<Arc<Route>>, namespace: &str) -> Option<&'a Arc<
         .or_else(|| of_root(PathMatch::Exact).filter(is_served))
 }
 
-/// An annotation that restricts access to `route` by more than the client address. `script` names its snippet.
+/// An annotation that restricts access to `route` by more than the client address. `script` names
+/// its snippet.
 fn http_guard(host: &Host, route: &Route, script: &'static str) -> Option<&'static str> {
     let annotation = |guard, of_script| match guard {
         Guard::Closed(cause) => Some(Cause::name(cause)),

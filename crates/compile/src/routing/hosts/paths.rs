@@ -14,7 +14,8 @@ use portcullis_store::objects::PathType;
 use portcullis_store::routes::path_patterns::Parsed;
 use portcullis_store::routes::{RouteSet, Rule, RuleAction, RuleField};
 
-/// Patterns without an automaton, for all hosts. The others belong to their route sets, and count for their budgets.
+/// Patterns without an automaton, for all hosts. The others belong to their route sets, and count
+/// for their budgets.
 #[derive(Default)]
 pub(super) struct Patterns {
     simple: HashMap<Box<str>, Parsed>,
@@ -48,8 +49,8 @@ impl Patterns {
         parsed
     }
 
-    /// Adds a replacement for the invalid expression `text`, which [`get`](Self::get) then returns. It matches all
-    /// paths that start with the result.
+    /// Adds a replacement for the invalid expression `text`, which [`get`](Self::get) then returns.
+    /// It matches all paths that start with the result.
     pub fn cover(&mut self, text: &str) -> Box<str> {
         let pattern = self
             .covering
@@ -69,8 +70,9 @@ impl Patterns {
 
 pub(super) type Key = (PathMatch, Arc<str>);
 
-/// Key for the path of a rule, which has the meaning of ingress-nginx if `is_nginx`. With `patterns`, the path is a
-/// regular expression. For an invalid path, the error is a key that matches at least the same requests.
+/// Key for the path of a rule, which has the meaning of ingress-nginx if `is_nginx`. With
+/// `patterns`, the path is a regular expression. For an invalid path, the error is a key that
+/// matches at least the same requests.
 pub(super) fn key(
     set: &RouteSet,
     rule: &Rule,
@@ -199,13 +201,15 @@ fn about_path(
 /// `rewrite-target` refers to a capture group that the path does not have.
 fn missing_group(set: &RouteSet, rule: &Rule, wanted: usize, groups: usize) -> Diagnostic {
     let message = format!(
-        "rewrite-target uses the capture group {wanted}, but the path {} has {groups}: the group is empty.",
+        "rewrite-target uses the capture group {wanted}, but the path {} has {groups}: the group \
+         is empty.",
         quoted(&rule.path)
     );
     about_path(set, rule, Severity::Warning, Reason::MissingGroup, message)
 }
 
-/// `rewrite-target: /` replaces the whole path. Until ingress-nginx 0.22, it replaced only the prefix.
+/// `rewrite-target: /` replaces the whole path. Until ingress-nginx 0.22, it replaced only the
+/// prefix.
 fn rest_dropped(set: &RouteSet, rule: &Rule) -> Option<Diagnostic> {
     let prefix = rule.path.strip_suffix("(/|$)(.*)").unwrap_or(&rule.path);
     if rule.path_type == PathType::Exact || prefix.contains(['$', '(', '*', '+', '[', '?']) {
@@ -213,8 +217,8 @@ fn rest_dropped(set: &RouteSet, rule: &Rule) -> Option<Diagnostic> {
     }
 
     let message = format!(
-        "rewrite-target sends all requests below {} to /. To remove only the prefix, use the path {} with \
-         rewrite-target: /$2.",
+        "rewrite-target sends all requests below {} to /. To remove only the prefix, use the path \
+         {} with rewrite-target: /$2.",
         quoted(prefix),
         quoted(&format!("{}(/|$)(.*)", prefix.trim_end_matches('/')))
     );
@@ -245,8 +249,8 @@ pub(super) fn turned_into_patterns(
     };
 
     let message = format!(
-        "Ingress {cause} uses use-regex or rewrite-target, so all paths of host {host} are regular expressions. \
-         They match case-insensitively at the start of a path."
+        "Ingress {cause} uses use-regex or rewrite-target, so all paths of host {host} are \
+         regular expressions. They match case-insensitively at the start of a path."
     );
     let field = format!("spec.rules[{rule}].host");
     Some(set.warning(field, Reason::PathsArePatterns, message))
@@ -255,6 +259,7 @@ pub(super) fn turned_into_patterns(
 /// `upstream-vhost` needs a port number, but the rule has a port name.
 pub(super) fn unknown_port(set: &RouteSet, rule: &Rule) -> Diagnostic {
     let field = format!("{}.backend.service.port", rule.field);
-    let message = "upstream-vhost uses $service_port, which requires a port number in the rule: the backend gets the Host of the client.";
+    let message = "upstream-vhost uses $service_port, which requires a port number in the rule: \
+                   the backend gets the Host of the client.";
     set.warning(field, Reason::UnknownPort, message)
 }

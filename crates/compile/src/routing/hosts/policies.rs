@@ -1,4 +1,5 @@
-//! Route policies: the options of a route set, completed with the defaults. Shared by rules with the same options.
+//! Route policies: the options of a route set, completed with the defaults. Shared by rules with
+//! the same options.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -255,7 +256,8 @@ pub(crate) struct RulePath<'a> {
 }
 
 impl RulePath<'_> {
-    /// All matches of a regular expression must start with `location` too: `/healthz|/` would exempt the whole host.
+    /// All matches of a regular expression must start with `location` too: `/healthz|/` would
+    /// exempt the whole host.
     fn is_below(self, location: &str) -> bool {
         let stays_below = |pattern: &Arc<PathPattern>| {
             pattern

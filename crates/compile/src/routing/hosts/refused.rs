@@ -13,11 +13,13 @@ use crate::derived::Identity;
 use crate::routing::host_ingresses::HostIngresses;
 use crate::routing::host_wide::HostWide;
 
-/// The hosts and aliases of a smaller Ingress have routes of their own, so the admin API lists them.
+/// The hosts and aliases of a smaller Ingress have routes of their own, so the admin API lists
+/// them.
 const MAX_LISTED_HOSTS: usize = 50;
 
 impl<'a> Hosts<'a> {
-    /// A host that answers all requests with 503. `None` if it has paths, or another object has a claim to it.
+    /// A host that answers all requests with 503. `None` if it has paths, or another object has a
+    /// claim to it.
     pub(super) fn refused_host(
         &mut self,
         ingresses: &HostIngresses<'a, '_>,

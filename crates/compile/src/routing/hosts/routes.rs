@@ -1,4 +1,5 @@
-//! Builds routes from claims and their canaries. Unchanged routes keep their `Arc` and their counters.
+//! Builds routes from claims and their canaries. Unchanged routes keep their `Arc` and their
+//! counters.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -73,7 +74,8 @@ impl<'a> Hosts<'a> {
         PathMap::with_patterns(routes, |text| patterns.get(text).cloned())
     }
 
-    /// The route for paths without a rule: the annotations of `set`, in front of the default backend or a 404.
+    /// The route for paths without a rule: the annotations of `set`, in front of the default
+    /// backend or a 404.
     pub(super) fn unmatched(
         &mut self,
         set: &Arc<RouteSet>,
@@ -318,7 +320,8 @@ impl<'a> Hosts<'a> {
     }
 }
 
-/// What a route that is not closed sends in place of its backend. `filter` is a redirect of the Gateway API.
+/// What a route that is not closed sends in place of its backend. `filter` is a redirect of the
+/// Gateway API.
 pub(crate) fn own_response(
     filter: Option<Arc<Redirect>>,
     effects: &Effects,
@@ -329,7 +332,8 @@ pub(crate) fn own_response(
         .or_else(|| effects.response.clone().map(RouteAction::Respond))
 }
 
-/// Adapts a policy to the kind of path: a cookie cannot have a regular expression as its path, so it gets `/`.
+/// Adapts a policy to the kind of path: a cookie cannot have a regular expression as its path, so
+/// it gets `/`.
 pub(crate) fn fit_cookie_path(
     mut policy: Arc<RoutePolicy>,
     kind: PathMatch,

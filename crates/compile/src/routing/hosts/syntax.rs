@@ -1,7 +1,7 @@
 //! Which paths of a host are regular expressions.
 //!
-//! As in ingress-nginx, `use-regex` or `rewrite-target` in one set affects the paths of others: all of them if the set
-//! belongs to the owner of the host, and otherwise those of its own namespace.
+//! As in ingress-nginx, `use-regex` or `rewrite-target` in one set affects the paths of others: all
+//! of them if the set belongs to the owner of the host, and otherwise those of its own namespace.
 
 use std::sync::Arc;
 
@@ -79,8 +79,9 @@ impl<'a> Syntax<'a> {
         });
 
         if let Some(severity) = severities.max() {
-            let consequence = "has regular expressions (use-regex, rewrite-target) only for the paths of its own \
-                               namespace. If other paths are regular expressions too, set use-regex on their Ingresses";
+            let consequence = "has regular expressions (use-regex, rewrite-target) only for the \
+                               paths of its own namespace. If other paths are regular expressions \
+                               too, set use-regex on their Ingresses";
             found.extend(ingresses.report(guest, "spec.rules".into(), severity, consequence));
         }
     }

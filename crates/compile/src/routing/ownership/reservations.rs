@@ -1,8 +1,9 @@
-//! Regular expressions take precedence over prefixes, and longer ones over shorter ones, however much they match. The
-//! expression `/.*` of a guest would thus get all requests of the host.
+//! Regular expressions take precedence over prefixes, and longer ones over shorter ones, however
+//! much they match. The expression `/.*` of a guest would thus get all requests of the host.
 //!
-//! An expression of a guest therefore does not match the paths of other namespaces that are at least as specific. The
-//! measure is the stem: the literal text with which all matches start, without a final slash.
+//! An expression of a guest therefore does not match the paths of other namespaces that are at
+//! least as specific. The measure is the stem: the literal text with which all matches start,
+//! without a final slash.
 
 use std::hash::Hash;
 use std::sync::Arc;
@@ -33,7 +34,8 @@ pub(crate) struct HeldPath<'a> {
 /// A path with its [`stem`].
 type Stemmed<'a> = (String, HeldPath<'a>);
 
-/// The reserved paths for each expression of a guest. Those that it would have matched are reported.
+/// The reserved paths for each expression of a guest. Those that it would have matched are
+/// reported.
 pub(crate) fn reserve<'a>(
     ownership: Ownership<'_>,
     paths: impl Iterator<Item = HeldPath<'a>> + Clone,

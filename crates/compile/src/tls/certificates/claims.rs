@@ -1,8 +1,8 @@
 //! Resolution of claims. A claim is a reference to a Secret as the certificate of a host.
 //!
-//! The result is the certificate of the Secret, or the previous one if the Secret is missing, invalid, does not cover
-//! the host or does not pass the gate. Each problem is reported. Start reading at
-//! [`ClaimResolver::resolve`].
+//! The result is the certificate of the Secret, or the previous one if the Secret is missing,
+//! invalid, does not cover the host or does not pass the gate. Each problem is reported. Start
+//! reading at [`ClaimResolver::resolve`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -194,7 +194,8 @@ impl<'a> ClaimResolver<'a> {
         }
     }
 
-    /// The key type of the claim's certificate if that covers `host`, otherwise of its previous one.
+    /// The key type of the claim's certificate if that covers `host`, otherwise of its previous
+    /// one.
     pub fn algorithm_for(&self, claim: &Claim<'_>, host: &HostPattern) -> Option<Algorithm> {
         let name = claim.secret.as_ref()?;
         if let Some(secret) = self.gate.store.secret(name)
@@ -332,8 +333,8 @@ impl<'a> ClaimResolver<'a> {
         if candidate.certificate.pair.must_staple {
             let until = date(until);
             let message = format!(
-                "the certificate of {claim} requires an OCSP staple (must-staple) and waits for it: the previous \
-                 certificate stays in use until {until} at the latest"
+                "the certificate of {claim} requires an OCSP staple (must-staple) and waits for \
+                 it: the previous certificate stays in use until {until} at the latest"
             );
             self.report(claim, Severity::Info, Reason::AwaitingStaple, message);
         }
@@ -361,8 +362,8 @@ impl<'a> ClaimResolver<'a> {
         self.gate.now
     }
 
-    /// Combines certificates for a host. Invalid ones are used only if there is no valid one. Returns the previous
-    /// `Arc` if nothing changed.
+    /// Combines certificates for a host. Invalid ones are used only if there is no valid one.
+    /// Returns the previous `Arc` if nothing changed.
     pub fn combine(
         &mut self,
         first: Binding,
@@ -541,7 +542,8 @@ impl<'a> ClaimResolver<'a> {
 
         let severity = match (claim.claimant, until) {
             (Claimant::Routes { .. } | Claimant::Default, _) => Severity::Error,
-            // Deleting a file is no problem, and problems of existing files are reported for the Secret itself.
+            // Deleting a file is no problem, and problems of existing files are reported for the
+            // Secret itself.
             (Claimant::PemPair, Some(_)) => Severity::Info,
             (Claimant::PemPair, None) => return,
         };
@@ -555,7 +557,8 @@ impl<'a> ClaimResolver<'a> {
         self.report(claim, severity, error.reason, message);
     }
 
-    /// Whether the missing Secret of a previous certificate may be in a file that this generation has never read.
+    /// Whether the missing Secret of a previous certificate may be in a file that this generation
+    /// has never read.
     fn is_in_unreadable_file(&self, binding: &Binding) -> bool {
         let unreadable = self.gate.store.unreadable();
         let secret = binding.certificate.secret.as_ref();
@@ -602,8 +605,8 @@ impl<'a> ClaimResolver<'a> {
         true
     }
 
-    /// Fallback certificates: the previous one of the same Secret, otherwise those that the claimant, or an Ingress
-    /// of its namespace that has left the host, referred to before.
+    /// Fallback certificates: the previous one of the same Secret, otherwise those that the
+    /// claimant, or an Ingress of its namespace that has left the host, referred to before.
     fn last_good_certificates(&self, claim: &Claim<'_>) -> Vec<Binding> {
         let mut good: Vec<_> = claim
             .secret
@@ -711,7 +714,8 @@ impl<'a> ClaimResolver<'a> {
     }
 }
 
-/// The DNS names of a PEM file are compared literally: a wildcard certificate is used for the wildcard host only.
+/// The DNS names of a PEM file are compared literally: a wildcard certificate is used for the
+/// wildcard host only.
 fn covers(claim: &Claim<'_>, pair: &KeyPair, host: &HostPattern) -> bool {
     match claim.claimant {
         Claimant::PemPair => {

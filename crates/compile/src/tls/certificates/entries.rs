@@ -1,5 +1,5 @@
-//! The entries of `spec.tls` that may apply to a host without naming it. A search of all entries for each host would
-//! take quadratic time.
+//! The entries of `spec.tls` that may apply to a host without naming it. A search of all entries
+//! for each host would take quadratic time.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! The gate as all sources of certificates use it: with the settings, the revocations and what the operator accepts.
+//! The gate as all sources of certificates use it: with the settings, the revocations and what the
+//! operator accepts.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -66,7 +67,8 @@ impl<'a> RenewalGate<'a> {
         }
     }
 
-    /// Whether clients accept the certificate, as far as the gateway knows. Only such a one holds back another.
+    /// Whether clients accept the certificate, as far as the gateway knows. Only such a one holds
+    /// back another.
     pub(crate) fn is_good(&self, binding: &Binding) -> bool {
         let pair = &binding.certificate.pair;
         binding.certificate.secret.is_some()

@@ -1,4 +1,5 @@
-//! Certificates that nothing provides for a name any more, and that stay because it would get none that covers it.
+//! Certificates that nothing provides for a name any more, and that stay because it would get none
+//! that covers it.
 
 use std::sync::Arc;
 
@@ -83,8 +84,8 @@ fn keep_for_lost_name(
 
     let until = date(binding.certificate.pair.accepted_until);
     let message = format!(
-        "the certificate of Secret {source} does not cover {host}: the previous certificate stays in use for \
-                 that name until {until}; {}",
+        "the certificate of Secret {source} does not cover {host}: the previous certificate stays \
+         in use for that name until {until}; {}",
         gate.advice(source)
     );
     let object = ObjectRef::new(Kind::Secret, source);
@@ -95,7 +96,8 @@ fn keep_for_lost_name(
     Some(binding.clone().held(Hold::NameLost))
 }
 
-/// The file or default certificate that has replaced the one of `secret`. `None` after a withdrawal or an acceptance.
+/// The file or default certificate that has replaced the one of `secret`. `None` after a withdrawal
+/// or an acceptance.
 fn source_of<'a>(gate: &RenewalGate<'a>, secret: &'a ObjectName) -> Option<&'a ObjectName> {
     if is_issued(secret) {
         return None;

@@ -1,5 +1,6 @@
-//! The certificates that clients got for a name before an object started to serve it. They are its previous ones, so a
-//! host that moves to another object keeps its certificate until the next one passes the gate.
+//! The certificates that clients got for a name before an object started to serve it. They are its
+//! previous ones, so a host that moves to another object keeps its certificate until the next one
+//! passes the gate.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Certificates that are served although some clients may reject them.
 //!
-//! A new root or key type only shows at the moment of the change, and may be intended. So the warning is remembered, and
-//! ends by itself.
+//! A new root or key type only shows at the moment of the change, and may be intended. So the
+//! warning is remembered, and ends by itself.
 
 use imbl::OrdMap;
 use portcullis_base::clock::Timestamp;

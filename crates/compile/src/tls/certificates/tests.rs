@@ -49,7 +49,8 @@ fn host(pattern: &str) -> HostPattern {
 /// An invalid `secretName`.
 const UNUSABLE: &str = "certs/tls";
 
-/// An Ingress by `namespace/name` with rules for `rules` and the entries `tls`, each with hosts and a Secret.
+/// An Ingress by `namespace/name` with rules for `rules` and the entries `tls`, each with hosts and
+/// a Secret.
 fn ingress(name: &str, created: i64, rules: &[&str], tls: &[(&[&str], &str)]) -> Ingress {
     let entry = |(index, (hosts, secret)): (usize, &(&[&str], &str))| IngressTls {
         index,
@@ -601,8 +602,8 @@ fn ingresses_take_precedence_over_pem_files() {
         .delete(Kind::Secret, "y")
         .expect(&["01"], &[]);
 
-    // The certificate outlives a damaged file, and a deleted one for the grace period. A replacement applies
-    // immediately.
+    // The certificate outlives a damaged file, and a deleted one for the grace period. A
+    // replacement applies immediately.
     world
         .any_secret(
             "x",

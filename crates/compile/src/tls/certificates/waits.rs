@@ -1,8 +1,9 @@
 //! Delay of certificate rotations until the new certificate has been checked.
 //!
-//! Clients reject a must-staple certificate (RFC 7633) without a staple, so its rotation waits up to the configured
-//! deadline. Other certificates wait only as long as a server usually needs: for a staple, for a CRL that may list them,
-//! or for their issuer. There is no delay without a previous certificate.
+//! Clients reject a must-staple certificate (RFC 7633) without a staple, so its rotation waits up
+//! to the configured deadline. Other certificates wait only as long as a server usually needs: for
+//! a staple, for a CRL that may list them, or for their issuer. There is no delay without a
+//! previous certificate.
 
 use portcullis_certs::keys::KeyPair;
 use portcullis_certs::ocsp::OcspState;

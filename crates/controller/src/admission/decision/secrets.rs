@@ -13,7 +13,8 @@ use portcullis_store::objects::{Decoded, Diagnostics, Element, Kind, Object, Sec
 use super::{is_watched, sentence};
 
 const INCOMPLETE_CHAIN: &str = "tls.crt lacks an intermediate certificate, which the gateway adds \
-    from an earlier or another chain of the namespace. A new replica may lack it: append it.";
+                                from an earlier or another chain of the namespace. A new replica \
+                                may lack it: append it.";
 
 /// `None` for Secrets without a certificate.
 pub(super) fn decode(element: &Element<'_>) -> Option<Secret> {

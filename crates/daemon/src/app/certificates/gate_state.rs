@@ -1,8 +1,8 @@
-//! What the gate knows from earlier versions of objects: the certificates that stay in use, its warnings, and the
-//! intermediates that completed chains.
+//! What the gate knows from earlier versions of objects: the certificates that stay in use, its
+//! warnings, and the intermediates that completed chains.
 //!
-//! The next generation gets all of it. `<state-dir>/held-certificates.json` has it for the next start, but a private key
-//! only while that holds back another certificate.
+//! The next generation gets all of it. `<state-dir>/held-certificates.json` has it for the next
+//! start, but a private key only while that holds back another certificate.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,8 @@ pub(crate) struct SavedBinding {
     pub secret: (String, String),
     pub ingress: Option<(String, String)>,
     pub missing_since: Option<Timestamp>,
-    /// Certificate chain and private key. In the file, it is empty if the previous entry has the same.
+    /// Certificate chain and private key. In the file, it is empty if the previous entry has the
+    /// same.
     pub pem: SecretText,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listener: Option<String>,

@@ -1,5 +1,5 @@
-//! Automatic certificates: passes the hosts without a certificate to the local CA or ACME, and adds the results to the
-//! store, where they act like certificate files.
+//! Automatic certificates: passes the hosts without a certificate to the local CA or ACME, and adds
+//! the results to the store, where they act like certificate files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -34,9 +34,11 @@ use crate::app::config::Config;
 
 /// Time to release the leases of interrupted orders.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Certificates that the local CA issues for one namespace before the control loop handles other changes.
+/// Certificates that the local CA issues for one namespace before the control loop handles other
+/// changes.
 const ISSUED_PER_PASS: usize = 128;
-/// Customer domains whose failures are reported. There can be thousands, and no object stands for them.
+/// Customer domains whose failures are reported. There can be thousands, and no object stands for
+/// them.
 const REPORTED_CUSTOMERS: usize = 20;
 
 /// The hosts that want an automatic certificate, and the issuers that provide them.
@@ -93,8 +95,8 @@ impl Acme {
         }
     }
 
-    /// The certificate of an address is presented to all clients without a server name, so only the operator may
-    /// request one.
+    /// The certificate of an address is presented to all clients without a server name, so only the
+    /// operator may request one.
     fn source_for(&self, host: &HostPattern) -> Source {
         let reason = match Subject::of(host) {
             Some(Subject::Wildcard(_)) if self.dns.is_none() => {

@@ -1,6 +1,7 @@
 //! Downloaded revocation lists, for the next generation and the next start.
 //!
-//! Each is a file in `<state-dir>/revocation-lists`. Those that cannot be written there pass through the supervisor.
+//! Each is a file in `<state-dir>/revocation-lists`. Those that cannot be written there pass
+//! through the supervisor.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

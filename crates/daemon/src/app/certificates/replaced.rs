@@ -1,5 +1,5 @@
-//! Reports replaced certificates: one log line for each certificate, regardless of the number of hosts, and one Event
-//! for each object that refers to it.
+//! Reports replaced certificates: one log line for each certificate, regardless of the number of
+//! hosts, and one Event for each object that refers to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,7 +90,8 @@ impl<'a> NewCertificates<'a> {
             return;
         }
 
-        // A host can have an RSA and an ECDSA certificate. The one from the same Secret is replaced.
+        // A host can have an RSA and an ECDSA certificate. The one from the same Secret is
+        // replaced.
         let previous = old.max_by_key(|known| known.secret == certificate.secret);
 
         let entry = self.0.entry((&certificate.secret, certificate.pair.digest));

@@ -1,5 +1,5 @@
-//! Interface to the checks with CRLs and ARI, and to the downloads of issuers and lists: sends them settings, certificates and the
-//! failures of OCSP.
+//! Interface to the checks with CRLs and ARI, and to the downloads of issuers and lists: sends them
+//! settings, certificates and the failures of OCSP.
 
 use std::collections::HashMap;
 

@@ -1,7 +1,8 @@
-//! Interface to the OCSP source: sends it settings and certificates, and collects its events in batches.
+//! Interface to the OCSP source: sends it settings and certificates, and collects its events in
+//! batches.
 //!
-//! No function waits for a responder. Only [`Stapler::start`] and [`Stapler::restore`] read the disk, before the
-//! gateway serves.
+//! No function waits for a responder. Only [`Stapler::start`] and [`Stapler::restore`] read the
+//! disk, before the gateway serves.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -59,14 +60,15 @@ impl Stapler {
         }
     }
 
-    /// Restores revoked and unknown certificates of the previous generation, by the SHA-256 digest of the certificate.
-    /// Must be called first.
+    /// Restores revoked and unknown certificates of the previous generation, by the SHA-256 digest
+    /// of the certificate. Must be called first.
     pub fn inherit(&mut self, withdrawals: HashMap<Fingerprint, Withdrawal>) {
         self.send(Update::Withdrawn(withdrawals.clone()));
         self.inherited = withdrawals;
     }
 
-    /// Starts the OCSP task on the local runtime. It exits when the receiver of `batches` is dropped.
+    /// Starts the OCSP task on the local runtime. It exits when the receiver of `batches` is
+    /// dropped.
     pub fn start(&mut self, batches: mpsc::Sender<Batch>) {
         let Some(inbox) = self.inbox.take() else {
             return;
@@ -114,8 +116,8 @@ impl Stapler {
         }
     }
 
-    /// Returns the known OCSP status of `certificates`, with verified staples, so that the first handshake after a
-    /// restart is stapled. Reads the disk synchronously.
+    /// Returns the known OCSP status of `certificates`, with verified staples, so that the first
+    /// handshake after a restart is stapled. Reads the disk synchronously.
     pub fn restore<'a>(
         &self,
         certificates: impl Iterator<Item = &'a Arc<ServedCertificate>>,

@@ -1,7 +1,8 @@
 //! Workload CA in its own low-priority thread, so that it delays neither handshakes nor compiles.
 //!
-//! The gateway works without it: a CA that cannot start reports why (`problem`) and is retried. It starts when this
-//! generation serves and stops before it drains, so two generations run a CA only for a moment.
+//! The gateway works without it: a CA that cannot start reports why (`problem`) and is retried. It
+//! starts when this generation serves and stops before it drains, so two generations run a CA only
+//! for a moment.
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -70,8 +71,8 @@ struct Shared {
 }
 
 impl WorkloadCa {
-    /// Returns `None` if the CA is disabled. The CA renews `identity` if the settings name an account for the
-    /// gateway.
+    /// Returns `None` if the CA is disabled. The CA renews `identity` if the settings name an
+    /// account for the gateway.
     pub fn new(
         settings: &Arc<Settings>,
         sockets: Listeners,
@@ -93,7 +94,8 @@ impl WorkloadCa {
         })
     }
 
-    /// The folders into which the CA writes, which are also sources without a cluster. Creates them.
+    /// The folders into which the CA writes, which are also sources without a cluster. Creates
+    /// them.
     pub fn source_folders(&self) -> Vec<PathBuf> {
         match (self.shared.settings.source, &self.shared.settings.state_dir) {
             (Source::Directory, Some(state)) => DirectoryStore::new(state, Vec::new())
@@ -116,8 +118,8 @@ impl WorkloadCa {
         self.shared.identity.save_state()
     }
 
-    /// Uses the identity of the previous generation until the CA issues another one. Without it, backends in the mesh
-    /// would reject the gateway.
+    /// Uses the identity of the previous generation until the CA issues another one. Without it,
+    /// backends in the mesh would reject the gateway.
     pub fn restore_state(&self, known: &SavedIdentity) {
         let trust_domain = identity::trust_domain(&self.shared.settings.ca_trust_domain);
         if let (Some(account), Ok(trust_domain)) =
@@ -215,7 +217,8 @@ async fn run(
     let mut running = pin!(instance.run(listeners, stop.clone(), report));
     tokio::select! {
         result = &mut running => return Ok(result?),
-        // While the CA drains, new clients must be refused instead of waiting in a queue that is not read.
+        // While the CA drains, new clients must be refused instead of waiting in a queue that is
+        // not read.
         () = stopped(&mut stop) => *sockets = Listeners::default(),
     }
     Ok(running.await?)

@@ -1,7 +1,7 @@
 //! `accept-while-draining`: the time between `SIGTERM` and the closing of the ports.
 //!
-//! No other pod can take over a host port, so the generation serves normally while long requests keep it alive anyway.
-//! Then it retires its idle connections, and closes the ports last.
+//! No other pod can take over a host port, so the generation serves normally while long requests
+//! keep it alive anyway. Then it retires its idle connections, and closes the ports last.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use tokio::time::Instant;
 
 /// A connection that has been busy for this time has a long request.
 pub const LONG: Duration = Duration::from_secs(1);
-/// Time without a long request before the next phase. It covers a client that opens its stream again at once.
+/// Time without a long request before the next phase. It covers a client that opens its stream
+/// again at once.
 const QUIET: Duration = Duration::from_millis(1500);
 /// The ports close this long before the timeout, so that their last requests can finish.
 const LAST: Duration = Duration::from_millis(500);

@@ -1,6 +1,6 @@
-//! State that only this generation has and the next one needs: last good certificates, OCSP responses that a
-//! certificate is revoked or unknown (the cache of a responder may still have an older "good"), revocations in
-//! CRLs, downloaded CRLs, and last good manifests.
+//! State that only this generation has and the next one needs: last good certificates, OCSP
+//! responses that a certificate is revoked or unknown (the cache of a responder may still have an
+//! older "good"), revocations in CRLs, downloaded CRLs, and last good manifests.
 //!
 //! The supervisor gets each change at once, so the state survives a crash.
 
@@ -41,8 +41,9 @@ pub(crate) struct SuccessorState {
     is_sent: bool,
 }
 
-/// The meaning of a field must never change, because other versions read it. Each entry has either a certificate or one
-/// of the optional fields, so that older versions skip those that they do not know.
+/// The meaning of a field must never change, because other versions read it. Each entry has either
+/// a certificate or one of the optional fields, so that older versions skip those that they do not
+/// know.
 #[derive(Default, Serialize, Deserialize)]
 struct Entry {
     #[serde(flatten)]
@@ -79,7 +80,8 @@ struct Withdrawn {
 }
 
 impl SuccessorState {
-    /// Returns the state of the previous generation, otherwise what the last run left in the state directory.
+    /// Returns the state of the previous generation, otherwise what the last run left in the state
+    /// directory.
     pub fn from_predecessor(link: &Link, settings: &Settings) -> Self {
         let mut state = match link.inherited_state() {
             None => Self {
@@ -242,7 +244,8 @@ impl SuccessorState {
         }
     }
 
-    /// Sends the state to the supervisor if it changed. A failed attempt is repeated with the next change.
+    /// Sends the state to the supervisor if it changed. A failed attempt is repeated with the next
+    /// change.
     pub fn send(&mut self, link: &Link, settings: &Settings) {
         self.gate.store(settings);
         if self.is_sent {

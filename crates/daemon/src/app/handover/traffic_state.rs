@@ -1,9 +1,9 @@
-//! State that results from traffic, which the next generation would otherwise have to collect again: failing
-//! endpoints, addresses of names, used rate limits, verified passwords, the gateway's own mesh identity and the keys of
-//! token issuers.
+//! State that results from traffic, which the next generation would otherwise have to collect
+//! again: failing endpoints, addresses of names, used rate limits, verified passwords, the
+//! gateway's own mesh identity and the keys of token issuers.
 //!
-//! The supervisor stores it and passes it to the next generation. It is sent when another generation starts and when it
-//! is ready, and every [`INTERVAL`] in case this one crashes.
+//! The supervisor stores it and passes it to the next generation. It is sent when another
+//! generation starts and when it is ready, and every [`INTERVAL`] in case this one crashes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ use crate::supervisor::messages::{FromGeneration, Status};
 /// Maximum age of the state after a crash.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Serialized state. The meaning of a field must never change; missing and unknown fields are ignored.
+/// Serialized state. The meaning of a field must never change; missing and unknown fields are
+/// ignored.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct TrafficState {

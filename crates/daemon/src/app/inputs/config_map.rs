@@ -1,6 +1,7 @@
 //! ConfigMap with settings, used with the Kubernetes source only.
 //!
-//! It is read before the listeners open, because it may contain their ports. Later changes come from the watch.
+//! It is read before the listeners open, because it may contain their ports. Later changes come
+//! from the watch.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ pub(crate) async fn load(
     start: &Start,
     link: &Link,
 ) -> anyhow::Result<Loaded> {
-    // A replacement of a crashed generation has its settings already and gets the ConfigMap from the watch.
+    // A replacement of a crashed generation has its settings already and gets the ConfigMap from
+    // the watch.
     if start.settings.is_some() {
         return Ok(loaded);
     }

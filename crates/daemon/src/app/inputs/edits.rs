@@ -53,8 +53,8 @@ impl Edits {
         }
     }
 
-    /// Diagnostics about `config_map` if there is one, otherwise about the file. `pending` are the changes that
-    /// require another generation.
+    /// Diagnostics about `config_map` if there is one, otherwise about the file. `pending` are the
+    /// changes that require another generation.
     pub fn diagnostics(
         &self,
         config_map: Option<&ObjectName>,
@@ -113,9 +113,9 @@ impl Edits {
 
         let warning = |network: &IpNet| {
             let message = format!(
-                "Requests from {network} with `X-Forwarded-Proto: https` are redirected to HTTPS, because the address \
-                 is not trusted. If it is your load balancer, add its network to `proxy-real-ip-cidr` and set \
-                 `use-forwarded-headers: \"true\"`."
+                "Requests from {network} with `X-Forwarded-Proto: https` are redirected to HTTPS, \
+                 because the address is not trusted. If it is your load balancer, add its network \
+                 to `proxy-real-ip-cidr` and set `use-forwarded-headers: \"true\"`."
             );
             self.diagnostic(
                 config_map,
@@ -209,10 +209,11 @@ mod tests {
         assert_eq!(
             diagnostics(&edits, Some(&name)),
             [
-                "ConfigMap ingress/settings: https-port: the change from \"8443\" to \"9443\" takes effect \
-                 with the next generation: listeners are opened before workers start (RestartPending)",
-                "ConfigMap ingress/settings: the new settings are rejected, the last good ones stay \
-                 in use: hsts: \"maybe\" is not true or false (SettingsRejected)",
+                "ConfigMap ingress/settings: https-port: the change from \"8443\" to \"9443\" \
+                 takes effect with the next generation: listeners are opened before workers start \
+                 (RestartPending)",
+                "ConfigMap ingress/settings: the new settings are rejected, the last good ones \
+                 stay in use: hsts: \"maybe\" is not true or false (SettingsRejected)",
             ]
         );
         let about_the_file = diagnostics(&edits, None);

@@ -1,4 +1,5 @@
-//! Readiness and health of the sources and their watches. Used by the admin port and Events, not by the compiler.
+//! Readiness and health of the sources and their watches. Used by the admin port and Events, not by
+//! the compiler.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! Waits for the ConfigMap with settings at the first start.
 //!
-//! Any setting in it may restrict access, and some cannot change later, so nothing starts before it is read. Only the
-//! admin port responds meanwhile: the pod is alive, is not ready, and reports why.
+//! Any setting in it may restrict access, and some cannot change later, so nothing starts before it
+//! is read. Only the admin port responds meanwhile: the pod is alive, is not ready, and reports
+//! why.
 
 use std::sync::Arc;
 
@@ -29,7 +30,8 @@ use crate::app::ports::sockets;
 use crate::supervisor::link::Link;
 use crate::supervisor::messages::ToGeneration;
 
-/// Retries after `error` until the API server returns the ConfigMap, or reports that it does not exist.
+/// Retries after `error` until the API server returns the ConfigMap, or reports that it does not
+/// exist.
 ///
 /// # Errors
 /// The admin port cannot be opened, or the supervisor has exited.
@@ -73,7 +75,8 @@ pub(crate) async fn wait_for(
     }
 }
 
-/// The admin port without a configuration. The supervisor keeps its socket open for the one that follows.
+/// The admin port without a configuration. The supervisor keeps its socket open for the one that
+/// follows.
 struct StandbyAdmin {
     view: watch::Sender<Arc<View>>,
     /// Dropping it drains the connections in the background.

@@ -1,5 +1,5 @@
-//! Finds the zone of this replica if the settings require one and do not name it. Nothing waits for the result: until
-//! then, all endpoints get requests.
+//! Finds the zone of this replica if the settings require one and do not name it. Nothing waits for
+//! the result: until then, all endpoints get requests.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -30,14 +30,15 @@ impl Http3 {
     ) -> anyhow::Result<Self> {
         let mut http3 = Self::default();
 
-        // QUIC clients would have the address of the load balancer. The settings have a warning about it.
+        // QUIC clients would have the address of the load balancer. The settings have a warning
+        // about it.
         if !settings.use_http3 || settings.use_proxy_protocol {
             return Ok(http3);
         }
         if !start.has_quic {
             http3.report(
-                "HTTP/3 is off: the supervisor process is from a version without it. Stop and start the service; a \
-                 reload keeps the supervisor.",
+                "HTTP/3 is off: the supervisor process is from a version without it. Stop and \
+                 start the service; a reload keeps the supervisor.",
             );
             return Ok(http3);
         }
@@ -57,7 +58,8 @@ impl Http3 {
                     http3.sockets.push(sockets);
                 }
                 Err(LinkError::Refused(reason)) => http3.report(&format!(
-                    "HTTP/3 is off on UDP address {address}: {reason}. Remove the cause and run portcullis restart."
+                    "HTTP/3 is off on UDP address {address}: {reason}. Remove the cause and run \
+                     portcullis restart."
                 )),
                 Err(error) => return Err(error.into()),
             }

@@ -161,8 +161,8 @@ fn request(settings: &Settings, port: Port, address: SocketAddr, sockets: usize)
     }
 }
 
-/// Distributes sockets to workers. Each socket has a worker, because its queue must be accepted, and each worker has
-/// at least one, possibly shared.
+/// Distributes sockets to workers. Each socket has a worker, because its queue must be accepted,
+/// and each worker has at least one, possibly shared.
 pub(crate) fn distribute(
     mut sockets: Vec<TcpListener>,
     workers: usize,

@@ -1,7 +1,7 @@
 //! Ports of TCP services and Gateways, which open and close while this generation runs.
 //!
-//! The supervisor accepts or rejects a list of listeners as a whole. Each request therefore adds only one address,
-//! so that an unavailable port affects neither the other ports nor the start.
+//! The supervisor accepts or rejects a list of listeners as a whole. Each request therefore adds
+//! only one address, so that an unavailable port affects neither the other ports nor the start.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -102,7 +102,8 @@ impl DynamicPorts {
     }
 
     fn listeners(&self, new: Option<SocketAddr>) -> Vec<SocketRequest> {
-        // Supervisors of older versions reject new variants of `Port`, so an existing traffic port is used.
+        // Supervisors of older versions reject new variants of `Port`, so an existing traffic port
+        // is used.
         let port = Port::HttpPort;
         let is_shared = self.fixed.iter().any(|fixed| fixed.is_shared);
         let listener = |address: SocketAddr| SocketRequest {
@@ -154,7 +155,8 @@ impl DynamicPorts {
         Some(granted)
     }
 
-    /// Records a refusal and returns the port that cannot be opened. `None` if no request is pending.
+    /// Records a refusal and returns the port that cannot be opened. `None` if no request is
+    /// pending.
     pub(super) fn refuse(&mut self, reason: &str) -> Option<Option<(SocketAddr, ListenerKind)>> {
         match self.requested.take()? {
             Requested::Open { address, kind, .. } => {
@@ -223,7 +225,8 @@ pub(crate) fn port_unavailable(
     )
 }
 
-/// The ports of TCP services, on all addresses of the gateway, and of Gateways with addresses of their own.
+/// The ports of TCP services, on all addresses of the gateway, and of Gateways with addresses of
+/// their own.
 pub(super) fn wanted(snapshot: &Snapshot) -> Wanted {
     let addresses = &snapshot.settings.bind_address;
     let services = snapshot.streams.tcp.keys().flat_map(|port| {
@@ -312,8 +315,8 @@ mod tests {
         });
         assert_eq!(
             found[0].to_string(),
-            "ConfigMap a/tcp: data[\"5432\"]: The service has no port: cannot listen on 127.0.0.1:5432: Address \
-             already in use. (PortUnavailable)"
+            "ConfigMap a/tcp: data[\"5432\"]: The service has no port: cannot listen on \
+             127.0.0.1:5432: Address already in use. (PortUnavailable)"
         );
 
         let less = state.next_request(&services(&[5432])).unwrap();

@@ -1,4 +1,5 @@
-//! Ports of UDP services. A generation opens them itself when it starts to serve; clients repeat lost datagrams.
+//! Ports of UDP services. A generation opens them itself when it starts to serve; clients repeat
+//! lost datagrams.
 
 use std::collections::BTreeMap;
 use std::io;

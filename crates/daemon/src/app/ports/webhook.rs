@@ -1,5 +1,5 @@
-//! Admission webhook of the control loop. Reviews are answered between two compiles, so that each is based on a
-//! consistent store. They take at most half of its time.
+//! Admission webhook of the control loop. Reviews are answered between two compiles, so that each
+//! is based on a consistent store. They take at most half of its time.
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ pub(crate) struct Webhook {
     listener: Option<TcpListener>,
     task: Option<JoinHandle<()>>,
     stop: watch::Sender<bool>,
-    /// Its first attempt to get a certificate has not ended. A failed one must not keep traffic from the pod.
+    /// Its first attempt to get a certificate has not ended. A failed one must not keep traffic
+    /// from the pod.
     pub is_starting: watch::Sender<bool>,
     reviews: mpsc::Receiver<ReviewRequest>,
     /// No review starts before this time.
@@ -68,7 +69,8 @@ impl Webhook {
         self.paused_until = Instant::now() + started.elapsed();
     }
 
-    /// Accepts no further connections, and passes the reviews of open ones to `answer` until they have closed.
+    /// Accepts no further connections, and passes the reviews of open ones to `answer` until they
+    /// have closed.
     pub async fn drain(&mut self, mut answer: impl FnMut(ReviewRequest)) {
         self.stop.send_replace(true);
         let Some(mut task) = self.task.take() else {

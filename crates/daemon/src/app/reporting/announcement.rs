@@ -18,7 +18,8 @@ pub(crate) struct Announcement {
 }
 
 impl Announcement {
-    /// Notes the bound addresses now, because the workers take the sockets before the line is logged.
+    /// Notes the bound addresses now, because the workers take the sockets before the line is
+    /// logged.
     pub fn new(sockets: &Sockets) -> std::io::Result<Self> {
         let addresses = |kind| {
             let listeners = sockets

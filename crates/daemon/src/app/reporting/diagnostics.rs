@@ -1,5 +1,5 @@
-//! Merges the diagnostics of all parts, for the admin port and Events, and logs changes: a line for each new error and
-//! warning, and one when it is resolved.
+//! Merges the diagnostics of all parts, for the admin port and Events, and logs changes: a line for
+//! each new error and warning, and one when it is resolved.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

@@ -1,5 +1,5 @@
-//! Warns when requests lose their guard and no object is left to report it on. A file that is cut off or emptied looks
-//! like an intended removal.
+//! Warns when requests lose their guard and no object is left to report it on. A file that is cut
+//! off or emptied looks like an intended removal.
 
 use portcullis_base::diagnostics::{ObjectRef, Reason, quoted};
 use portcullis_base::names::HostPattern;

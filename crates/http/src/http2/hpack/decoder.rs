@@ -25,7 +25,8 @@ pub struct Decoder {
     text: [Vec<u8>; 2],
 }
 
-/// The header block is invalid. This is a connection error, because the tables of both sides no longer match.
+/// The header block is invalid. This is a connection error, because the tables of both sides no
+/// longer match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed;
 

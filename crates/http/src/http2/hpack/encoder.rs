@@ -1,8 +1,8 @@
-//! Encodes header blocks. Huffman coding is not used: it costs more than it saves, because repeated fields are a
-//! single byte.
+//! Encodes header blocks. Huffman coding is not used: it costs more than it saves, because repeated
+//! fields are a single byte.
 //!
-//! A field enters the dynamic table when it is sent for the second time. This prevents that unique values, such as
-//! request IDs, evict repeated fields.
+//! A field enters the dynamic table when it is sent for the second time. This prevents that unique
+//! values, such as request IDs, evict repeated fields.
 
 use std::collections::VecDeque;
 
@@ -63,7 +63,8 @@ impl Encoder {
         if limit != self.limit {
             self.limit = limit;
             self.resized = true;
-            // Also correct if the limit was lowered and raised again since the last block (RFC 7541, section 4.2).
+            // Also correct if the limit was lowered and raised again since the last block
+            // (RFC 7541, section 4.2).
             self.table.clear();
             self.size = 0;
         }
@@ -80,8 +81,8 @@ impl Encoder {
         }
     }
 
-    /// Starts a block with the pseudo-header fields. `target` has the path and whether the scheme is `https`; CONNECT
-    /// has none.
+    /// Starts a block with the pseudo-header fields. `target` has the path and whether the scheme
+    /// is `https`; CONNECT has none.
     #[inline]
     pub fn start_request(
         &mut self,
@@ -211,7 +212,8 @@ fn ends(text: &[u8]) -> [u64; 2] {
     }
 }
 
-/// Encodes a literal field, with an indexed name if possible. `form` contains the bits before `prefix`.
+/// Encodes a literal field, with an indexed name if possible. `form` contains the bits before
+/// `prefix`.
 fn literal(form: u8, prefix: u32, name: &HeaderName, value: Value<'_>, output: &mut Vec<u8>) {
     match static_table::index_of(name) {
         Some(index) => integer(form, prefix, usize::from(index), output),

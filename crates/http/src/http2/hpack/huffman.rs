@@ -26,7 +26,8 @@ const SHORT_BITS: usize = 8;
 struct Codes {
     /// Bytes sorted by code length, then by value.
     symbols: [u8; 256],
-    /// For each length: the first code, aligned to the left of 32 bits, and its position in `symbols`.
+    /// For each length: the first code, aligned to the left of 32 bits, and its position in
+    /// `symbols`.
     first: [(u32, u32); MAX_CODE_LENGTH + 1],
     /// For each length: the first longer code.
     end: [u32; MAX_CODE_LENGTH + 1],
@@ -117,7 +118,8 @@ pub fn decode(input: &[u8], output: &mut Vec<u8>) -> Option<()> {
     }
 }
 
-/// Decodes the code at the left of `window`. Returns `None` for the end-of-string symbol, which is not allowed.
+/// Decodes the code at the left of `window`. Returns `None` for the end-of-string symbol, which is
+/// not allowed.
 fn long(window: u32) -> Option<(u8, u8)> {
     let length = (SHORT_BITS + 1..=MAX_CODE_LENGTH).find(|length| window < CODES.end[*length])?;
     let (first, place) = CODES.first[length];

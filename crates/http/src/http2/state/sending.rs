@@ -1,7 +1,8 @@
 //! Decides which stream sends DATA, and reports to each stream how far its data has come.
 //!
-//! While the connection has room and no stream waits, streams write at once. Otherwise they wait for a round, in which
-//! the connection divides its room among the first of them ([`Turns`]). A few small responses need no turn.
+//! While the connection has room and no stream waits, streams write at once. Otherwise they wait
+//! for a round, in which the connection divides its room among the first of them ([`Turns`]). A few
+//! small responses need no turn.
 
 use std::task::{Context, Poll};
 
@@ -65,7 +66,8 @@ impl Scheduler {
 
 impl Http2State {
     /// Sends at most one DATA frame from the start of `data`, and returns its length. Pending while
-    /// the stream lacks a turn or window. [`StreamEnd::Last`] ends the stream with the end of `data`.
+    /// the stream lacks a turn or window. [`StreamEnd::Last`] ends the stream with the end of
+    /// `data`.
     pub fn poll_send(
         &mut self,
         key: usize,
@@ -142,8 +144,9 @@ impl Http2State {
         Poll::Ready(Ok(length))
     }
 
-    /// Ends the current round, and starts the next if there is room. Returns whether it has started one; the
-    /// connection must then be polled again after the streams, so that one that does not send delays no other.
+    /// Ends the current round, and starts the next if there is room. Returns whether it has started
+    /// one; the connection must then be polled again after the streams, so that one that does not
+    /// send delays no other.
     #[inline]
     pub fn next_round(&mut self) -> bool {
         (!self.scheduler.waiting.is_empty() || !self.scheduler.allowed.is_empty())
@@ -212,8 +215,8 @@ impl Http2State {
         true
     }
 
-    /// A position that grows while the client takes the data that this stream waits for: that of all streams if it
-    /// waits for its turn, else its own and what precedes it.
+    /// A position that grows while the client takes the data that this stream waits for: that of
+    /// all streams if it waits for its turn, else its own and what precedes it.
     pub fn progress(&mut self, key: usize) -> u64 {
         self.delivery.request_measurement();
         self.wake();

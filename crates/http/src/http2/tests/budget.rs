@@ -62,8 +62,8 @@ fn allows_uploads_in_small_frames() {
     }
 }
 
-/// Go acknowledges every 4 KiB that the application reads, on the stream and the connection. grpc-go sends a PING
-/// with each message to measure the bandwidth.
+/// Go acknowledges every 4 KiB that the application reads, on the stream and the connection.
+/// grpc-go sends a PING with each message to measure the bandwidth.
 #[test]
 fn allows_frequent_window_updates() {
     let mut server = Server::new(&[]);

@@ -1,7 +1,7 @@
 //! Decoded fields of the previous header block of a connection.
 //!
-//! Without a dynamic table, clients repeat the same field lines in the same order. Comparing a line is much cheaper
-//! than decoding and validating it again.
+//! Without a dynamic table, clients repeat the same field lines in the same order. Comparing a line
+//! is much cheaper than decoding and validating it again.
 
 use super::Decoder;
 use crate::http2::hpack::{Field, Name};
@@ -22,8 +22,8 @@ struct Line {
 }
 
 impl RecentFields {
-    /// Calls `add` with each field and its size in bytes (RFC 9114, section 4.2.2). Stops once they exceed `limit`,
-    /// because one byte can expand to a hundred.
+    /// Calls `add` with each field and its size in bytes (RFC 9114, section 4.2.2). Stops once they
+    /// exceed `limit`, because one byte can expand to a hundred.
     ///
     /// # Errors
     /// The block is malformed or refers to the dynamic table.

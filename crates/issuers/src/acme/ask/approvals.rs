@@ -7,7 +7,8 @@ use portcullis_base::names::HostName;
 
 use crate::acme::record::{HOUR, Record};
 
-/// Seconds for which an approved name is ordered, and a problem is reported. After that it takes another handshake.
+/// Seconds for which an approved name is ordered, and a problem is reported. After that it takes
+/// another handshake.
 const APPROVAL_TERM: i64 = 600;
 /// Seconds without another request for a name that was not admitted.
 const REFUSAL_TERM: i64 = 10;

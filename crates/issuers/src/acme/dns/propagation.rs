@@ -1,4 +1,5 @@
-//! The wait until the authoritative servers have a TXT value. A recursive resolver would cache its earlier absence.
+//! The wait until the authoritative servers have a TXT value. A recursive resolver would cache its
+//! earlier absence.
 
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ use super::server::Server;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Waits for all `servers` that answer, of which there must be one. The CA does not use a server that is down either,
-/// and many machines cannot reach IPv6 addresses.
+/// Waits for all `servers` that answer, of which there must be one. The CA does not use a server
+/// that is down either, and many machines cannot reach IPv6 addresses.
 pub async fn wait(
     servers: &[Server],
     name: &Name,
@@ -21,7 +22,8 @@ pub async fn wait(
     timeout: Duration,
 ) -> anyhow::Result<()> {
     let deadline = Instant::now() + timeout;
-    // A server that once answered without the value counts until it has it, even if it fails meanwhile.
+    // A server that once answered without the value counts until it has it, even if it fails
+    // meanwhile.
     let mut known: Vec<anyhow::Result<bool>> =
         servers.iter().map(|_| Err(anyhow!("no answer"))).collect();
     loop {
@@ -59,8 +61,8 @@ fn check_answers(
         .find(|(_, answer)| matches!(answer, Ok(false)));
     if let Some((server, _)) = lagging {
         bail!(
-            "DNS server {server} does not have the TXT record of {name} after {} s: check the zone \
-             transfer, or raise timeout",
+            "DNS server {server} does not have the TXT record of {name} after {} s: check the \
+             zone transfer, or raise timeout",
             timeout.as_secs()
         );
     }

@@ -42,8 +42,8 @@ impl DnsResolver {
         )
     }
 
-    /// A CNAME that a sibling has too comes from a wildcard record. That usually points to a load balancer, and
-    /// ceases to apply when the TXT record exists.
+    /// A CNAME that a sibling has too comes from a wildcard record. That usually points to a load
+    /// balancer, and ceases to apply when the TXT record exists.
     async fn delegation(&self, name: &Name) -> anyhow::Result<Option<Name>> {
         let Some(target) = self.alias(name).await? else {
             return Ok(None);

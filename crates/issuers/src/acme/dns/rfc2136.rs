@@ -56,7 +56,8 @@ impl Rfc2136 {
         let is_rejected = response.response_code != ResponseCode::NoError;
         if is_rejected && matches!(verified, Ok(()) | Err(SignatureError::Unsigned)) {
             bail!(
-                "DNS server {server} rejected the update ({}): allow key {} to change TXT records in zone {}",
+                "DNS server {server} rejected the update ({}): allow key {} to change TXT records \
+                 in zone {}",
                 code_of(&response),
                 self.key_name,
                 shown(zone)

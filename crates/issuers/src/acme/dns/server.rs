@@ -1,4 +1,5 @@
-//! Exchanges with one DNS server. They use TCP (RFC 7766), where responses are neither truncated nor easily forged.
+//! Exchanges with one DNS server. They use TCP (RFC 7766), where responses are neither truncated
+//! nor easily forged.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

@@ -16,7 +16,8 @@ fn name(text: &str) -> Name {
     absolute(text).unwrap()
 }
 
-/// A server on loopback that calls `records` for each query, and answers with those that match it exactly.
+/// A server on loopback that calls `records` for each query, and answers with those that match it
+/// exactly.
 async fn serve(mut records: impl FnMut() -> Records + Send + 'static) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = listener.local_addr().unwrap().into();

@@ -43,8 +43,8 @@ pub enum SignatureError {
     Unsigned,
 }
 
-/// `received` are the bytes of `response`. The time needs no check, because the response is bound to a request that
-/// was just signed.
+/// `received` are the bytes of `response`. The time needs no check, because the response is bound
+/// to a request that was just signed.
 pub fn verify(
     key: &TSigner,
     response: &Message,

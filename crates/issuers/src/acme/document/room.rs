@@ -85,7 +85,8 @@ impl Usage {
     }
 }
 
-/// The main document has the newest certificate in the form of earlier releases, and a sole one only in that form.
+/// The main document has the newest certificate in the form of earlier releases, and a sole one
+/// only in that form.
 fn is_only_mirrored(place: Place, record: &Record) -> bool {
     place == Place::Main && record.certificates().count() == 1
 }
@@ -282,8 +283,8 @@ fn unwanted<'a>(
         .map(|(subject, _)| subject)
 }
 
-/// A name without certificate and order, of a namespace that has more of them than that of the claimant. Its next
-/// attempt cannot displace the claimant in turn.
+/// A name without certificate and order, of a namespace that has more of them than that of the
+/// claimant. Its next attempt cannot displace the claimant in turn.
 fn failing<'a>(
     records: impl Iterator<Item = NamedRecord<'a>>,
     claim: &Claim<'_>,

@@ -94,8 +94,8 @@ impl Decision {
     }
 }
 
-/// The newest certificate of the CAs that are configured for the name. Those of other CAs are left alone, because a
-/// replica with other settings may depend on them.
+/// The newest certificate of the CAs that are configured for the name. Those of other CAs are left
+/// alone, because a replica with other settings may depend on them.
 struct Current<'a> {
     issuer: usize,
     entry: &'a Entry,
@@ -280,8 +280,9 @@ impl Name {
         }
     }
 
-    /// A due certificate is ordered from the first CA, or from the fallback if it is urgent and the first CA is not
-    /// available. A stored order is always completed, because its certificate may be issued already.
+    /// A due certificate is ordered from the first CA, or from the fallback if it is urgent and the
+    /// first CA is not available. A stored order is always completed, because its certificate may
+    /// be issued already.
     fn choose_issuer(
         &self,
         decision: &mut Decision,
@@ -372,7 +373,8 @@ impl Name {
             .max(issuer.available_at(now))
     }
 
-    /// What holds back this name at `issuer`, and until when. Of several, the one that lasts longest.
+    /// What holds back this name at `issuer`, and until when. Of several, the one that lasts
+    /// longest.
     fn obstacle<'a>(
         &'a self,
         subject: &Subject,

@@ -1,5 +1,5 @@
-//! A CA with the limits of Let's Encrypt, the orders of RFC 8555 and the renewal information of RFC 9773. It panics if
-//! a client breaks a rule.
+//! A CA with the limits of Let's Encrypt, the orders of RFC 8555 and the renewal information of
+//! RFC 9773. It panics if a client breaks a rule.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -275,7 +275,8 @@ impl Ca {
         Ok(self.orders.len() - 1)
     }
 
-    /// The next request of a client that continues from the status of the order. Returns the status before it.
+    /// The next request of a client that continues from the status of the order. Returns the status
+    /// before it.
     pub fn advance(&mut self, order: usize, caller: Caller<'_>) -> Result<Status, OrderFailure> {
         self.answer_for_order(caller)?;
         let (Caller { name, now, .. }, is_renewal) =

@@ -1,4 +1,5 @@
-//! The driver of a simulated replica. Each request of an order is an event, so a crash can come between any two.
+//! The driver of a simulated replica. Each request of an order is an event, so a crash can come
+//! between any two.
 
 use std::collections::BTreeMap;
 

@@ -22,7 +22,8 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Without an extension, so that it is not read as a manifest if the state directory is among the manifests.
+    /// Without an extension, so that it is not read as a manifest if the state directory is among
+    /// the manifests.
     pub fn path(&self, place: Place) -> PathBuf {
         self.folder.join(place.name("state"))
     }

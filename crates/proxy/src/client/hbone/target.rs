@@ -109,7 +109,8 @@ impl TunnelTarget {
         let verifies_tokens = waypoint.is_some_and(|waypoint| waypoint.routes().is_some());
         let protocol = match port.protocol {
             _ if !is_waypoint => AppProtocol::Tcp,
-            // The client could otherwise have its requests relayed as bytes, with a forged token or identity.
+            // The client could otherwise have its requests relayed as bytes, with a forged token or
+            // identity.
             AppProtocol::Detect if verifies_tokens => AppProtocol::Http,
             protocol => protocol,
         };
@@ -143,8 +144,9 @@ fn service_of(authority: &str, services: &MeshServices) -> Option<(ObjectName, S
     Some((name, SocketAddr::new(ip, port.parse().ok()?)))
 }
 
-/// A Service never leads to a port of the gateway. Unless it chose the gateway as its waypoint, it must consist of
-/// pods. One known pod is enough, because the endpoint of a new pod can be known before the pod.
+/// A Service never leads to a port of the gateway. Unless it chose the gateway as its waypoint, it
+/// must consist of pods. One known pod is enough, because the endpoint of a new pod can be known
+/// before the pod.
 fn check_endpoints(
     cluster: &Cluster,
     is_waypoint: bool,

@@ -1,8 +1,10 @@
-//! Copies data between an HTTP/2 stream and the connection to a workload. Each direction closes separately.
+//! Copies data between an HTTP/2 stream and the connection to a workload. Each direction closes
+//! separately.
 //!
-//! Backpressure: the gateway releases flow-control window to the client only after the workload has taken the data,
-//! and reads from the workload only after the client's window had room for all previous data. An idle tunnel holds no
-//! buffer. An abort on one side becomes RST_STREAM or a TCP reset on the other (RFC 9113, section 8.5).
+//! Backpressure: the gateway releases flow-control window to the client only after the workload has
+//! taken the data, and reads from the workload only after the client's window had room for all
+//! previous data. An idle tunnel holds no buffer. An abort on one side becomes RST_STREAM or a TCP
+//! reset on the other (RFC 9113, section 8.5).
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

@@ -1,5 +1,5 @@
-//! Connection of an HTTP/1 client, with its buffers. The server loop and the request body share it; both run in the
-//! same task.
+//! Connection of an HTTP/1 client, with its buffers. The server loop and the request body share it;
+//! both run in the same task.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -129,7 +129,8 @@ impl Http1Connection {
         read
     }
 
-    /// Ready when the client has closed the connection. Pipelined requests are buffered, up to a limit.
+    /// Ready when the client has closed the connection. Pipelined requests are buffered, up to a
+    /// limit.
     pub fn poll_closed(&self, cx: &mut Context<'_>) -> Poll<()> {
         while self.is_body_read() && self.with_input(|input| input.len() < READ_AHEAD) {
             match ready!(self.poll_read_head(cx)) {
@@ -193,8 +194,8 @@ impl Http1Connection {
         self.written().saturating_sub(self.unsent())
     }
 
-    /// Ready with `true` when the send queue, measured by `length`, is empty, and with `false` when it has stopped
-    /// shrinking.
+    /// Ready with `true` when the send queue, measured by `length`, is empty, and with `false` when
+    /// it has stopped shrinking.
     pub fn poll_emptied(
         &self,
         cx: &mut Context<'_>,
@@ -206,7 +207,8 @@ impl Http1Connection {
         poll_emptied(cx, stream, length(stream), stall, deadlines)
     }
 
-    /// Lets the next data wait for [`Self::shutdown`], so that one packet carries it, `close_notify` and FIN.
+    /// Lets the next data wait for [`Self::shutdown`], so that one packet carries it,
+    /// `close_notify` and FIN.
     pub fn cork(&self) {
         if let Some(socket) = self.io.borrow().stream.tcp() {
             // Without the option, they are separate packets.
@@ -216,7 +218,8 @@ impl Http1Connection {
 
     pub async fn shutdown(&self) -> io::Result<()> {
         if self.io.borrow().eof && self.io.borrow().stream.tcp().is_some() {
-            // Dropping the socket sends the FIN without another system call. Dropping a tunnel would reset it.
+            // Dropping the socket sends the FIN without another system call. Dropping a tunnel
+            // would reset it.
             self.io.borrow_mut().stream.queue_close_notify();
             return self.flush().await;
         }
@@ -228,7 +231,8 @@ impl Http1Connection {
         self.io.borrow().stream.reset_at_end();
     }
 
-    /// Discards the send queue on close. The kernel would keep it for minutes if the client does not read.
+    /// Discards the send queue on close. The kernel would keep it for minutes if the client does
+    /// not read.
     pub fn discard_queue(&self) {
         self.io.borrow().stream.discard_queue();
     }
@@ -271,7 +275,8 @@ impl Http1Connection {
         matches!(self.body.borrow().decoder, Decoder::Broken)
     }
 
-    /// Resets the body timeout, because a client may wait for response data before it continues its request.
+    /// Resets the body timeout, because a client may wait for response data before it continues its
+    /// request.
     pub fn response_progress(&self) {
         let body = &mut *self.body.borrow_mut();
         if !body.decoder.is_end() {
@@ -396,7 +401,8 @@ impl Io {
 
     fn poll_send_continue(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
-        // Nothing else is written before the body is read, so the socket accepts these 25 bytes at once.
+        // Nothing else is written before the body is read, so the socket accepts these 25 bytes at
+        // once.
         match ready!(Pin::new(&mut self.stream).poll_write(cx, CONTINUE))? {
             n if n == CONTINUE.len() => Pin::new(&mut self.stream).poll_flush(cx),
             _ => Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
@@ -432,7 +438,8 @@ impl Decoder {
 }
 
 impl Http1RequestBody {
-    /// Timeout for pauses after the response has started. It applies if it is longer than the one before.
+    /// Timeout for pauses after the response has started. It applies if it is longer than the one
+    /// before.
     pub fn allow_pause_after_response(&mut self, pause: Duration) {
         let body = &mut *self.connection.body.borrow_mut();
         body.pause_limit_after_response = body.pause_limit.max(pause);

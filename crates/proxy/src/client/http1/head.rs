@@ -1,5 +1,5 @@
-//! Strict parser for HTTP/1 request heads (RFC 9112). It rejects everything that a backend could parse differently,
-//! to prevent request smuggling.
+//! Strict parser for HTTP/1 request heads (RFC 9112). It rejects everything that a backend could
+//! parse differently, to prevent request smuggling.
 
 use bytes::{Bytes, BytesMut};
 use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, HOST, TRANSFER_ENCODING, UPGRADE};
@@ -128,8 +128,8 @@ pub struct HeadLimits {
     pub is_tolerant: bool,
 }
 
-/// Removes a complete head from the start of `input`. `scanned` is the number of bytes that earlier calls have
-/// searched, so that no byte is searched twice.
+/// Removes a complete head from the start of `input`. `scanned` is the number of bytes that earlier
+/// calls have searched, so that no byte is searched twice.
 pub fn take_head(
     input: &mut BytesMut,
     scanned: &mut usize,
@@ -243,8 +243,8 @@ fn names_http(head: &[u8]) -> bool {
         .is_some_and(|version| version.starts_with(b"HTTP/"))
 }
 
-/// Parses `target`, which must be a slice of `head`. Also returns the original text if `Uri` cannot hold it.
-/// Fragments are rejected, because `Uri` would drop them silently.
+/// Parses `target`, which must be a slice of `head`. Also returns the original text if `Uri` cannot
+/// hold it. Fragments are rejected, because `Uri` would drop them silently.
 pub fn parse_target(
     head: &Bytes,
     target: &str,
@@ -324,7 +324,8 @@ fn interpret(
     })
 }
 
-/// RFC 9112, section 6.3, but stricter: rejects both fields together, repeated fields and unusual values.
+/// RFC 9112, section 6.3, but stricter: rejects both fields together, repeated fields and unusual
+/// values.
 fn framing(headers: &Fields, http11: bool) -> Result<Framing, HeadError> {
     let mut encodings = headers.get_all(TRANSFER_ENCODING);
     let mut lengths = headers.get_all(CONTENT_LENGTH);

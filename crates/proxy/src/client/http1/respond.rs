@@ -1,5 +1,5 @@
-//! Writes responses to HTTP/1 clients (RFC 9112). The gateway sets the framing headers itself, and sends the head and
-//! the first data with one system call.
+//! Writes responses to HTTP/1 clients (RFC 9112). The gateway sets the framing headers itself, and
+//! sends the head and the first data with one system call.
 
 use std::error::Error;
 use std::future::poll_fn;
@@ -35,7 +35,8 @@ pub(super) struct RequestInfo {
     pub keeps_case: bool,
 }
 
-/// The response is incomplete. The connection must close without a regular end, so that the client detects it.
+/// The response is incomplete. The connection must close without a regular end, so that the client
+/// detects it.
 pub(super) struct Incomplete;
 
 impl<E: Error> From<E> for Incomplete {
@@ -188,8 +189,8 @@ async fn next_frame_now<B: DownloadBody>(
     .await
 }
 
-/// Sends a response, and continues the upload to the backend while the client does not read. Dropping it records the
-/// bytes that were not delivered.
+/// Sends a response, and continues the upload to the backend while the client does not read.
+/// Dropping it records the bytes that were not delivered.
 struct ResponseWriter<'a, B: DownloadBody> {
     connection: &'a Http1Connection,
     deadlines: &'a Deadlines,

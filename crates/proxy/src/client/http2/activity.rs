@@ -10,9 +10,9 @@ use portcullis_net::deadlines::{Deadline, Tick};
 
 use super::abuse::Abuse;
 
-/// Requests per period that a client may cancel before the response starts. Each one causes wasted work at a backend
-/// (CVE-2023-44487, "Rapid Reset"), but a map or a search box can cancel 20 per second. The limit is higher while
-/// most requests are completed.
+/// Requests per period that a client may cancel before the response starts. Each one causes wasted
+/// work at a backend (CVE-2023-44487, "Rapid Reset"), but a map or a search box can cancel 20 per
+/// second. The limit is higher while most requests are completed.
 const CANCELLED: u32 = 1000;
 /// Limit if most requests are completed.
 const CANCELLED_AMONG_MANY: u32 = 5000;
@@ -105,7 +105,8 @@ impl Activity {
         idle.poll_passed(cx).is_ready()
     }
 
-    /// Makes the connection send GOAWAY, so that the client uses another one for new requests. Open streams continue.
+    /// Makes the connection send GOAWAY, so that the client uses another one for new requests. Open
+    /// streams continue.
     pub fn retire(&self) {
         if !self.retired.replace(true) {
             self.connection.wake();

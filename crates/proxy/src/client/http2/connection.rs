@@ -1,5 +1,5 @@
-//! Drives an HTTP/2 connection with a client: accepts streams, and closes the connection on timeouts, errors and
-//! drain.
+//! Drives an HTTP/2 connection with a client: accepts streams, and closes the connection on
+//! timeouts, errors and drain.
 
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
@@ -111,13 +111,13 @@ struct Driver<'a, T: Transport, S> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Open,
-    /// The worker drains, and the GOAWAY waits for a request. Between two requests it would fail the one that the
-    /// client has queued but not sent, which Node does not retry.
+    /// The worker drains, and the GOAWAY waits for a request. Between two requests it would fail
+    /// the one that the client has queued but not sent, which Node does not retry.
     Draining,
     /// GOAWAY was sent, and streams are still open.
     Ending,
-    /// Like `Ending`, but because the client cancelled too many requests. New streams are refused, up to this total
-    /// number.
+    /// Like `Ending`, but because the client cancelled too many requests. New streams are refused,
+    /// up to this total number.
     Refusing {
         requests: u64,
     },
@@ -177,7 +177,8 @@ impl<T: Transport, S: StreamHandler> Driver<'_, T, S> {
             self.idle.reset(self.last_pause());
             return Poll::Pending;
         }
-        // The client has no open streams, but does not answer the GOAWAY. It may still be reading earlier responses.
+        // The client has no open streams, but does not answer the GOAWAY. It may still be reading
+        // earlier responses.
         ready!(self.idle.poll_passed(cx));
         self.connection.close(ErrorCode::NO_ERROR);
         Poll::Ready(End::Finished)

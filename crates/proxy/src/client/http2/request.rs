@@ -122,15 +122,16 @@ fn to_upgrade(request: &mut Request<()>) -> Result<(), HeadError> {
     Ok(())
 }
 
-/// Request body of a stream. It fails if the client pauses for too long or resets the stream, so that a backend never
-/// takes an incomplete body for a complete one.
+/// Request body of a stream. It fails if the client pauses for too long or resets the stream, so
+/// that a backend never takes an incomplete body for a complete one.
 pub struct StreamBody<S> {
     stream: S,
     /// Remaining bytes, if the client sent a Content-Length.
     left: Option<u64>,
     data_ended: bool,
     pause: Deadline,
-    /// Progress of the stream when `pause` started. It does not run while the gateway takes no data.
+    /// Progress of the stream when `pause` started. It does not run while the gateway takes no
+    /// data.
     waiting_since: Option<u64>,
     pause_limit: Duration,
     /// The same, after the response has started.
@@ -141,8 +142,8 @@ pub struct StreamBody<S> {
 /// Shared by the request body and the task that serves the stream.
 #[derive(Default)]
 pub struct Progress {
-    /// Response data was sent since the body was last polled. This resets the body timeout, because a client may wait
-    /// for response data before it continues its request.
+    /// Response data was sent since the body was last polled. This resets the body timeout, because
+    /// a client may wait for response data before it continues its request.
     pub response_progress: Cell<bool>,
     /// The backend waits for the body.
     pub body_requested: Cell<bool>,

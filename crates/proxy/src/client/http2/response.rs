@@ -1,4 +1,5 @@
-//! Sends a response body on a stream of HTTP/2 or HTTP/3, and keeps its log record until it is delivered.
+//! Sends a response body on a stream of HTTP/2 or HTTP/3, and keeps its log record until it is
+//! delivered.
 
 use std::future::poll_fn;
 use std::pin::Pin;

@@ -1,5 +1,5 @@
-//! Serves one stream of HTTP/2 or HTTP/3. While the client does not read the response, its request body is still sent
-//! to the backend.
+//! Serves one stream of HTTP/2 or HTTP/3. While the client does not read the response, its request
+//! body is still sent to the backend.
 
 use std::future::poll_fn;
 use std::mem;
@@ -113,7 +113,8 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
         ) {
             Ok(head) => {
                 is_head_request = *head.method() == Method::HEAD;
-                // The data of a WebSocket stays in its stream until the backend has accepted the handshake.
+                // The data of a WebSocket stays in its stream until the backend has accepted the
+                // handshake.
                 let body = match body.take_if(|_| !is_websocket) {
                     Some(body) => {
                         let body = StreamBody::new(body, length, deadlines, pause_limit);
@@ -202,8 +203,8 @@ async fn serve<S: Service, B: RequestStream, R: ResponseStream>(
     linger(response, deadlines, R::close_timeout(pause_limit)).await;
 }
 
-/// Waits for the response and forwards interim responses. Returns `None` if the client cancels the request. `awaited`
-/// is set if the client waits for `100 Continue`.
+/// Waits for the response and forwards interim responses. Returns `None` if the client cancels the
+/// request. `awaited` is set if the client waits for `100 Continue`.
 async fn response_of<B>(
     mut call: Pin<&mut impl Future<Output = Response<B>>>,
     interim: &Interim,
@@ -247,7 +248,8 @@ async fn linger(response: &mut impl ResponseStream, deadlines: &Deadlines, timeo
     .await;
 }
 
-/// Waits for the end of a body with Content-Length 0. Invalid data is then detected before the request is forwarded.
+/// Waits for the end of a body with Content-Length 0. Invalid data is then detected before the
+/// request is forwarded.
 async fn read_empty_body<B: RequestStream>(
     mut body: StreamBody<B>,
 ) -> Result<RequestBody, RequestBodyError> {

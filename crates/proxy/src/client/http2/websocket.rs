@@ -1,5 +1,5 @@
-//! WebSockets over HTTP/2 and HTTP/3 (RFC 8441, RFC 9220). The pipeline gets the request of an HTTP/1.1 client and
-//! returns the 101 for one, so that no rule depends on the version.
+//! WebSockets over HTTP/2 and HTTP/3 (RFC 8441, RFC 9220). The pipeline gets the request of an
+//! HTTP/1.1 client and returns the 101 for one, so that no rule depends on the version.
 
 mod bytestream;
 
@@ -20,7 +20,8 @@ use crate::client::date;
 use crate::client::request_stream::RequestStream;
 use crate::client::service::{DownloadBody, Service};
 
-/// Whether [`serve`] handles this response to a handshake. Any other is sent like that to an ordinary request.
+/// Whether [`serve`] handles this response to a handshake. Any other is sent like that to an
+/// ordinary request.
 pub fn takes_stream<B>(answer: &Response<B>) -> bool {
     matches!(
         answer.status(),
@@ -61,7 +62,8 @@ pub fn serve<'a, S: Service>(
     })
 }
 
-/// Unless it ends in order, the stream is reset with CANCEL or H3_REQUEST_CANCELLED when its task drops it.
+/// Unless it ends in order, the stream is reset with CANCEL or H3_REQUEST_CANCELLED when its task
+/// drops it.
 async fn relay<S: Service>(
     open: &OpenStream<S>,
     mut client: ByteStream<'_, impl RequestStream, impl ResponseStream>,
@@ -87,8 +89,8 @@ async fn relay<S: Service>(
     connection.websockets.leave();
 }
 
-/// Replaces a 421, after which Chromium repeats any request except a WebSocket handshake. It does repeat a refused
-/// stream, and after GOAWAY it needs a new connection for that.
+/// Replaces a 421, after which Chromium repeats any request except a WebSocket handshake. It does
+/// repeat a refused stream, and after GOAWAY it needs a new connection for that.
 async fn redirect_to_new_connection<S: Service>(
     open: &OpenStream<S>,
     send: &mut impl ResponseStream,

@@ -1,4 +1,5 @@
-//! Keeps an HTTP/3 connection alive while it has requests, and ends it when it is idle, drained or abused.
+//! Keeps an HTTP/3 connection alive while it has requests, and ends it when it is idle, drained or
+//! abused.
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -11,12 +12,13 @@ use portcullis_net::send_queue::reading_time;
 use crate::client::http2::activity::Activity;
 use crate::client::service::ClientLimits;
 
-/// Interval of PING frames while requests are open. Clients and NAT devices forget a silent connection after 30 s.
+/// Interval of PING frames while requests are open. Clients and NAT devices forget a silent
+/// connection after 30 s.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a request may be in transit: after the handshake, and after the first GOAWAY.
 const TRANSIT: Duration = Duration::from_secs(3);
-/// The shortest time that a client has to close the connection after it has acknowledged the last response. On
-/// CONNECTION_CLOSE, clients discard the data that their application has not read.
+/// The shortest time that a client has to close the connection after it has acknowledged the last
+/// response. On CONNECTION_CLOSE, clients discard the data that their application has not read.
 const LINGER: Duration = Duration::from_secs(10);
 /// Requests that a client may still send after the final GOAWAY.
 const LAST_REQUESTS: u64 = 1000;
@@ -146,9 +148,11 @@ impl Lifetime {
             self.is_draining = true;
             self.deadline.reset(self.keep_alive.min(LAST_REQUEST));
         }
-        // Clients may not retry a request if the connection that they have opened for it starts with GOAWAY.
+        // Clients may not retry a request if the connection that they have opened for it starts
+        // with GOAWAY.
         let is_used = connection.has_had_requests() || self.transit.poll_passed(cx).is_ready();
-        // Between two requests, GOAWAY fails one that Chromium has assigned to the connection but not sent.
+        // Between two requests, GOAWAY fails one that Chromium has assigned to the connection but
+        // not sent.
         is_used && (activity.is_open() || self.deadline.poll_passed(cx).is_ready())
     }
 }

@@ -1,4 +1,5 @@
-//! Takes the place of the pipeline and the backends. The path of a request is the index of its stream in the plan.
+//! Takes the place of the pipeline and the backends. The path of a request is the index of its
+//! stream in the plan.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;

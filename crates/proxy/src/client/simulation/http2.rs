@@ -1,5 +1,5 @@
-//! HTTP/2 in paused time, with the h2 crate as the client. Besides the bytes, it checks the limits of ADRs 6 and 24
-//! for credit, buffers and the delay of small responses.
+//! HTTP/2 in paused time, with the h2 crate as the client. Besides the bytes, it checks the limits
+//! of ADRs 6 and 24 for credit, buffers and the delay of small responses.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -101,7 +101,8 @@ impl Http2<'_> {
         loop {
             sleep(Duration::from_millis(100)).await;
             let wire = self.wire.borrow();
-            // What the streams hold beyond their own part: the first window, and one chunk of the backend.
+            // What the streams hold beyond their own part: the first window, and one chunk of the
+            // backend.
             let (mut uploads, mut downloads) = (0, 0);
             for (index, Opened { id, .. }) in &*self.opened.borrow() {
                 let counters = self.world.backend.counters(*index);
@@ -125,7 +126,8 @@ impl Http2<'_> {
         }
     }
 
-    /// Without streams, the client must have its first window again, except for less than one update.
+    /// Without streams, the client must have its first window again, except for less than one
+    /// update.
     async fn check_credit(&self) {
         sleep(self.world.plan.pause_limit).await;
         let Wire {

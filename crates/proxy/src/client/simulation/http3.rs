@@ -1,5 +1,5 @@
-//! HTTP/3 with quinn as the client. QUIC runs on a socket and the system clock, so the plans are faster, the network is
-//! not slow, and only the outcome of the streams is checked.
+//! HTTP/3 with quinn as the client. QUIC runs on a socket and the system clock, so the plans are
+//! faster, the network is not slow, and only the outcome of the streams is checked.
 
 use std::cell::Cell;
 use std::net::UdpSocket;

@@ -1,5 +1,5 @@
-//! A TCP connection whose direction to the client is slow. As in the kernel, a send queue takes megabytes at once, and
-//! loses them if the server closes the socket too early.
+//! A TCP connection whose direction to the client is slow. As in the kernel, a send queue takes
+//! megabytes at once, and loses them if the server closes the socket too early.
 
 use std::cell::RefCell;
 use std::collections::HashMap;

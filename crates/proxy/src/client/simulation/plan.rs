@@ -104,7 +104,8 @@ impl Plan {
         let count = between(random, 2, 100);
         let largest_window = between(random, 20_000, 4 << 20);
         let window = |random: &mut Rng| between(random, largest_window / 8, largest_window) as u32;
-        // With a small window for the connection, the client itself would make its streams wait for each other.
+        // With a small window for the connection, the client itself would make its streams wait for
+        // each other.
         let has_room = random.u8(0..3) > 0;
         // Readers return credit before the timeout of the server.
         let rate = |random: &mut Rng, window: usize| {

@@ -7,15 +7,17 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use portcullis_snapshot::backends::clusters::ClusterKey;
 
-/// A namespace may have this many requests for each free slot, and a backend as many as its namespace has left.
+/// A namespace may have this many requests for each free slot, and a backend as many as its
+/// namespace has left.
 const HELD_PER_FREE: usize = 16;
-/// This fraction of the slots is not free in that sense. It is for backends with few requests, so that it lasts however
-/// many others hang.
+/// This fraction of the slots is not free in that sense. It is for backends with few requests, so
+/// that it lasts however many others hang.
 const RESERVE: usize = 8;
 /// Few is up to this fraction of the free slots that the namespace may still take.
 const FEW: usize = 16;
 const HELD_PER_FREE_IF_FEW: usize = 12;
-/// A backend that does not hang may have as many requests as it recently finished, up to this number.
+/// A backend that does not hang may have as many requests as it recently finished, up to this
+/// number.
 const FEW_IF_FINISHING: usize = 8;
 /// A `max-connections` of up to this number is not worth dividing.
 const UNDIVIDED: usize = 32;
@@ -89,7 +91,8 @@ impl Backends {
         }
     }
 
-    /// Forgets unused backends. Calls `report` for those that were refused a request, with their requests in flight.
+    /// Forgets unused backends. Calls `report` for those that were refused a request, with their
+    /// requests in flight.
     pub fn sweep(&self, mut report: impl FnMut(&ClusterKey, usize)) {
         self.backends.borrow_mut().retain(|key, backend| {
             if backend.is_refused.take() {

@@ -1,5 +1,5 @@
-//! Open files for connections and requests. Every request needs one, so a worker owns most of its part and counts it
-//! alone. It borrows from a common pool only when it runs short.
+//! Open files for connections and requests. Every request needs one, so a worker owns most of its
+//! part and counts it alone. It borrows from a common pool only when it runs short.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// This fraction of each worker's part goes into the common pool.
 const POOLED_FRACTION: usize = 4;
-/// Room beyond the proportional one, so that a worker with few files does not borrow them one by one.
+/// Room beyond the proportional one, so that a worker with few files does not borrow them one by
+/// one.
 const EXTRA_ROOM: usize = 8;
 
 /// The files that any worker can borrow.

@@ -4,7 +4,8 @@ use std::time::Instant;
 
 use portcullis_net::connections::Footprint;
 
-/// From this percentage of the limit, connections that make progress are closed too, to keep the process alive.
+/// From this percentage of the limit, connections that make progress are closed too, to keep the
+/// process alive.
 const CRITICAL: u64 = 85;
 /// Connections may always hold this fraction of the limit.
 const KEPT_FRACTION: usize = 16;
@@ -101,25 +102,27 @@ impl MemoryUsage {
         usize::try_from(self.limit).unwrap_or(usize::MAX) / divisor
     }
 
-    /// One worker's part of the limit. It is tiny on a large machine, so it must never be the only reason to refuse.
+    /// One worker's part of the limit. It is tiny on a large machine, so it must never be the only
+    /// reason to refuse.
     pub fn share(&self) -> usize {
         self.per_worker(self.limit)
     }
 
-    /// What the connections of a worker, or of a backend, may always hold. If they hold less, the memory is that of the
-    /// configuration or of others, and ending them would not help.
+    /// What the connections of a worker, or of a backend, may always hold. If they hold less, the
+    /// memory is that of the configuration or of others, and ending them would not help.
     pub fn kept(&self) -> usize {
         self.share() / KEPT_FRACTION
     }
 
-    /// Whether the connections of a worker are a cause of the pressure. With many workers, a single download exceeds
-    /// [`Self::kept`], so the connections of all workers must hold much too.
+    /// Whether the connections of a worker are a cause of the pressure. With many workers, a single
+    /// download exceeds [`Self::kept`], so the connections of all workers must hold much too.
     pub fn is_caused_by(&self, held: usize, held_by_others: usize) -> bool {
         held > self.kept() && held + held_by_others > self.fraction(KEPT_FRACTION)
     }
 
-    /// Whether the connection with the highest rank may be closed, if those of its worker hold `held` together. Small
-    /// ones are spared longer: in a burst, the memory is more likely that of connections that no survey has seen yet.
+    /// Whether the connection with the highest rank may be closed, if those of its worker hold
+    /// `held` together. Small ones are spared longer: in a burst, the memory is more likely that of
+    /// connections that no survey has seen yet.
     pub fn allows_closing(&self, highest: &Footprint, held: usize) -> bool {
         let spared = if highest.is_small() {
             self.share() / 4

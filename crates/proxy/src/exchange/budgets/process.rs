@@ -1,5 +1,5 @@
-//! The pools that all workers draw from. Dividing them in advance would leave each worker of a large machine too
-//! little for one request (ADR 45). A plain request touches none of them.
+//! The pools that all workers draw from. Dividing them in advance would leave each worker of a
+//! large machine too little for one request (ADR 45). A plain request touches none of them.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};

@@ -1,7 +1,8 @@
-//! A pool that namespaces share. Each may hold four times as much as is free: one alone gets 80 %, and however many
-//! take all they can, something is left for the next.
+//! A pool that namespaces share. Each may hold four times as much as is free: one alone gets 80 %,
+//! and however many take all they can, something is left for the next.
 //!
-//! A pool belongs to a worker. It can be part of a pool of the process, and then an amount must fit into both.
+//! A pool belongs to a worker. It can be part of a pool of the process, and then an amount must fit
+//! into both.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -2,7 +2,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Decodes `input` in pieces of `cut` bytes. Returns the data, the trailers and the remaining input.
+/// Decodes `input` in pieces of `cut` bytes. Returns the data, the trailers and the remaining
+/// input.
 fn decode(input: &[u8], cut: usize) -> Result<(Vec<u8>, HeaderMap, Vec<u8>), ChunkError> {
     let mut decoder = ChunkDecoder::of_request();
     let (mut buffer, mut data, mut trailers) = (BytesMut::new(), Vec::new(), HeaderMap::new());

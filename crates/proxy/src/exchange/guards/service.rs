@@ -62,9 +62,9 @@ impl ServiceExchange {
         }
     }
 
-    /// The connection that the policies of a pod see. Behind a waypoint it comes from the gateway, with two
-    /// exceptions: a client without an identity gets none, and a Service cannot vouch for clients towards the pods of
-    /// another namespace.
+    /// The connection that the policies of a pod see. Behind a waypoint it comes from the gateway,
+    /// with two exceptions: a client without an identity gets none, and a Service cannot vouch for
+    /// clients towards the pods of another namespace.
     pub fn to_pod<'a>(
         &self,
         snapshot: &'a Snapshot,

@@ -1,5 +1,6 @@
-//! Header fields about the client, such as `X-Forwarded-For`. They are the same for most requests of a connection.
-//! They are therefore encoded once and are not copied into the header map of each request.
+//! Header fields about the client, such as `X-Forwarded-For`. They are the same for most requests
+//! of a connection. They are therefore encoded once and are not copied into the header map of each
+//! request.
 
 use std::net::IpAddr;
 
@@ -74,8 +75,8 @@ impl ClientFields {
         self.connection_has_tls.unwrap_or_else(|| self.is_https())
     }
 
-    /// Returns a copy with a different value for a field, or without the field. `None` if `name` is not one of the
-    /// fields.
+    /// Returns a copy with a different value for a field, or without the field. `None` if `name` is
+    /// not one of the fields.
     pub fn with(&self, name: &HeaderName, value: Option<&HeaderValue>) -> Option<Self> {
         let position = self.fields.iter().position(|(known, _)| known == name)?;
         let mut fields = self.fields.clone();
@@ -86,7 +87,8 @@ impl ClientFields {
         Some(self.with_fields(fields))
     }
 
-    /// Returns a copy with one more value in the list of a field. `None` if `name` is not one of the fields.
+    /// Returns a copy with one more value in the list of a field. `None` if `name` is not one of
+    /// the fields.
     pub fn extended(&self, name: &HeaderName, value: &HeaderValue) -> Option<Self> {
         let (_, first) = self.fields.iter().find(|(known, _)| known == name)?;
         let joined =

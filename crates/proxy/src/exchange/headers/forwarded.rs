@@ -25,7 +25,8 @@ pub struct ForwardedInfo {
 
 /// `client` is the field with the client address. Call it only if the peer is trusted.
 pub fn forwarded_info(headers: &Fields, client: &HeaderName, trusted: &[IpNet]) -> ForwardedInfo {
-    // A proxy appends to the line of the client, so what the client wrote must not invalidate the line.
+    // A proxy appends to the line of the client, so what the client wrote must not invalidate the
+    // line.
     let lines = |name: &HeaderName| -> Vec<_> {
         headers
             .get_all(name)
@@ -78,9 +79,9 @@ fn is_secure(scheme: &HeaderValue) -> bool {
 }
 
 impl ForwardedInfo {
-    /// Combines the headers of the proxy with the connection; headers take precedence. `port` is the port in the Host
-    /// header. `full` appends the address of the proxy to the received `X-Forwarded-For`; otherwise the field has
-    /// only the client address.
+    /// Combines the headers of the proxy with the connection; headers take precedence. `port` is
+    /// the port in the Host header. `full` appends the address of the proxy to the received
+    /// `X-Forwarded-For`; otherwise the field has only the client address.
     pub fn fields(
         &self,
         connection: &ConnectionInfo,
@@ -109,8 +110,9 @@ impl ForwardedInfo {
     }
 }
 
-/// Describes the client of a request that is ready for the backend, if it came through a proxy: a trusted one, or any
-/// that sent `X-Forwarded-For`. The description only tells clients apart, and does not identify them.
+/// Describes the client of a request that is ready for the backend, if it came through a proxy: a
+/// trusted one, or any that sent `X-Forwarded-For`. The description only tells clients apart, and
+/// does not identify them.
 pub fn proxied_client(headers: &Fields, fields: &ClientFields) -> Option<Box<[u8]>> {
     let claimed = headers.get(X_ORIGINAL_FORWARDED_FOR).map(Value::as_bytes);
     if !fields.is_proxied && claimed.is_none() {
@@ -135,8 +137,9 @@ impl ConnectionInfo {
         ClientFields::new(&self.peer, &self.peer, port.into(), self.https)
     }
 
-    /// Returns the port in the URL of the client. `named` is the port in the Host header. The port at the load
-    /// balancer applies only if `https` is the scheme of that connection, not one that a proxy reported.
+    /// Returns the port in the URL of the client. `named` is the port in the Host header. The port
+    /// at the load balancer applies only if `https` is the scheme of that connection, not one that
+    /// a proxy reported.
     pub fn port(&self, https: bool, named: Option<u16>) -> u16 {
         match self.port {
             Some(connected) if https == self.https => connected,
@@ -145,8 +148,8 @@ impl ConnectionInfo {
     }
 }
 
-/// Returns the rightmost address that is not trusted; any client can forge those to the left of it. If an entry is
-/// not an address, the last valid one is returned.
+/// Returns the rightmost address that is not trusted; any client can forge those to the left of it.
+/// If an entry is not an address, the last valid one is returned.
 pub(super) fn client_of(chain: &[impl AsRef<str>], trusted: &[IpNet]) -> Option<IpAddr> {
     let from_right = chain
         .iter()

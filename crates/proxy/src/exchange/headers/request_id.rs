@@ -8,12 +8,14 @@ use super::X_REQUEST_ID;
 /// Longer IDs are replaced.
 const MAX_LENGTH: usize = 128;
 
-/// Returns the ID from the client if it is valid. If there are several fields, the first one counts.
+/// Returns the ID from the client if it is valid. If there are several fields, the first one
+/// counts.
 pub fn sent(headers: &Fields) -> Option<Value<'_>> {
     headers.get(&X_REQUEST_ID).filter(|id| is_safe(*id))
 }
 
-/// Keeps a valid ID from the client. Otherwise sets a new one if `generate` is set, or removes the field.
+/// Keeps a valid ID from the client. Otherwise sets a new one if `generate` is set, or removes the
+/// field.
 pub fn ensure(headers: &mut Fields, generate: bool) -> Option<Value<'_>> {
     if let Some(sent) = sent(headers) {
         if headers.get_all(&X_REQUEST_ID).nth(1).is_some() {
@@ -27,7 +29,8 @@ pub fn ensure(headers: &mut Fields, generate: bool) -> Option<Value<'_>> {
     headers.get(&X_REQUEST_ID)
 }
 
-/// Allows the characters of hexadecimal, UUID, Base64, ULID and hierarchical IDs, which need no escaping in logs.
+/// Allows the characters of hexadecimal, UUID, Base64, ULID and hierarchical IDs, which need no
+/// escaping in logs.
 fn is_safe(id: Value<'_>) -> bool {
     let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.:=+/|@~".contains(byte);
     (1..=MAX_LENGTH).contains(&id.len()) && id.as_bytes().iter().all(is_allowed)

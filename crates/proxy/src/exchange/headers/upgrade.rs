@@ -1,8 +1,8 @@
 //! The protocols in `Upgrade` fields (RFC 9110, section 7.8).
 //!
-//! After a 101 the gateway relays bytes. A protocol that carries further HTTP requests would take them past routes,
-//! access rules and policies, so it is never offered to a backend. SPDY is not in the list: `kubectl exec` needs it, and
-//! servers accept it in an upgrade only for such streams.
+//! After a 101 the gateway relays bytes. A protocol that carries further HTTP requests would take
+//! them past routes, access rules and policies, so it is never offered to a backend. SPDY is not in
+//! the list: `kubectl exec` needs it, and servers accept it in an upgrade only for such streams.
 
 use http::HeaderValue;
 use http::header::UPGRADE;
@@ -18,7 +18,8 @@ struct Protocol<'a> {
 }
 
 impl<'a> Protocol<'a> {
-    /// `None` if the protocol carries HTTP, or is malformed: a backend could read that as any protocol.
+    /// `None` if the protocol carries HTTP, or is malformed: a backend could read that as any
+    /// protocol.
     fn opaque(text: &'a str) -> Option<Self> {
         let (name, version) = text
             .split_once('/')
@@ -47,7 +48,8 @@ fn is_token(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(is_allowed)
 }
 
-/// The protocols of all `Upgrade` lines. `None` if there is none, or if any is not [opaque](Protocol::opaque).
+/// The protocols of all `Upgrade` lines. `None` if there is none, or if any is not
+/// [opaque](Protocol::opaque).
 fn protocols(headers: &Fields) -> Option<Vec<Protocol<'_>>> {
     let mut protocols = Vec::new();
     for line in headers.get_all(UPGRADE) {

@@ -1,5 +1,5 @@
-//! `Via` (RFC 9110, section 7.6.3). Off by default (setting `via`), because some backends, such as nginx, do not
-//! compress responses to requests with this field.
+//! `Via` (RFC 9110, section 7.6.3). Off by default (setting `via`), because some backends, such as
+//! nginx, do not compress responses to requests with this field.
 
 use http::header::VIA;
 use http::{HeaderValue, Version};

@@ -1,5 +1,5 @@
-//! The fields of the WebSocket handshake (RFC 6455, section 4), which the gateway performs for clients of HTTP/2 and
-//! HTTP/3.
+//! The fields of the WebSocket handshake (RFC 6455, section 4), which the gateway performs for
+//! clients of HTTP/2 and HTTP/3.
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::Engine;
@@ -22,7 +22,8 @@ impl ExtendedConnect {
     }
 }
 
-/// The client must not be able to predict the key, or it could make a backend that reflects input appear to accept.
+/// The client must not be able to predict the key, or it could make a backend that reflects input
+/// appear to accept.
 pub fn new_key() -> Option<HeaderValue> {
     let mut nonce = [0; 16];
     aws_lc_rs::rand::fill(&mut nonce).ok()?;

@@ -19,7 +19,8 @@ const MAX_CLIENTS: usize = 2048;
 /// A namespace has room for these even if others have reached [`MAX_CLIENTS`].
 const RESERVED_PER_NAMESPACE: usize = 16;
 
-/// Identifies a client of one limit on all replicas. The value of a key can be long or secret, so it is not kept.
+/// Identifies a client of one limit on all replicas. The value of a key can be long or secret, so
+/// it is not kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Digest(pub [u8; 16]);
 
@@ -58,8 +59,8 @@ pub struct Batch {
 impl Digest {
     /// Identifies the counter of one client for one limit at the shared server.
     ///
-    /// Replicas of different releases must get the same result. The rate is part of it, because the arrival time of a
-    /// slow rate would block clients long after the rate was raised.
+    /// Replicas of different releases must get the same result. The rate is part of it, because the
+    /// arrival time of a slow rate would block clients long after the rate was raised.
     pub fn new(
         limit: RateLimit<'_>,
         object: LimitedObject<'_>,

@@ -1,4 +1,5 @@
-//! The clients that compete for one part of the table. Times are in nanoseconds since the start of the limiter.
+//! The clients that compete for one part of the table. Times are in nanoseconds since the start of
+//! the limiter.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -6,8 +7,8 @@ use std::time::Duration;
 use portcullis_snapshot::access::limits::Rate;
 
 const WAYS: usize = 8;
-/// How many bursts a client can owe. A server that knows of more reports that again after the next request, and one that
-/// was wrong locks nobody out for long.
+/// How many bursts a client can owe. A server that knows of more reports that again after the next
+/// request, and one that was wrong locks nobody out for long.
 const MAX_OWED_BURSTS: u64 = 16;
 
 /// A keyed hash of a namespace.
@@ -23,7 +24,8 @@ pub struct Set {
 }
 
 impl Set {
-    /// If a request would exceed the burst, returns the time until one is allowed. Otherwise its arrival time.
+    /// If a request would exceed the burst, returns the time until one is allowed. Otherwise its
+    /// arrival time.
     pub fn check(
         &mut self,
         key: u64,
@@ -82,8 +84,9 @@ impl Set {
         &mut self.arrivals[at]
     }
 
-    /// An idle client, or else the one that is closest to idle in the namespace with the most. A flood of new keys thus
-    /// replaces clients of its own namespace, however long its rate keeps them.
+    /// An idle client, or else the one that is closest to idle in the namespace with the most. A
+    /// flood of new keys thus replaces clients of its own namespace, however long its rate keeps
+    /// them.
     fn replaceable(&self, newcomer: Owner, now: u64) -> usize {
         if let Some(idle) = self.arrivals.iter().position(|arrival| *arrival <= now) {
             return idle;

@@ -8,8 +8,8 @@ use portcullis_telemetry::worker_stats::WorkerStats;
 
 /// The limit for all sessions of a worker together.
 const MAX_BYTES: usize = 16 << 20;
-/// A session may hold this fraction of the free bytes. Its limit shrinks as others fill their queues, so that room is
-/// left for sessions with short queues.
+/// A session may hold this fraction of the free bytes. Its limit shrinks as others fill their
+/// queues, so that room is left for sessions with short queues.
 const SHARE_DIVISOR: usize = 4;
 /// Bytes for the allocation and the queue entry of a datagram, which may be empty.
 const OVERHEAD: usize = 64;

@@ -44,7 +44,8 @@ impl RelaySocket {
         self.received.notify_one();
     }
 
-    /// Reads the kernel's counter shortly after datagrams were read: a buffer that overflowed was not empty.
+    /// Reads the kernel's counter shortly after datagrams were read: a buffer that overflowed was
+    /// not empty.
     pub async fn count_kernel_drops(&self, deadlines: &Deadlines) -> Infallible {
         loop {
             self.received.notified().await;

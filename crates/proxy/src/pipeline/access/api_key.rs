@@ -1,7 +1,8 @@
 //! API keys (`api-key-secret`).
 //!
-//! The name of a key replaces it in the request before any other rule runs. Backends, mirrors, authentication services,
-//! error pages and header rules therefore all get the name, and none of them the key.
+//! The name of a key replaces it in the request before any other rule runs. Backends, mirrors,
+//! authentication services, error pages and header rules therefore all get the name, and none of
+//! them the key.
 
 use http::HeaderValue;
 use portcullis_base::fields::AsValue;
@@ -87,7 +88,8 @@ fn invalid(auth: &ApiKeyAuth) -> Challenge {
     }
 }
 
-/// Takes the key from a request that the stage `route` has answered, for its error page and its log record.
+/// Takes the key from a request that the stage `route` has answered, for its error page and its log
+/// record.
 #[cold]
 pub fn conceal(request: &mut ClientRequest<'_>, context: &mut RequestContext<'_>) {
     if let Some(route) = &context.record.route

@@ -1,7 +1,7 @@
 //! The `ExternalAuth` filter of the Gateway API, for rules and listeners.
 //!
-//! Filters are outside of `satisfy`: each must allow the request. They run in order, and each Service sees the fields
-//! that the ones before it have set.
+//! Filters are outside of `satisfy`: each must allow the request. They run in order, and each
+//! Service sees the fields that the ones before it have set.
 
 mod body;
 pub mod by_grpc;
@@ -43,7 +43,8 @@ pub struct Scope<'a> {
     pub target: String,
     /// The fields about the client certificate.
     pub certificate: Fields,
-    /// The fields in which other rules report an identity. The Service must not get those of the client.
+    /// The fields in which other rules report an identity. The Service must not get those of the
+    /// client.
     pub vouched: Vec<HeaderName>,
     /// Shortens the time for the whole response of a Service.
     pub timeout: Duration,
@@ -72,7 +73,8 @@ pub async fn check_rule(
 
 /// Calls `services` in order, and stops at the first that does not allow the request.
 ///
-/// Removes the client's values of the fields that they set or remove, and adds theirs to `identity`.
+/// Removes the client's values of the fields that they set or remove, and adds theirs to
+/// `identity`.
 pub async fn run(
     request: &mut ClientRequest<'_>,
     services: &[AuthService<RoutePolicy>],

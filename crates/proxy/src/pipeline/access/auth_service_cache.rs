@@ -1,5 +1,5 @@
-//! Cache for the responses of authentication services, one per worker. It stores nothing that nginx would not store,
-//! and nothing for longer than `auth-cache-duration`.
+//! Cache for the responses of authentication services, one per worker. It stores nothing that nginx
+//! would not store, and nothing for longer than `auth-cache-duration`.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -32,7 +32,8 @@ pub struct AuthServiceResponse {
 pub struct CacheKey {
     /// A digest, so that credentials do not stay in memory and each key has the same size.
     digest: Sha256,
-    /// Its address is part of the digest, and is not reused while this exists. A changed route is a new one.
+    /// Its address is part of the digest, and is not reused while this exists. A changed route is a
+    /// new one.
     route: Weak<Route>,
 }
 
@@ -185,7 +186,8 @@ fn variant(response: &Fields, request: &Fields) -> Option<Sha256> {
     digest_of(elements(response, VARY).flat_map(lines))
 }
 
-/// How long a shared cache may use a response (RFC 9111, sections 3 and 4.2.1). `None` if it does not say.
+/// How long a shared cache may use a response (RFC 9111, sections 3 and 4.2.1). `None` if it does
+/// not say.
 fn stated_lifetime(headers: &Fields) -> Option<Duration> {
     let by_accel = headers
         .get(HeaderName::from_static("x-accel-expires"))

@@ -9,8 +9,9 @@ use ahash::AHashMap;
 /// One entry of this many is evicted at a time.
 const EVICTED_ONE_IN: usize = 8;
 
-/// The sizes of the entries add up to at most `CAPACITY` bytes, unless a single one is larger. The hash is keyed, so the
-/// time of a lookup reveals nothing about other entries, and no client can choose which ones are evicted.
+/// The sizes of the entries add up to at most `CAPACITY` bytes, unless a single one is larger. The
+/// hash is keyed, so the time of a lookup reveals nothing about other entries, and no client can
+/// choose which ones are evicted.
 pub struct BoundedMap<K, V, const CAPACITY: usize> {
     entries: AHashMap<K, (V, usize)>,
     size: usize,

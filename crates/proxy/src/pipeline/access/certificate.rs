@@ -195,7 +195,8 @@ const BAD: Fault = (Reason::ClientCertificateBad, "invalid client certificate");
 /// change in the configuration.
 const WRONG_USAGE: Fault = (
     Reason::ClientCertificateBad,
-    "invalid client certificate: the extended key usage of the certificate or of its issuer lacks clientAuth",
+    "invalid client certificate: the extended key usage of the certificate or of its issuer lacks \
+     clientAuth",
 );
 
 /// The reason for the log, and the message for the client.

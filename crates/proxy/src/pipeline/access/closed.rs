@@ -24,14 +24,16 @@ pub fn check_blocklists(request: &ClientRequest<'_>) -> Result<(), Box<Refusal>>
     }
 }
 
-/// Denies requests while a setting that restricts access cannot be enforced, except for ACME challenges.
+/// Denies requests while a setting that restricts access cannot be enforced, except for ACME
+/// challenges.
 #[inline]
 pub fn check_settings(settings: &RequestSettings, route: &Route) -> Result<(), Box<Refusal>> {
     match settings.settings.unenforced_restrictions.first() {
         Some(setting) if !route.policy.is_challenge => Err(Refusal::new(
             Reason::UnsupportedProtection,
             format!(
-                "all routes are closed: the setting {setting} restricts access, but is invalid or not supported"
+                "all routes are closed: the setting {setting} restricts access, but is invalid or \
+                 not supported"
             ),
         )),
         _ => Ok(()),

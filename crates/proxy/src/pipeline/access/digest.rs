@@ -1,7 +1,8 @@
 //! Digest authentication (RFC 7616) with MD5, the only algorithm of `htdigest`.
 //!
-//! Nonces need no state: each contains its time, signed together with the client address. A correct response to an
-//! expired nonce, or to one of another replica, gets `stale=true`, and the client retries without a password prompt.
+//! Nonces need no state: each contains its time, signed together with the client address. A correct
+//! response to an expired nonce, or to one of another replica, gets `stale=true`, and the client
+//! retries without a password prompt.
 
 use std::net::IpAddr;
 
@@ -125,7 +126,8 @@ impl<'a> DigestCredentials<'a> {
         Some(Self(parameters))
     }
 
-    /// Empty if the parameter is missing or repeated: the backend must not read another user name than the gateway.
+    /// Empty if the parameter is missing or repeated: the backend must not read another user name
+    /// than the gateway.
     fn get(&self, name: &str) -> &str {
         let mut found = self
             .0

@@ -1,4 +1,5 @@
-//! External authentication (`auth-url`): a service receives the header of the request and allows or denies it.
+//! External authentication (`auth-url`): a service receives the header of the request and allows or
+//! denies it.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -153,7 +154,8 @@ fn outcome_of(
     }
 }
 
-/// Runs the statements of `auth-snippet`. Returns the status of a `return`, which replaces the service.
+/// Runs the statements of `auth-snippet`. Returns the status of a `return`, which replaces the
+/// service.
 fn run_snippet(
     request: &ClientRequest<'_>,
     route: &Route,
@@ -170,7 +172,8 @@ fn run_snippet(
         ..
     } = &mut **scripted.get_or_insert_default();
 
-    // In nginx, `$uri` and `$args` are those of the subrequest. A condition that is never true there must allow nothing.
+    // In nginx, `$uri` and `$args` are those of the subrequest. A condition that is never true
+    // there must allow nothing.
     let target = assigned.target.replace("/_external-auth".into());
     let values = scripted::values(None, request, Some(route));
     let values = RequestValues {
@@ -269,8 +272,8 @@ pub fn may_seek_approval(request: &ClientRequest<'_>) -> bool {
     !request.sender().accepts_local_response() || is_returned(request)
 }
 
-/// The name of the API key, and the token. The service may decide by them, although `auth-cache-key` names only
-/// headers that are empty by now.
+/// The name of the API key, and the token. The service may decide by them, although
+/// `auth-cache-key` names only headers that are empty by now.
 fn client_of<'a>(request: &'a ClientRequest<'_>, route: &'a Route) -> [&'a [u8]; 2] {
     let policy = &route.policy;
     let headers = request.headers();
@@ -423,8 +426,8 @@ fn fields_for(
         writer.set(&HeaderName::from_static(name), value);
     }
 
-    // The service could take the client's values for the claims of a verified token. `route` has not
-    // removed those fields that can also carry credentials.
+    // The service could take the client's values for the claims of a verified token. `route` has
+    // not removed those fields that can also carry credentials.
     if let Some(token) = matched.route.policy.authentication.token() {
         for (name, _) in &token.fields {
             writer.set(name, None);

@@ -1,4 +1,5 @@
-//! The guards in the annotations of a Gateway. They precede all that a route configures, and see none of it.
+//! The guards in the annotations of a Gateway. They precede all that a route configures, and see
+//! none of it.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use crate::pipeline::refusal::Refusal;
 use crate::pipeline::route::matched::Matched;
 use crate::pipeline::route::view::RouteView;
 
-/// Applies the rules that no credential lifts. Returns the guards unless the request has passed them.
+/// Applies the rules that no credential lifts. Returns the guards unless the request has passed
+/// them.
 #[inline]
 pub fn check_without_credentials(
     view: &RouteView<'_>,
@@ -26,8 +28,8 @@ pub fn check_without_credentials(
     }
 }
 
-/// Checks the address and the client certificate, and returns `guards` for [`admit`]. Returns `None`
-/// if they have admitted the request in an earlier pass through the stage `route`.
+/// Checks the address and the client certificate, and returns `guards` for [`admit`]. Returns
+/// `None` if they have admitted the request in an earlier pass through the stage `route`.
 #[inline(never)]
 fn check_guards(
     view: &RouteView<'_>,

@@ -1,4 +1,5 @@
-//! Ends the WebSockets, streams and downloads of an API key or a password that no longer gives access.
+//! Ends the WebSockets, streams and downloads of an API key or a password that no longer gives
+//! access.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -65,7 +66,8 @@ pub async fn recheck(pipeline: Rc<Pipeline>, open: Vec<OpenGrant>) {
 
 /// Whether the credentials of `grant` still give access.
 ///
-/// An exchange outlasts the removal of all guards, but not that of its route: nothing could revoke it afterwards.
+/// An exchange outlasts the removal of all guards, but not that of its route: nothing could revoke
+/// it afterwards.
 async fn is_still_valid(pipeline: &Pipeline, grant: &Grant) -> bool {
     let current = pipeline
         .worker
@@ -98,7 +100,8 @@ async fn is_still_valid(pipeline: &Pipeline, grant: &Grant) -> bool {
     }
 }
 
-/// The conditions of rules cannot be evaluated without the request, so one of the same object takes precedence.
+/// The conditions of rules cannot be evaluated without the request, so one of the same object takes
+/// precedence.
 fn current_route(snapshot: &Snapshot, grant: &Grant) -> Option<Arc<Route>> {
     if grant.route.kind == Kind::Gateway
         && let Some(listener) = snapshot.listener(grant.site, grant.host.as_deref())

@@ -12,7 +12,8 @@ use super::oidc::cache::OpenSession;
 use crate::exchange::guards::Credentials;
 use crate::pipeline::receive::request::ClientRequest;
 
-/// The credentials that rules have accepted. With `satisfy: any`, a request can have others that none has checked.
+/// The credentials that rules have accepted. With `satisfy: any`, a request can have others that
+/// none has checked.
 #[derive(Default)]
 pub struct Accepted {
     pub api_key: Option<ApiKeyId>,

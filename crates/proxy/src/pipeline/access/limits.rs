@@ -1,4 +1,5 @@
-//! Limits of a route: rate and concurrent requests per client, and the size of the body. Subrequests do not count.
+//! Limits of a route: rate and concurrent requests per client, and the size of the body.
+//! Subrequests do not count.
 
 use std::borrow::Cow;
 
@@ -32,7 +33,8 @@ fn verifies(policy: &RoutePolicy, credential: &Credential) -> bool {
     }
 }
 
-/// Counts the request for all limits that need no credentials of the route. Returns a slot if concurrent requests are limited.
+/// Counts the request for all limits that need no credentials of the route. Returns a slot if
+/// concurrent requests are limited.
 #[inline(never)]
 pub fn admit(
     request: &ClientRequest<'_>,

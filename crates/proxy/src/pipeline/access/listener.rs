@@ -1,6 +1,7 @@
 //! The filters of a listener, which must allow a request before it is routed.
 //!
-//! The stage `route` never waits. It stops at a listener whose filters are due, and starts again after they have run.
+//! The stage `route` never waits. It stops at a listener whose filters are due, and starts again
+//! after they have run.
 
 use std::sync::Arc;
 use std::time::Duration;

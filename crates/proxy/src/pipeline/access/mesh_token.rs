@@ -1,5 +1,5 @@
-//! Tokens at a waypoint (`RequestAuthentication`). An invalid one is rejected. A request without one passes, and the
-//! policies decide.
+//! Tokens at a waypoint (`RequestAuthentication`). An invalid one is rejected. A request without
+//! one passes, and the policies decide.
 
 use std::rc::Rc;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Login by OpenID Connect (`docs/login.md`): the authorization code flow with PKCE.
 //!
-//! The gateway stores nothing. A [`flow`] is sealed into `state`, and a [`session`] into a cookie, so any replica
-//! continues what another one has started.
+//! The gateway stores nothing. A [`flow`] is sealed into `state`, and a [`session`] into a cookie,
+//! so any replica continues what another one has started.
 
 mod authorization;
 pub mod cache;
@@ -119,8 +119,8 @@ async fn with_provider(
     outcome
 }
 
-/// The part of [`check`] that does not need the provider. `cookies` is the `Cookie` field of the client, if it has one
-/// of a login.
+/// The part of [`check`] that does not need the provider. `cookies` is the `Cookie` field of the
+/// client, if it has one of a login.
 #[inline]
 pub fn session(
     request: &ClientRequest<'_>,
@@ -181,7 +181,8 @@ fn check_scheme(request: &ClientRequest<'_>) -> Result<(), Box<Refusal>> {
     }
 }
 
-/// Whether a browser loads a page, and can show that of the provider instead. A redirect would lose the data of a form.
+/// Whether a browser loads a page, and can show that of the provider instead. A redirect would lose
+/// the data of a form.
 fn is_navigation(request: &ClientRequest<'_>) -> bool {
     let headers = request.headers();
     let accepts_page = || {

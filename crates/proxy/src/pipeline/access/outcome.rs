@@ -64,7 +64,8 @@ impl Challenge {
         Refusal::ready(response, self.reason.unwrap_or(Reason::Unauthorized))
     }
 
-    /// Offers the client both ways to authenticate. The first rule that found a fault gives the reason.
+    /// Offers the client both ways to authenticate. The first rule that found a fault gives the
+    /// reason.
     fn add(&mut self, next: Self) {
         self.lines.extend(next.lines);
         if next.sign_in.is_some() {

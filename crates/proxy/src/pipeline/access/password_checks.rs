@@ -1,7 +1,7 @@
 //! Verifies passwords for basic authentication.
 //!
-//! Slow hashes run on another thread, one at a time per worker, so that attempts to guess passwords cannot use up the
-//! CPU. Namespaces take turns. Valid passwords are cached.
+//! Slow hashes run on another thread, one at a time per worker, so that attempts to guess passwords
+//! cannot use up the CPU. Namespaces take turns. Valid passwords are cached.
 
 use std::cell::RefCell;
 use std::sync::Arc;

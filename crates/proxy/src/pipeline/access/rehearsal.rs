@@ -1,5 +1,5 @@
-//! Authentication in a dry run, which asks no server and verifies no secret: a credential that is present counts as
-//! valid.
+//! Authentication in a dry run, which asks no server and verifies no secret: a credential that is
+//! present counts as valid.
 
 use std::sync::Arc;
 

@@ -23,7 +23,8 @@ use crate::pipeline::refusal::Refusal;
 use crate::pipeline::shared::Pipeline;
 use crate::pipeline::{cookies, responses};
 
-/// `grpc` is the same as in [`responses::failure`]. Sets `claims` if it allows the token, and `auth` keeps them.
+/// `grpc` is the same as in [`responses::failure`]. Sets `claims` if it allows the token, and
+/// `auth` keeps them.
 pub async fn check(
     request: &ClientRequest<'_>,
     auth: &Arc<TokenAuth>,

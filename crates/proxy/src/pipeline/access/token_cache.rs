@@ -1,4 +1,5 @@
-//! Results for the tokens that a worker has verified. A signature check costs more than all the rest of a request.
+//! Results for the tokens that a worker has verified. A signature check costs more than all the
+//! rest of a request.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -45,7 +46,8 @@ pub struct MeshToken {
 
 /// Maps tokens to results `T`, each of which holds for one version of the rules `R`.
 pub struct TokenCache<R, T> {
-    /// By a hash with a secret key, so that a client cannot choose the token that its own is compared with.
+    /// By a hash with a secret key, so that a client cannot choose the token that its own is
+    /// compared with.
     entries: RefCell<BoundedMap<u64, Entry<R, T>, MAX_BYTES>>,
     hasher: RandomState,
 }

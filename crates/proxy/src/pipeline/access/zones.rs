@@ -64,8 +64,8 @@ struct InForce<'a> {
 
 /// Collects the `limit_req` rules that apply to the request.
 ///
-/// As in nginx, the rules of a block replace those around it; but no Ingress lifts those of the settings, and no guest
-/// those of the owner. These come first.
+/// As in nginx, the rules of a block replace those around it; but no Ingress lifts those of the
+/// settings, and no guest those of the owner. These come first.
 fn in_force<'a>(
     route: &'a Route,
     scripted: &'a Scripted,

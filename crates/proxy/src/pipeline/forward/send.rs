@@ -22,7 +22,8 @@ use crate::upstream::body::ResponseBody;
 use crate::upstream::error::{FailureReason, UpstreamError};
 use crate::upstream::retries::Retries;
 
-/// Waits for the response head. The guard must be kept until the exchange ends, because it detects policy changes.
+/// Waits for the response head. The guard must be kept until the exchange ends, because it detects
+/// policy changes.
 pub async fn send(
     connection: &ClientConnection,
     guard: &ExchangeGuard,
@@ -71,7 +72,8 @@ pub async fn send(
     .await
 }
 
-/// `request` must be final, so that policies see what the backend gets. The guard keeps a copy for later policies.
+/// `request` must be final, so that policies see what the backend gets. The guard keeps a copy for
+/// later policies.
 #[inline(never)]
 fn prepare_guard(
     guard: &ExchangeGuard,

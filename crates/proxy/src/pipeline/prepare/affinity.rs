@@ -20,7 +20,8 @@ use self::nginx::NginxSession;
 use crate::pipeline::cookies;
 use crate::upstream::choice::Preference;
 
-/// Attempts to find a session key that maps to a wanted endpoint, as a multiple of the expected number.
+/// Attempts to find a session key that maps to a wanted endpoint, as a multiple of the expected
+/// number.
 const DRAWS: usize = 20;
 const MAX_DRAWS: usize = 1000;
 
@@ -30,7 +31,8 @@ pub struct Session {
     change_on_failure: bool,
     /// The token in the cookie or header of the client.
     client_token: Option<Token>,
-    /// The route has a canary or weighted backends, and sessions must stay with one, so the cookie must identify it.
+    /// The route has a canary or weighted backends, and sessions must stay with one, so the cookie
+    /// must identify it.
     split: bool,
     /// Set for one of several weighted backends.
     share: Option<WeightedShare>,
@@ -44,7 +46,8 @@ pub struct Session {
 }
 
 impl Session {
-    /// `https` is set if the client used TLS, and `split` if the route has a canary that sessions stick to.
+    /// `https` is set if the client used TLS, and `split` if the route has a canary that sessions
+    /// stick to.
     pub fn new(headers: &Fields, affinity: &Affinity, https: bool, split: bool) -> Self {
         let cookie = &affinity.cookie;
         let client_token = cookies::session(headers, affinity);
@@ -68,7 +71,8 @@ impl Session {
         }
     }
 
-    /// Like [`Self::new`], with the cookie of ingress-nginx. A client that has a [`Token`] keeps it.
+    /// Like [`Self::new`], with the cookie of ingress-nginx. A client that has a [`Token`] keeps
+    /// it.
     pub fn of_nginx(headers: &Fields, affinity: &Affinity, https: bool, split: bool) -> Self {
         let session = Self::new(headers, affinity, https, split);
         let nginx = session
@@ -82,8 +86,8 @@ impl Session {
         }
     }
 
-    /// Returns the position of the endpoint to try next. Endpoints that were `tried` are used only if there are no
-    /// others.
+    /// Returns the position of the endpoint to try next. Endpoints that were `tried` are used only
+    /// if there are no others.
     pub fn choose(&self, cluster: &Cluster, tried: impl Fn(usize) -> bool) -> Option<usize> {
         if let Some(nginx) = &self.nginx {
             return nginx.choose(cluster, tried);
@@ -129,8 +133,8 @@ impl Session {
         self.change_on_failure || !self.is_pinned(cluster)
     }
 
-    /// Returns the cookie or header to set after a response of the last endpoint, or `None` if the client's token is
-    /// up to date.
+    /// Returns the cookie or header to set after a response of the last endpoint, or `None` if the
+    /// client's token is up to date.
     pub fn field_value(
         &self,
         cluster: &Cluster,
@@ -223,8 +227,8 @@ fn draw_key(share: Option<WeightedShare>) -> u64 {
     share.map_or_else(|| fastrand::u64(..), |share| share.draw_key())
 }
 
-/// Returns a cookie path that covers all requests of the route: a cookie for `/x/` would not be sent to `/x`. The
-/// path is cut at characters that are not allowed in the attribute.
+/// Returns a cookie path that covers all requests of the route: a cookie for `/x/` would not be
+/// sent to `/x`. The path is cut at characters that are not allowed in the attribute.
 fn cookie_path(path: &str) -> &str {
     let illegal = path
         .bytes()

@@ -29,7 +29,8 @@ impl ByLoad {
         }))
     }
 
-    /// Records the time to the response head. The request stays in flight until the result is dropped.
+    /// Records the time to the response head. The request stays in flight until the result is
+    /// dropped.
     pub fn answered(&self, after: Duration) -> Option<OpenRequest> {
         let request = self.request.take()?;
         request.answered(after);
@@ -48,8 +49,8 @@ impl ByLoad {
             return candidates().min_by_key(|at| load(at).map_or(0, |load| load.open()));
         }
 
-        // Power of two choices, as in ingress-nginx: the best endpoint overall would get every request until its
-        // next response.
+        // Power of two choices, as in ingress-nginx: the best endpoint overall would get every
+        // request until its next response.
         let first = candidates().next()?;
         let others = candidates().skip(1).count();
         let second = match others {

@@ -53,8 +53,8 @@ pub fn choose<'a>(
     }
 }
 
-/// Whether the rules send a request to the canary. For nginx, a cookie has its name in any case, and `_` in the name of a
-/// field stands for `-`.
+/// Whether the rules send a request to the canary. For nginx, a cookie has its name in any case,
+/// and `_` in the name of a field stands for `-`.
 fn takes(rules: &CanaryRules, headers: &Fields, is_nginx: bool) -> bool {
     if let Some(rule) = &rules.header
         && let Some(decision) = by_header(rule, headers, is_nginx)

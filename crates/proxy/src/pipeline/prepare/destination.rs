@@ -89,8 +89,8 @@ impl Destination {
             .is_some_and(|fallback| *fallback == self.cluster.key)
     }
 
-    /// Sets up the ways to select an endpoint other than round robin. `is_split` is set if the route
-    /// has a canary that sessions stick to.
+    /// Sets up the ways to select an endpoint other than round robin. `is_split` is set if the
+    /// route has a canary that sessions stick to.
     #[inline(never)]
     fn set_preferences(
         &mut self,
@@ -100,7 +100,8 @@ impl Destination {
     ) {
         let policy = &self.route.policy;
         let visitor = request.visitor();
-        // In ingress-nginx, these options belong to the backend, so other routes to it can set them.
+        // In ingress-nginx, these options belong to the backend, so other routes to it can set
+        // them.
         let shared = if policy.is_nginx {
             self.cluster.balancing.shared.as_deref()
         } else {
@@ -164,7 +165,8 @@ impl Destination {
         }
     }
 
-    /// The variables for a hash, if the rule changes them: its groups, and as in ingress-nginx the rewritten target.
+    /// The variables for a hash, if the rule changes them: its groups, and as in ingress-nginx the
+    /// rewritten target.
     fn after_rewrite(
         &self,
         request: &ClientRequest<'_>,
@@ -212,7 +214,8 @@ impl Destination {
     }
 }
 
-/// Selects the backend of `main` or of its canary; at a waypoint it is `service`. The record is for the selected route.
+/// Selects the backend of `main` or of its canary; at a waypoint it is `service`. The record is for
+/// the selected route.
 #[inline]
 pub fn choose(
     request: &ClientRequest<'_>,

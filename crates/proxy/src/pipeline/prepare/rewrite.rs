@@ -26,7 +26,8 @@ pub struct Rewritten {
 
 /// Computes the rewrite, and refuses it if the client could reach a guarded path through it.
 ///
-/// `None` if nothing changes. Afterwards, `$uri` and `$args` are those of the new target, as in nginx.
+/// `None` if nothing changes. Afterwards, `$uri` and `$args` are those of the new target, as in
+/// nginx.
 #[inline]
 pub fn plan(
     request: &ClientRequest<'_>,
@@ -57,7 +58,8 @@ pub fn plan(
         let written = || written.or_else(|| written_path(route, scripted.as_deref()));
         let worker = &request.visitor().connection.pipeline.worker;
         worker.with_snapshot(|snapshot| {
-            // A backend can take the first segment after `//` for an authority, and the rest for a guarded path.
+            // A backend can take the first segment after `//` for an authority, and the rest for a
+            // guarded path.
             if target.path().starts_with("//") && readings::has_guards(request, snapshot) {
                 *target = format!("/{}", target.to_string().trim_start_matches('/'))
                     .parse()
@@ -71,7 +73,8 @@ pub fn plan(
     Ok(Some(Box::new(rewritten)))
 }
 
-/// The path that the route or a snippet writes, without the parts from the request. `None` if only the query changes.
+/// The path that the route or a snippet writes, without the parts from the request. `None` if only
+/// the query changes.
 fn written_path(route: &Route, scripted: Option<&Scripted>) -> Option<String> {
     let is_final = scripted.is_some_and(|scripted| scripted.is_final);
     let rewrite = route

@@ -1,6 +1,7 @@
 //! One request to an identity provider.
 //!
-//! A tenant wrote the URL, or a server that a tenant named. It may thus lead only where `auth-url` may.
+//! A tenant wrote the URL, or a server that a tenant named. It may thus lead only where `auth-url`
+//! may.
 
 use std::time::Duration;
 
@@ -30,7 +31,8 @@ pub enum ProviderError {
     #[error(transparent)]
     Address(UpstreamError),
     #[error(
-        "mesh policies may guard the address of the server: use a name that leads through a gateway"
+        "mesh policies may guard the address of the server: use a name that leads through a \
+         gateway"
     )]
     Guarded,
     #[error(transparent)]

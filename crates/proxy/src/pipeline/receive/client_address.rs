@@ -14,8 +14,9 @@ use crate::pipeline::settings::RequestSettings;
 pub struct ClientAddress {
     /// The peer of the connection, or the client that a trusted proxy reports.
     pub client: IpAddr,
-    /// What the peer forwards if the settings expect a proxy but trust none; `None` for an entry that is no address.
-    /// The peer may be a load balancer in an allowed network, so these must be allowed too.
+    /// What the peer forwards if the settings expect a proxy but trust none; `None` for an entry
+    /// that is no address. The peer may be a load balancer in an allowed network, so these must be
+    /// allowed too.
     claimed: Box<[Option<IpAddr>]>,
 }
 
@@ -60,8 +61,8 @@ impl ClientAddress {
                 address.claimed = claimed_addresses(headers, field).collect();
             }
 
-            // Trust the scheme from a private address. Otherwise, behind a load balancer that terminates TLS, the
-            // redirect to HTTPS would loop.
+            // Trust the scheme from a private address. Otherwise, behind a load balancer that
+            // terminates TLS, the redirect to HTTPS would loop.
             match forwarded_https(headers) {
                 Some(https) if is_private(peer) => Some(ForwardedInfo {
                     https: Some(https),
@@ -88,8 +89,9 @@ impl ClientAddress {
         (address, forwarded.map(Box::new))
     }
 
-    /// Whether `holds` is true for the client and for every address that an untrusted proxy claims for it. An entry
-    /// that is no address counts as the broadcast address, which only rules for all addresses contain.
+    /// Whether `holds` is true for the client and for every address that an untrusted proxy claims
+    /// for it. An entry that is no address counts as the broadcast address, which only rules for
+    /// all addresses contain.
     #[inline]
     pub fn all(&self, holds: impl Fn(IpAddr) -> bool) -> bool {
         let unknown = IpAddr::from([255; 4]);

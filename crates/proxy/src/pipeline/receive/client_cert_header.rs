@@ -1,5 +1,5 @@
-//! The `X-Forwarded-Client-Cert` header, which passes the client certificate to backends. A received header is
-//! forwarded only if `forward-client-cert` allows it and the peer is trusted.
+//! The `X-Forwarded-Client-Cert` header, which passes the client certificate to backends. A
+//! received header is forwarded only if `forward-client-cert` allows it and the peer is trusted.
 
 use http::HeaderValue;
 use portcullis_base::fields::Fields;

@@ -33,8 +33,8 @@ use crate::pipeline::refusal::Refusal;
 /// Work units for each byte of `Connection` that is searched for a field name.
 const CONNECTION_BYTE_COST: usize = 20;
 
-/// Everything that access rules and variables may read. Until it is admitted, only the stage `route` and the access
-/// rules themselves change it.
+/// Everything that access rules and variables may read. Until it is admitted, only the stage
+/// `route` and the access rules themselves change it.
 pub struct ClientRequest<'a> {
     head: &'a mut Request<RequestBody>,
     visitor: Visitor<'a>,
@@ -174,8 +174,8 @@ impl<'a> ClientRequest<'a> {
         }
     }
 
-    /// The host and port in the URL of the client, for redirects. A trusted proxy can report others than those of
-    /// [`Self::url`].
+    /// The host and port in the URL of the client, for redirects. A trusted proxy can report others
+    /// than those of [`Self::url`].
     pub fn origin(&self) -> (Option<Cow<'_, str>>, Option<u16>) {
         if let Some(authority) = self.visitor.forwarded_host()
             && let Ok(host) = canonical_host(authority_text(authority.as_value()))
@@ -194,8 +194,8 @@ impl<'a> ClientRequest<'a> {
         self.url_of(host.as_deref(), port)
     }
 
-    /// Like [`Self::origin_url`], for the callback of a login. With the controller class of ingress-nginx, a proxy does
-    /// not choose its host.
+    /// Like [`Self::origin_url`], for the callback of a login. With the controller class of
+    /// ingress-nginx, a proxy does not choose its host.
     pub fn callback_origin(&self) -> String {
         if self.visitor.settings.settings.is_nginx() {
             return self.url_of(self.host(), self.visitor.authority.and_then(port));
@@ -245,7 +245,8 @@ impl<'a> ClientRequest<'a> {
         }
     }
 
-    /// Runs `more_set_input_headers`, which nginx applies to the request of the client before its access phase.
+    /// Runs `more_set_input_headers`, which nginx applies to the request of the client before its
+    /// access phase.
     pub fn apply_input_rules(
         &mut self,
         rules: &[InputRule],

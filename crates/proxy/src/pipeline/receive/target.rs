@@ -1,5 +1,5 @@
-//! Host and path of a request in canonical form, which selects the route. The backend gets the original path, unless
-//! it could interpret that differently.
+//! Host and path of a request in canonical form, which selects the route. The backend gets the
+//! original path, unless it could interpret that differently.
 
 use std::borrow::Cow;
 
@@ -19,7 +19,8 @@ use crate::client::body::RequestBody;
 use crate::exchange::original_target::OriginalTarget;
 use crate::pipeline::refusal::Refusal;
 
-/// Returns the Host header or the authority of the request target. HTTP/1.0 requests may have neither.
+/// Returns the Host header or the authority of the request target. HTTP/1.0 requests may have
+/// neither.
 pub fn authority(request: &Request<RequestBody>) -> Result<Option<Value<'_>>, Box<Refusal>> {
     let mut fields = request.headers().get_all(HOST);
     let field = fields.next();
@@ -37,7 +38,8 @@ pub fn authority(request: &Request<RequestBody>) -> Result<Option<Value<'_>>, Bo
         };
     };
 
-    // The authority of the target takes precedence (RFC 9112, section 3.2.2). Contradictions are rejected.
+    // The authority of the target takes precedence (RFC 9112, section 3.2.2). Contradictions are
+    // rejected.
     if let Some(field) = field
         && field
             .to_str()
@@ -73,8 +75,8 @@ pub fn host<'a>(
         .map_err(|error| Refusal::bad_request(format!("invalid Host header: {error}")))
 }
 
-/// HSTS applies to all ports of a name, so it would break the other servers on a developer's machine. It is not defined
-/// for addresses (RFC 6797, section 8.1.1).
+/// HSTS applies to all ports of a name, so it would break the other servers on a developer's
+/// machine. It is not defined for addresses (RFC 6797, section 8.1.1).
 #[inline]
 pub fn allows_hsts(host: &str) -> bool {
     !is_for_development(host) && !is_address(host)
@@ -107,7 +109,8 @@ pub struct CanonicalPath {
 }
 
 impl CanonicalPath {
-    /// Changes the target if a backend could interpret its path differently, unless the host `takes_any_path`.
+    /// Changes the target if a backend could interpret its path differently, unless the host
+    /// `takes_any_path`.
     pub fn normalize(
         request: &mut Request<RequestBody>,
         takes_any_path: impl FnOnce() -> bool,

@@ -1,4 +1,5 @@
-//! The sender of a request, and the header fields in which the gateway describes it to other servers.
+//! The sender of a request, and the header fields in which the gateway describes it to other
+//! servers.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -39,7 +40,8 @@ pub struct Visitor<'a> {
     pub forwarded: Option<Box<ForwardedInfo>>,
     /// `Host`, or the authority of the target.
     pub authority: Option<&'a HeaderValue>,
-    /// Generated for the first copy of the request or for a variable, so that all of them have the same ID.
+    /// Generated for the first copy of the request or for a variable, so that all of them have the
+    /// same ID.
     pub(super) request_id: OnceCell<HeaderValue>,
 }
 
@@ -80,8 +82,9 @@ impl<'a> Visitor<'a> {
         self.forwarded.as_ref()?.host.as_ref()
     }
 
-    /// With the controller class of ingress-nginx, the backend gets the forwarded host as `Host`. It is dropped if it is
-    /// no host name, or if it has guards that a request for `host` does not pass: CDNs forward what a client writes.
+    /// With the controller class of ingress-nginx, the backend gets the forwarded host as `Host`.
+    /// It is dropped if it is no host name, or if it has guards that a request for `host` does not
+    /// pass: CDNs forward what a client writes.
     #[inline(never)]
     pub fn check_forwarded_host(&mut self, host: Option<&str>) {
         if !self.settings.settings.is_nginx() || !self.sender.is_peer() {
@@ -94,8 +97,9 @@ impl<'a> Visitor<'a> {
         }
     }
 
-    /// Turns the header of the client into that for another server: removes hop-by-hop fields and the claims of the
-    /// client about itself, and adds those of the gateway. Passes the request ID to `identified`.
+    /// Turns the header of the client into that for another server: removes hop-by-hop fields and
+    /// the claims of the client about itself, and adds those of the gateway. Passes the request ID
+    /// to `identified`.
     #[inline]
     pub fn write_forwarding_fields(
         &self,

@@ -26,7 +26,8 @@ impl AltSvc {
         })
     }
 
-    /// `requested` is the port in the client's URL. Unlike `https-port`, it is correct behind a port mapping.
+    /// `requested` is the port in the client's URL. Unlike `https-port`, it is correct behind a
+    /// port mapping.
     pub fn port(&self, requested: Option<u16>) -> Option<NonZeroU16> {
         NonZeroU16::new(self.port.or(requested).unwrap_or(443))
     }

@@ -1,4 +1,5 @@
-//! The body that the client gets: it is compressed, counted for the log, and ended by policy changes.
+//! The body that the client gets: it is compressed, counted for the log, and ended by policy
+//! changes.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -82,7 +83,8 @@ impl RecordedBody {
 }
 
 impl Recorded {
-    /// Returns the next frame for the client and counts it, unless a new policy denies the exchange.
+    /// Returns the next frame for the client and counts it, unless a new policy denies the
+    /// exchange.
     fn poll_frame(
         &mut self,
         cx: &mut Context<'_>,

@@ -44,7 +44,8 @@ impl Coding {
     }
 }
 
-/// The best coding for a client, and whether gzip can replace it. It fits into one byte, because every request moves it.
+/// The best coding for a client, and whether gzip can replace it. It fits into one byte, because
+/// every request moves it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CodingChoice {
     Only(Coding),
@@ -187,9 +188,9 @@ impl Compression {
         })
     }
 
-    /// Updates the response headers and returns the encoder for the body. `length` is the length of the body, if
-    /// known. Sets `Vary` on responses that can be compressed for other clients. `reserve` gets the memory of the
-    /// encoder; without it, the response stays as it is.
+    /// Updates the response headers and returns the encoder for the body. `length` is the length of
+    /// the body, if known. Sets `Vary` on responses that can be compressed for other clients.
+    /// `reserve` gets the memory of the encoder; without it, the response stays as it is.
     pub fn apply<B>(
         &self,
         response: &mut Response<B>,

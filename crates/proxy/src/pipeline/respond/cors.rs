@@ -22,7 +22,8 @@ pub struct CrossOrigin {
 }
 
 impl CrossOrigin {
-    /// Answers preflight requests (Fetch standard, section 3.2.2). Other `OPTIONS` requests go to the backend.
+    /// Answers preflight requests (Fetch standard, section 3.2.2). Other `OPTIONS` requests go to
+    /// the backend.
     #[inline]
     pub fn check(request: &ClientRequest<'_>, route: &Route) -> Result<Option<Self>, Box<Refusal>> {
         let Some(cors) = &route.policy.cors else {

@@ -1,4 +1,5 @@
-//! Counts failed and denied requests by host and reason, for the admin page. Successful requests never get here.
+//! Counts failed and denied requests by host and reason, for the admin page. Successful requests
+//! never get here.
 
 use std::net::IpAddr;
 

@@ -1,5 +1,5 @@
-//! The request for an error page of the default backend (`custom-http-errors`). It is made from the request of the
-//! client, without what is meant for the backend of the route.
+//! The request for an error page of the default backend (`custom-http-errors`). It is made from the
+//! request of the client, without what is meant for the backend of the route.
 
 use std::sync::Arc;
 
@@ -111,7 +111,8 @@ impl ErrorPage {
         record: &mut Record,
     ) -> Option<Response<ResponseBody<RequestBody>>> {
         let key = self.pages.default_backend.clone()?;
-        // The gateway rejected the request, so its backend must not get it as a request for a page either.
+        // The gateway rejected the request, so its backend must not get it as a request for a page
+        // either.
         if !is_from_backend && self.route.is_in_front_of(&key.service) {
             return None;
         }
@@ -175,8 +176,8 @@ impl ErrorPage {
         Some(page)
     }
 
-    /// Whether a guard that the request has not passed protects `service`. An application that does not know `X-Code`
-    /// would respond with its start page.
+    /// Whether a guard that the request has not passed protects `service`. An application that does
+    /// not know `X-Code` would respond with its start page.
     fn is_protected(&self, service: &ObjectName) -> bool {
         self.hosts.iter().any(|host| {
             if let Some(root) = start_page(host, service) {
@@ -232,7 +233,8 @@ fn guarded_hosts(
                 return false;
             };
             let needs_rehearsal = if is_admitted {
-                // With the same policy, `is_protected` finds that the request has passed its guards.
+                // With the same policy, `is_protected` finds that the request has passed its
+                // guards.
                 !Arc::ptr_eq(&root.policy, &route.policy)
             } else {
                 // A rehearsal does not check client certificates.

@@ -14,8 +14,9 @@ use crate::pipeline::route::snippets::error_rules;
 use crate::pipeline::scripted;
 
 impl RequestContext<'_> {
-    /// Keeps what the response needs of `request`: its header rules with their variables, and the request for an error
-    /// page. `forwarding` is the route of the selected backend; without one, the route that matched applies.
+    /// Keeps what the response needs of `request`: its header rules with their variables, and the
+    /// request for an error page. `forwarding` is the route of the selected backend; without one,
+    /// the route that matched applies.
     #[inline]
     pub fn plan_response(&mut self, request: &ClientRequest<'_>, forwarding: Option<&Arc<Route>>) {
         let is_plain = |route: &Arc<Route>| {

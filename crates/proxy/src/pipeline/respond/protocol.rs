@@ -1,4 +1,5 @@
-//! The last step of a response head: the rules of the client's protocol. The servers add the framing fields.
+//! The last step of a response head: the rules of the client's protocol. The servers add the
+//! framing fields.
 
 use http::header::UPGRADE;
 use http::{HeaderValue, StatusCode, Version};
@@ -6,8 +7,8 @@ use portcullis_base::fields::Fields;
 
 use crate::exchange::headers::{is_hop_by_hop, keeps_upgrade_field};
 
-/// Removes connection-specific fields (RFC 9110, section 7.6.1; RFC 9113, section 8.2.2; RFC 9114, section 4.2) and
-/// whitespace around values (RFC 9113, section 8.2.1).
+/// Removes connection-specific fields (RFC 9110, section 7.6.1; RFC 9113, section 8.2.2; RFC 9114,
+/// section 4.2) and whitespace around values (RFC 9113, section 8.2.1).
 pub fn make_legal(status: StatusCode, headers: &mut Fields, version: Version) {
     let names_protocols = version < Version::HTTP_2 && keeps_upgrade_field(status);
     headers.remove_if(|name| is_hop_by_hop(name.as_str()) && !(names_protocols && name == UPGRADE));

@@ -146,7 +146,8 @@ impl ResponseRules {
         changes_head || self.substitutions.is_some() || self.compression.is_some()
     }
 
-    /// Keeps the head of the backend before any of its fields is removed. The request was `sent` at that time.
+    /// Keeps the head of the backend before any of its fields is removed. The request was `sent` at
+    /// that time.
     #[inline(never)]
     pub fn keep_upstream(
         &mut self,
@@ -380,8 +381,8 @@ fn response_values<'a>(
 
 /// The rules of all layers, then those of the `if` blocks that the owner and the route entered.
 ///
-/// As in nginx, `add_header` in a `location` or `if` replaces those around it. On the route of a guest, the rules of the
-/// host come with the variables of the owner.
+/// As in nginx, `add_header` in a `location` or `if` replaces those around it. On the route of a
+/// guest, the rules of the host come with the variables of the owner.
 fn in_force<'a>(
     layers: impl Iterator<Item = &'a HeaderRules> + Clone,
     scripted: Option<&'a Scripted>,

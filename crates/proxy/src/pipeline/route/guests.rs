@@ -44,7 +44,8 @@ fn common_snippets(view: &RouteView<'_>, host: &Host, route: &Route) -> Vec<Arc<
     global.into_iter().flatten().chain(shared).collect()
 }
 
-/// Whether `route` may respond before the stage `access`. A guest may not if the host refuses the request.
+/// Whether `route` may respond before the stage `access`. A guest may not if the host refuses the
+/// request.
 pub fn may_answer(
     view: &RouteView<'_>,
     host: &Host,
@@ -55,7 +56,8 @@ pub fn may_answer(
         && !lacks_certificate(view, host, route)
 }
 
-/// Whether `route` is a guest, and the request came over plain HTTP to a host that requires client certificates.
+/// Whether `route` is a guest, and the request came over plain HTTP to a host that requires client
+/// certificates.
 pub fn lacks_certificate(view: &RouteView<'_>, host: &Host, route: &Route) -> bool {
     host.is_guest(route) && certificate::requires_tls_instead(view, host, route)
 }
@@ -69,7 +71,8 @@ fn is_denied(view: &RouteView<'_>, host: &Host, route: &Route) -> bool {
     host.binds(route) && !addresses.all(|address| snippet.access.admit(address))
 }
 
-/// Whether a rewrite by `route` to a path of the owner would evade the statements of the host, which saw the first path.
+/// Whether a rewrite by `route` to a path of the owner would evade the statements of the host,
+/// which saw the first path.
 pub fn evades_statements(host: &Host, route: &Route) -> bool {
     let Some(snippet) = &host.snippet else {
         return false;

@@ -1,5 +1,5 @@
-//! Requests that the gateway answers itself: health checks of load balancers, ACME challenges, and OPTIONS requests
-//! with `Max-Forwards: 0`.
+//! Requests that the gateway answers itself: health checks of load balancers, ACME challenges, and
+//! OPTIONS requests with `Max-Forwards: 0`.
 
 use portcullis_base::message::Response;
 use portcullis_base::names::HostPattern;
@@ -15,9 +15,9 @@ use crate::pipeline::responses;
 /// Path that cloud load balancers check on the HTTP and HTTPS ports, with an IP address as Host.
 const HEALTH_CHECK: &str = "/healthz";
 
-/// Returns 200 for the health check path, like the default server of ingress-nginx, unless a rule for the host or the
-/// path exists. A rule without a host for `/` does not count, because its backend would then determine the health of
-/// the gateway.
+/// Returns 200 for the health check path, like the default server of ingress-nginx, unless a rule
+/// for the host or the path exists. A rule without a host for `/` does not count, because its
+/// backend would then determine the health of the gateway.
 pub fn answer_health_check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
     if view.request.path() == HEALTH_CHECK
         && view.rules.is_none_or(|host| !names_health_check(host))

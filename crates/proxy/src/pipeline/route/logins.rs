@@ -1,5 +1,6 @@
-//! The part of a login by OpenID Connect that does not depend on the route: it withholds the cookies from everything
-//! that follows, and answers the callback and the logout for the whole host.
+//! The part of a login by OpenID Connect that does not depend on the route: it withholds the
+//! cookies from everything that follows, and answers the callback and the logout for the whole
+//! host.
 
 use std::sync::Arc;
 

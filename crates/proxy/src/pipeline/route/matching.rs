@@ -81,7 +81,8 @@ pub fn find_path<'a>(
     (view, rules.and_then(|host| host.routes.find(path)))
 }
 
-/// Selects the route for the path that a snippet wrote. A subrequest stays in the namespace that received it.
+/// Selects the route for the path that a snippet wrote. A subrequest stays in the namespace that
+/// received it.
 pub fn rewritten<'a>(
     view: &RouteView<'_>,
     host: &'a Host,
@@ -121,8 +122,8 @@ pub fn is_for_ingresses(view: &RouteView<'_>) -> bool {
     view.listener.is_none() && !matches!(view.connection().site, SiteKey::Own(_))
 }
 
-/// Whether the server name of a connection selects `listener`, or did in the handshake. Open connections therefore
-/// follow their host from an Ingress to a listener, and between listeners.
+/// Whether the server name of a connection selects `listener`, or did in the handshake. Open
+/// connections therefore follow their host from an Ingress to a listener, and between listeners.
 pub fn is_on_listener(
     view: &RouteView<'_>,
     identity: &ServedIdentity,

@@ -1,4 +1,5 @@
-//! Rejects requests on a connection that was opened for a different host (RFC 9110, section 15.5.20).
+//! Rejects requests on a connection that was opened for a different host (RFC 9110, section
+//! 15.5.20).
 
 use portcullis_snapshot::routing::gateways::SiteKey;
 use portcullis_tls::accept::{ServedIdentity, TlsPort};
@@ -9,9 +10,9 @@ use crate::pipeline::refusal::Refusal;
 
 /// Responds with 421 unless the TLS connection fits the host of the request.
 ///
-/// The certificate of the connection must cover the host, and the handshake must have required the client certificate
-/// that the host requires now. If only the CA of the host has changed since, the client certificate is verified
-/// again.
+/// The certificate of the connection must cover the host, and the handshake must have required the
+/// client certificate that the host requires now. If only the CA of the host has changed since, the
+/// client certificate is verified again.
 pub fn check(view: &RouteView<'_>) -> Result<(), Box<Refusal>> {
     let Some(identity) = &view.connection().tls else {
         return Ok(());
@@ -72,8 +73,9 @@ fn meets_tls_policy(view: &RouteView<'_>, identity: &ServedIdentity) -> bool {
         && view.connection().sni() == view.request.host()
 }
 
-/// With the controller class of ingress-nginx, a CDN or tunnel may send one server name for all hosts of Ingresses, if
-/// the handshake for the host would differ only in the certificate of the gateway.
+/// With the controller class of ingress-nginx, a CDN or tunnel may send one server name for all
+/// hosts of Ingresses, if the handshake for the host would differ only in the certificate of the
+/// gateway.
 #[cold]
 fn is_interchangeable(view: &RouteView<'_>, identity: &ServedIdentity) -> bool {
     let policy = view.snapshot.tls_policy(identity.port, view.rules);

@@ -1,5 +1,5 @@
-//! Refuses a request if its backend could take the path for one whose guards the request does not pass
-//! (`docs/adr/0067-guards-and-readings.md`).
+//! Refuses a request if its backend could take the path for one whose guards the request does not
+//! pass (`docs/adr/0067-guards-and-readings.md`).
 //!
 //! A *reading* is a path as some backend understands it, such as `/admin` for `/admin;x`. A
 //! *variant* differs in case or in the final slash, and only counts with `guard-path-variants`.
@@ -90,8 +90,9 @@ fn check_all(
     }
 }
 
-/// Checks the rewritten `path` with which `route` forwards to `service`. `written` returns it without the parts from
-/// the request: the author of a rewrite may lead to a protected path, but the client must not.
+/// Checks the rewritten `path` with which `route` forwards to `service`. `written` returns it
+/// without the parts from the request: the author of a rewrite may lead to a protected path, but
+/// the client must not.
 pub fn check_rewritten(
     request: &ClientRequest<'_>,
     snapshot: &Snapshot,
@@ -138,7 +139,8 @@ pub fn check_rewritten(
     Ok(())
 }
 
-/// Whether the client would get `/` of the host without credentials. Its certificate is not considered.
+/// Whether the client would get `/` of the host without credentials. Its certificate is not
+/// considered.
 pub fn is_root_open(
     request: &ClientRequest<'_>,
     snapshot: &Snapshot,
@@ -193,8 +195,8 @@ impl<'a> Served<'a> {
         (view.rules, route)
     }
 
-    /// Whether `reading` meets a guard that the request does not pass on `route`, where the client's
-    /// address results in `requirement`.
+    /// Whether `reading` meets a guard that the request does not pass on `route`, where the
+    /// client's address results in `requirement`.
     #[inline]
     fn is_stricter(&self, reading: &str, route: &Route, requirement: Requirement) -> bool {
         match self.rehearse(reading) {
@@ -208,7 +210,8 @@ impl<'a> Served<'a> {
         }
     }
 
-    /// Routes the request as if the client had sent `path`. Snippets run too, because they can guard a path.
+    /// Routes the request as if the client had sent `path`. Snippets run too, because they can
+    /// guard a path.
     fn rehearse(&self, path: &str) -> Rehearsal<'a> {
         let rehearsal = self.run_snippets(path);
         let Rehearsal::Answered(Some(location)) = &rehearsal else {
@@ -297,8 +300,8 @@ impl<'a> Served<'a> {
             })
     }
 
-    /// The variants of `path` that select a rule with `guard-path-variants`. A rule that matches `path` itself does
-    /// not count: a more specific one is meant to take that from it.
+    /// The variants of `path` that select a rule with `guard-path-variants`. A rule that matches
+    /// `path` itself does not count: a more specific one is meant to take that from it.
     fn guarded_variants(&self, path: &str) -> Vec<String> {
         let hosts = self
             .snapshot
@@ -321,7 +324,8 @@ impl<'a> Served<'a> {
             .collect()
     }
 
-    /// Whether a rule that matches `path` names `service`. The winner may only be there to block it, with a dummy.
+    /// Whether a rule that matches `path` names `service`. The winner may only be there to block
+    /// it, with a dummy.
     fn belongs_to(&self, path: &str, service: &ObjectName) -> bool {
         let (Some(host), Some(_)) = self.find(path) else {
             return false;

@@ -95,8 +95,8 @@ fn fill(
         .and_then(|text| HeaderValue::try_from(text).ok())
 }
 
-/// Redirects plain HTTP requests to HTTPS. Precedes redirects of the route within the same host, so that browsers
-/// learn HSTS for that host.
+/// Redirects plain HTTP requests to HTTPS. Precedes redirects of the route within the same host, so
+/// that browsers learn HSTS for that host.
 pub fn to_https(view: &RouteView<'_>, rules: &Host, route: &Route) -> Result<(), Box<Refusal>> {
     let Some(location) = https_location(view, rules, route) else {
         return Ok(());
@@ -126,8 +126,8 @@ pub fn of_redirect_port(view: &RouteView<'_>) -> Box<Refusal> {
     }
 }
 
-/// Reports a peer that is not trusted, but sent `X-Forwarded-Proto: https` in a request that is redirected to HTTPS:
-/// probably a load balancer, behind which the redirect loops.
+/// Reports a peer that is not trusted, but sent `X-Forwarded-Proto: https` in a request that is
+/// redirected to HTTPS: probably a load balancer, behind which the redirect loops.
 fn report_untrusted(view: &RouteView<'_>) {
     let peer = view.connection().peer.ip();
     // Any client on the internet can send this header if no load balancer is expected.
@@ -137,8 +137,8 @@ fn report_untrusted(view: &RouteView<'_>) {
     }
 }
 
-/// Whether a peer in a private network reports HTTPS, although `proxy-real-ip-cidr` may list only a CDN. Nothing else
-/// relies on its word.
+/// Whether a peer in a private network reports HTTPS, although `proxy-real-ip-cidr` may list only a
+/// CDN. Nothing else relies on its word.
 fn is_behind_balancer(view: &RouteView<'_>) -> bool {
     view.settings().use_forwarded_headers
         && is_private(view.connection().peer.ip())
@@ -196,13 +196,15 @@ fn https_location(view: &RouteView<'_>, rules: &Host, route: &Route) -> Option<H
         return None;
     }
 
-    // `https://host` and `https://host/` are equivalent (RFC 3986, section 6.2.3); ingress-nginx sends the former.
+    // `https://host` and `https://host/` are equivalent (RFC 3986, section 6.2.3); ingress-nginx
+    // sends the former.
     let target = match path_and_query(view.request) {
         "/" if !route.policy.preserve_trailing_slash => "",
         target => target,
     };
 
-    // A client that names the HTTP port reaches the gateway directly, without a load balancer that maps ports.
+    // A client that names the HTTP port reaches the gateway directly, without a load balancer that
+    // maps ports.
     let is_direct = requested_port == Some(view.settings().http_port);
     let port = match view.settings().https_port {
         port if (route.policy.port_in_redirects || is_direct) && !matches!(port, 0 | 443) => {

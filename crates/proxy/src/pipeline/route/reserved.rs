@@ -1,5 +1,5 @@
-//! Removes the client's copies of the fields that say who it is, before a match, a snippet, a variable or the log reads
-//! them (`docs/adr/0059-reserved-fields.md`).
+//! Removes the client's copies of the fields that say who it is, before a match, a snippet, a
+//! variable or the log reads them (`docs/adr/0059-reserved-fields.md`).
 //!
 //! The fields of a host's owner are reserved on all its paths, and those of a guest on its own.
 

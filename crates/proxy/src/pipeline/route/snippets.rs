@@ -24,8 +24,8 @@ use crate::pipeline::weighted;
 /// Limit for internal redirects by `rewrite … last`.
 const MAX_REWRITES: usize = 10;
 
-/// Runs the snippet of the host. `route` is the one for the path that was requested. Returns the route after a rewrite,
-/// and the response of the snippet.
+/// Runs the snippet of the host. `route` is the one for the path that was requested. Returns the
+/// route after a rewrite, and the response of the snippet.
 #[inline]
 pub fn run_for_host<'a>(
     view: &RouteView<'a>,
@@ -123,8 +123,8 @@ fn route_of_location<'a>(
     Ok(route)
 }
 
-/// Runs the snippet of `route`, and those of the routes that it sends the request to. Returns the last one.
-/// `recorded` follows the request, for the case that a snippet responds.
+/// Runs the snippet of `route`, and those of the routes that it sends the request to. Returns the
+/// last one. `recorded` follows the request, for the case that a snippet responds.
 #[inline]
 pub fn run_for_route(
     view: &RouteView<'_>,

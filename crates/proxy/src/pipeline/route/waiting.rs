@@ -1,4 +1,5 @@
-//! The part of the stage that waits: for the guards of a Gateway, the filters of a listener, or a login.
+//! The part of the stage that waits: for the guards of a Gateway, the filters of a listener, or a
+//! login.
 
 use super::{Matched, Selection, select, withhold_unrouted};
 use crate::pipeline::access::{api_key, gateway, listener};
@@ -9,8 +10,8 @@ use crate::pipeline::refusal::Refusal;
 /// Limits how often the stage starts again while the guards and filters keep being replaced.
 const MAX_ROUNDS: usize = 4;
 
-/// Continues after a `first` result of [`select`] that is not an open route: runs the pending guards
-/// and filters, and keeps the credentials of a refused request out of the log.
+/// Continues after a `first` result of [`select`] that is not an open route: runs the pending
+/// guards and filters, and keeps the credentials of a refused request out of the log.
 pub async fn finish_selection(
     first: Result<Selection, Box<Refusal>>,
     request: &mut ClientRequest<'_>,
@@ -38,8 +39,8 @@ pub async fn finish_selection(
     Err(refusal.resolve().await)
 }
 
-/// Runs the guards of the Gateway and the filters of the listener. The filters run again if they were replaced in the
-/// meantime, or if a rewrite has selected the route.
+/// Runs the guards of the Gateway and the filters of the listener. The filters run again if they
+/// were replaced in the meantime, or if a rewrite has selected the route.
 async fn select_after_guards(
     mut selection: Selection,
     request: &mut ClientRequest<'_>,

@@ -1,4 +1,5 @@
-//! Reports the result of an attempt for the ejection of endpoints. An attempt that its client cancels has none.
+//! Reports the result of an attempt for the ejection of endpoints. An attempt that its client
+//! cancels has none.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;

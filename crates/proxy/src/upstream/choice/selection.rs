@@ -1,11 +1,12 @@
 //! Selects the endpoint for an attempt.
 //!
-//! The algorithm of the route proposes one, from the zone of the gateway if possible. An endpoint that is unhealthy, in
-//! slow start or a suspect of ejection can then pass the request on. Each step leaves the [`Preference`] with the
-//! endpoint that it returns, because a session cookie names the last one chosen.
+//! The algorithm of the route proposes one, from the zone of the gateway if possible. An endpoint
+//! that is unhealthy, in slow start or a suspect of ejection can then pass the request on. Each
+//! step leaves the [`Preference`] with the endpoint that it returns, because a session cookie names
+//! the last one chosen.
 //!
-//! A suspect gets no request that another endpoint passes on, and no preference for its zone if it cannot be ejected.
-//! So it never keeps more than its share of a round robin over all endpoints.
+//! A suspect gets no request that another endpoint passes on, and no preference for its zone if it
+//! cannot be ejected. So it never keeps more than its share of a round robin over all endpoints.
 
 use portcullis_snapshot::backends::clusters::Cluster;
 use portcullis_snapshot::backends::endpoint_ejection::Role;
@@ -17,8 +18,8 @@ use super::{Attempts, Choice, NextEndpoint, Preference};
 const MAX_DECLINED: usize = 8;
 
 impl Attempts {
-    /// Returns the preferred endpoint or the next one by round robin. Skips endpoints that were tried or are
-    /// unhealthy.
+    /// Returns the preferred endpoint or the next one by round robin. Skips endpoints that were
+    /// tried or are unhealthy.
     pub fn next<'a>(
         &mut self,
         cluster: &'a Cluster,
@@ -147,7 +148,8 @@ impl Selection<'_> {
             return None;
         }
 
-        // An endpoint that failed while it stood in for this zone needs requests to become healthy again.
+        // An endpoint that failed while it stood in for this zone needs requests to become healthy
+        // again.
         let any = fastrand::usize(..self.cluster.endpoints.len());
         let is_remote = |at| self.cluster.balancing.is_remote(at);
         if self.is_first() && !self.is_healthy(any) && is_remote(any) && is_usable(any) {
@@ -206,7 +208,8 @@ impl Selection<'_> {
         self.any_of(&|other| other == any).unwrap_or(at)
     }
 
-    /// A request has few attempts, so only its first one tries an unhealthy endpoint while there are others.
+    /// A request has few attempts, so only its first one tries an unhealthy endpoint while there
+    /// are others.
     fn healthy_for_retry(&self) -> Option<usize> {
         if self.is_first() {
             None

@@ -54,7 +54,8 @@ struct Simulation {
     mode: Mode,
     now: u64,
     requests: u64,
-    /// By the time of the reply and the number of the request. A preference counts its request as in flight.
+    /// By the time of the reply and the number of the request. A preference counts its request as
+    /// in flight.
     open: BTreeMap<(u64, u64), Open>,
 }
 
@@ -267,7 +268,8 @@ fn a_light_load_delays_the_verdict() {
         }
         (seconds.div_ceil(40), (failed * 1000).div_ceil(sent))
     });
-    // Seconds to the verdict, and failures per thousand requests in the minute after the tenth second.
+    // Seconds to the verdict, and failures per thousand requests in the minute after the tenth
+    // second.
     let stated = [
         (7, 3),
         (16, 5),
@@ -528,7 +530,8 @@ fn a_new_endpoint_starts_slowly() {
             .cluster
             .with_endpoints(endpoints(2), None)
             .with_balancing(balancing.clone());
-        // A full share is 500 requests. In the middle of these periods it is at 25 %, 55 %, 85 % and 100 %.
+        // A full share is 500 requests. In the middle of these periods it is at 25 %, 55 %, 85 %
+        // and 100 %.
         let expected = if mode == Mode::Pinned(1) {
             [500; 4]
         } else {

@@ -161,7 +161,8 @@ impl<B: UploadBody> Http1ResponseBody<B> {
         }
     }
 
-    /// Detects the end of the body early, so that the connection can be reused before the client has read the data.
+    /// Detects the end of the body early, so that the connection can be reused before the client
+    /// has read the data.
     fn detect_end(&mut self) {
         let Some(exchange) = &mut self.exchange else {
             return;

@@ -1,5 +1,5 @@
-//! A request and its response on an HTTP/1 connection. It runs in the task of the caller. After the response, the
-//! connection returns to the pool if it can be reused.
+//! A request and its response on an HTTP/1 connection. It runs in the task of the caller. After the
+//! response, the connection returns to the pool if it can be reused.
 
 use std::io;
 use std::rc::Rc;
@@ -23,8 +23,8 @@ pub struct Http1Exchange<B> {
     pub upload: Http1Upload<B>,
     pub timer: ExchangeTimer,
     pub stack: Rc<Stack>,
-    /// Why the request could not be sent completely. The response is still read, because a backend can reject a
-    /// request body before it closes the connection.
+    /// Why the request could not be sent completely. The response is still read, because a backend
+    /// can reject a request body before it closes the connection.
     pub send_error: Option<UpstreamError>,
 }
 
@@ -85,8 +85,9 @@ impl<B: UploadBody> Http1Exchange<B> {
         self.poll_timeout(Some(pending.response_wait), cx).map(Err)
     }
 
-    /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
-    /// Continue` to the client, which is possible only before the response head.
+    /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling
+    /// the body sends `100 Continue` to the client, which is possible only before the response
+    /// head.
     #[cold]
     fn end_expectation(
         &mut self,
@@ -122,8 +123,8 @@ impl<B: UploadBody> Http1Exchange<B> {
             .poll(wait, &self.connection.stream, response_wait, cx)
     }
 
-    /// Sends the rest of the request. After a connection error the exchange continues if anything was sent, because a
-    /// response may have arrived.
+    /// Sends the rest of the request. After a connection error the exchange continues if anything
+    /// was sent, because a response may have arrived.
     pub fn drive_upload(&mut self, cx: &mut Context<'_>) -> Result<(), UpstreamError> {
         let before = self.connection.output.sent;
         let UpstreamConnection { output, stream, .. } = &mut *self.connection;
@@ -163,8 +164,8 @@ impl<B: UploadBody> Http1Exchange<B> {
         }
     }
 
-    /// Ends the exchange after the response. The connection is reused only if the request was sent completely and no
-    /// data follows the response, which would be taken for the next one.
+    /// Ends the exchange after the response. The connection is reused only if the request was sent
+    /// completely and no data follows the response, which would be taken for the next one.
     pub fn finish(self, keep_alive: Option<Duration>) {
         let at_rest = self.upload.state() == UploadState::Done && self.connection.input.is_empty();
         if at_rest && let Some(keep_alive) = keep_alive {

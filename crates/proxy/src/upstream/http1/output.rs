@@ -1,5 +1,5 @@
-//! Write buffer of an HTTP/1 connection: a head or chunk size, a slice of the body, and the end of a chunk. All parts
-//! are written with one system call if possible.
+//! Write buffer of an HTTP/1 connection: a head or chunk size, a slice of the body, and the end of
+//! a chunk. All parts are written with one system call if possible.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

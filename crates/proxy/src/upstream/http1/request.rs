@@ -126,7 +126,8 @@ fn needs_http11(headers: &Fields, framing: RequestFraming) -> bool {
         || headers.contains(header::EXPECT)
 }
 
-/// `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
+/// `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110,
+/// section 10.1.1).
 fn may_expect_continue(version: Version, framing: RequestFraming) -> bool {
     framing != RequestFraming::None && version >= Version::HTTP_11
 }

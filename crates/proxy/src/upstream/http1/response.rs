@@ -1,7 +1,7 @@
 //! Parses response heads and determines the length of the body (RFC 9112, section 6.3).
 //!
-//! The parser is strict: it rejects responses whose end other software could determine differently, also with
-//! `tolerant-http`.
+//! The parser is strict: it rejects responses whose end other software could determine differently,
+//! also with `tolerant-http`.
 
 use std::collections::HashSet;
 use std::mem::MaybeUninit;
@@ -290,7 +290,8 @@ impl HopByHop {
         }
     }
 
-    /// Parses `timeout` and `max` of `Keep-Alive` (RFC 2068, section 19.7.1.1). Invalid values are ignored.
+    /// Parses `timeout` and `max` of `Keep-Alive` (RFC 2068, section 19.7.1.1). Invalid values are
+    /// ignored.
     fn add_keep_alive(&mut self, value: Value<'_>) {
         for parameter in value.as_bytes().split(|&byte| byte == b',') {
             let Some((name, number)) = std::str::from_utf8(parameter)
@@ -341,8 +342,8 @@ impl HopByHop {
             None => ResponseFraming::Close,
         };
 
-        // A body was announced although none is allowed. If it is sent anyway, it would be taken for the next
-        // response.
+        // A body was announced although none is allowed. If it is sent anyway, it would be taken
+        // for the next response.
         let contradicts =
             never_has_body && (self.chunked || self.length.is_some_and(|length| length > 0));
         if never_has_body {
@@ -362,8 +363,8 @@ impl HopByHop {
     }
 }
 
-/// Returns how long a connection can be reused if the backend closes it after `timeout`. The margin prevents that a
-/// request arrives while the backend closes the connection.
+/// Returns how long a connection can be reused if the backend closes it after `timeout`. The margin
+/// prevents that a request arrives while the backend closes the connection.
 fn reusable_for(timeout: Duration) -> Duration {
     timeout - TRANSIT_MARGIN.min(timeout / 2)
 }

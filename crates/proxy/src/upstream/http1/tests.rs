@@ -135,7 +135,8 @@ fn removes_hop_by_hop_fields_of_responses() {
 
 type Decoding = (Vec<u8>, Option<HeaderMap>, Vec<u8>);
 
-/// Decodes `pieces`. Returns the data, the trailers and the remaining input, or `None` if the end is missing.
+/// Decodes `pieces`. Returns the data, the trailers and the remaining input, or `None` if the end
+/// is missing.
 fn decode<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Result<Option<Decoding>, ChunkError> {
     let (mut decoder, mut input, mut data) = (
         ChunkDecoder::of_response(false),

@@ -1,5 +1,5 @@
-//! Sends a request over HTTP/1. The head is sent together with the start of the body. The task that waits for the
-//! response polls it, so that early responses are detected.
+//! Sends a request over HTTP/1. The head is sent together with the start of the body. The task that
+//! waits for the response polls it, so that early responses are detected.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -127,8 +127,8 @@ impl<B: UploadBody> Http1Upload<B> {
                 }
             }
             if waits_for_client && !self.delayed {
-                // Polling the body makes the server read from the client. A small body has then arrived at the next
-                // poll, and is sent together with the head.
+                // Polling the body makes the server read from the client. A small body has then
+                // arrived at the next poll, and is sent together with the head.
                 self.delayed = true;
                 self.state = UploadState::Client;
                 cx.waker().wake_by_ref();

@@ -54,7 +54,8 @@ impl<B: UploadBody> Http2ResponseBody<B> {
             );
         }
 
-        // Progress in either direction resets the timeout: in a bidirectional stream the backend can be silent.
+        // Progress in either direction resets the timeout: in a bidirectional stream the backend
+        // can be silent.
         self.exchange
             .poll_timeout(wait, None, cx)
             .map(|late| Some(Err(late)))

@@ -1,5 +1,5 @@
-//! A request and its response on an HTTP/2 stream. Waiting for the response also sends the request body. Dropping the
-//! exchange resets the stream (CANCEL).
+//! A request and its response on an HTTP/2 stream. Waiting for the response also sends the request
+//! body. Dropping the exchange resets the stream (CANCEL).
 
 use std::task::{Context, Poll, ready};
 
@@ -64,8 +64,9 @@ impl<B: UploadBody> Http2Exchange<B> {
             .map(Err)
     }
 
-    /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling the body sends `100
-    /// Continue` to the client, which is possible only before the response head.
+    /// A backend that starts a 2xx response without `100 Continue` still reads the body. Polling
+    /// the body sends `100 Continue` to the client, which is possible only before the response
+    /// head.
     fn end_expectation(
         &mut self,
         head: &ResponseHead,

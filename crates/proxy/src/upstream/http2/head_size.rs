@@ -1,4 +1,5 @@
-//! Finds the requests for which a backend may close its connection, instead of rejecting only the stream.
+//! Finds the requests for which a backend may close its connection, instead of rejecting only the
+//! stream.
 
 use portcullis_base::message::RequestParts;
 

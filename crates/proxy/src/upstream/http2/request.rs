@@ -29,7 +29,8 @@ impl<'a> Http2Request<'a> {
             .filter(|host| is_authority(host));
         let authority = host.or_else(|| Some(parts.uri.authority()?.as_str().as_bytes()))?;
 
-        // `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients (RFC 9110, section 10.1.1).
+        // `Expect: 100-continue` is allowed only with a body and not for HTTP/1.0 clients
+        // (RFC 9110, section 10.1.1).
         let expects = !body.is_end_stream()
             && parts.version >= Version::HTTP_11
             && parts.headers.contains(header::EXPECT);
@@ -69,7 +70,8 @@ impl<'a> Http2Request<'a> {
                 // HTTP/2 allows only this value. gRPC requires it.
                 "te" if value != "trailers" => {}
                 "expect" if !self.expects => {}
-                // Clients share the table, and the length of a block must not confirm a guess (RFC 7541, section 7.1).
+                // Clients share the table, and the length of a block must not confirm a guess
+                // (RFC 7541, section 7.1).
                 "authorization" | "cookie" | "proxy-authorization" => {
                     Encoder::secret_field(name, value, output)
                 }

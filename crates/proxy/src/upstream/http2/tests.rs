@@ -42,7 +42,8 @@ impl<F: Future<Output = ()> + 'static> Executor<F> for LocalExecutor {
     }
 }
 
-/// Starts a backend that responds with `answer`. Returns its address and the number of its connections.
+/// Starts a backend that responds with `answer`. Returns its address and the number of its
+/// connections.
 async fn serving<F, B>(
     answer: impl Fn(Request<Incoming>) -> F + Clone + 'static,
 ) -> (SocketAddr, Rc<Cell<usize>>)

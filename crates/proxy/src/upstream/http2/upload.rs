@@ -55,7 +55,8 @@ impl<B: UploadBody> Http2Upload<B> {
         self.paused = false;
     }
 
-    /// Sends as much as possible, and returns what the exchange waits for. Fails only if reading the body fails.
+    /// Sends as much as possible, and returns what the exchange waits for. Fails only if reading
+    /// the body fails.
     pub fn poll(
         &mut self,
         timer: &mut ExchangeTimer,

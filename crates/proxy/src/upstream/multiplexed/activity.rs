@@ -13,11 +13,12 @@ use super::state::ClientState;
 
 /// The gateway sends a PING if a backend with open requests is silent for this long.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
-/// Interval of further PINGs while the backend is silent. gRPC servers close connections with more than one PING in
-/// five minutes without other traffic.
+/// Interval of further PINGs while the backend is silent. gRPC servers close connections with more
+/// than one PING in five minutes without other traffic.
 const PING_AGAIN: Duration = Duration::from_secs(310);
-/// Time for the PING reply. It starts again with any progress, because the PING or its reply can be behind much data.
-/// After it, the connection gets no new streams. The open ones keep their own timeouts, unless the host is gone.
+/// Time for the PING reply. It starts again with any progress, because the PING or its reply can be
+/// behind much data. After it, the connection gets no new streams. The open ones keep their own
+/// timeouts, unless the host is gone.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often the host is then checked.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);

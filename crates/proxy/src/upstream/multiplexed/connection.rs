@@ -1,4 +1,5 @@
-//! HTTP/2 connection to a backend or a node proxy, as its pool sees it: whether it has room for another stream.
+//! HTTP/2 connection to a backend or a node proxy, as its pool sees it: whether it has room for
+//! another stream.
 
 use std::cell::{Cell, RefMut};
 use std::rc::Rc;
@@ -25,14 +26,14 @@ pub struct SharedConnection {
     opened: Tick,
     /// Number of streams so far.
     streams: Cell<u32>,
-    /// Value of `last_received` when a request timed out. The connection gets no new requests until the backend sends
-    /// data.
+    /// Value of `last_received` when a request timed out. The connection gets no new requests until
+    /// the backend sends data.
     unresponsive: Cell<Option<Tick>>,
 }
 
 impl SharedConnection {
-    /// Waits for the SETTINGS frame of the backend, because requests above its stream limit would be refused.
-    /// `window` is the flow-control window of each stream, in bytes.
+    /// Waits for the SETTINGS frame of the backend, because requests above its stream limit would
+    /// be refused. `window` is the flow-control window of each stream, in bytes.
     pub async fn establish<S: AsyncRead + AsyncWrite + Unpin + 'static>(
         stream: S,
         probe: Option<Probe>,

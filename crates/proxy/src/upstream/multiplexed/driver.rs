@@ -1,4 +1,5 @@
-//! The task of a connection: reads the frames of the peer, and writes those of all streams with one system call.
+//! The task of a connection: reads the frames of the peer, and writes those of all streams with one
+//! system call.
 
 use std::future::poll_fn;
 use std::io;

@@ -45,7 +45,8 @@ impl Lease {
         }
     }
 
-    /// Whether the connection has carried a stream before, so that the peer can close it at any time.
+    /// Whether the connection has carried a stream before, so that the peer can close it at any
+    /// time.
     pub fn is_reused(&self) -> bool {
         self.is_reused
     }
@@ -58,7 +59,8 @@ impl Lease {
         RefMut::filter_map(self.state(), |state| state.streams.get_mut(self.key)).ok()
     }
 
-    /// Starts the stream with the header block that `encode` writes. After an error, nothing was sent.
+    /// Starts the stream with the header block that `encode` writes. After an error, nothing was
+    /// sent.
     pub fn open(
         &mut self,
         method: &Method,

@@ -1,7 +1,7 @@
 //! Processes the frames of a backend or a node proxy.
 //!
-//! The windows of the streams bound what is buffered. That of the connection is returned as data arrives, so that no
-//! stream waits for the reader of another.
+//! The windows of the streams bound what is buffered. That of the connection is returned as data
+//! arrives, so that no stream waits for the reader of another.
 
 use bytes::{Buf, BytesMut};
 use portcullis_http::http2::flow::ReceiveWindow;

@@ -1,4 +1,5 @@
-//! State that a connection shares with its streams, which write their frames directly into its output.
+//! State that a connection shares with its streams, which write their frames directly into its
+//! output.
 
 use std::task::{Context, Poll, Waker};
 
@@ -200,7 +201,8 @@ impl ClientState {
         }
     }
 
-    /// Wakes the streams that wait, if there is room. The one that has not sent for longest runs first.
+    /// Wakes the streams that wait, if there is room. The one that has not sent for longest runs
+    /// first.
     pub fn next_round(&mut self) {
         if !self.waiting.is_empty() && self.shared_room() > 0 {
             self.waiting

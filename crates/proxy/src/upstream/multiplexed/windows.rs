@@ -1,7 +1,8 @@
 //! The flow-control windows and the header limit of the peer.
 //!
-//! Most servers return connection window only when the application reads. One unread upload can then stop all others.
-//! An open stream cannot change its connection, so [`SendWindows::has_room`] decides before it opens.
+//! Most servers return connection window only when the application reads. One unread upload can
+//! then stop all others. An open stream cannot change its connection, so [`SendWindows::has_room`]
+//! decides before it opens.
 
 use std::time::Duration;
 
@@ -32,7 +33,8 @@ pub struct SendWindows {
     uploads: AHashMap<u32, Upload>,
     /// When DATA of any stream was last sent.
     last_sent: Tick,
-    /// An upload has ended since then, so the peer may be about to return its part of the connection window.
+    /// An upload has ended since then, so the peer may be about to return its part of the
+    /// connection window.
     is_released: bool,
 }
 
@@ -169,7 +171,8 @@ impl SendWindows {
             .is_some_and(|upload| upload.held > 0);
     }
 
-    /// Whether another upload and the open ones can all finish, whichever of them the peer does not read.
+    /// Whether another upload and the open ones can all finish, whichever of them the peer does not
+    /// read.
     ///
     /// A peer may return no credit until it has read half of the connection window.
     pub fn has_room(&self, size: UploadSize) -> bool {
@@ -191,8 +194,8 @@ impl SendWindows {
             return true;
         }
 
-        // Credit is required, so unread uploads must leave half of the window. That includes the new one, unless no
-        // other one will need credit.
+        // Credit is required, so unread uploads must leave half of the window. That includes the
+        // new one, unless no other one will need credit.
         let is_last = left <= window && self.uploads.values().all(|upload| upload.is_complete);
         let own = if is_last {
             0
@@ -206,7 +209,8 @@ impl SendWindows {
         burdens.fold(own, u64::saturating_add) <= self.largest.unsigned_abs() / 2
     }
 
-    /// Returns the rest of `timeout` for a stream, without the time in which its data waited for other streams.
+    /// Returns the rest of `timeout` for a stream, without the time in which its data waited for
+    /// other streams.
     pub fn time_left(&self, stream: u32, timeout: Duration, now: Tick) -> Duration {
         let Some(upload) = self.uploads.get(&stream) else {
             return Duration::ZERO;
@@ -215,7 +219,8 @@ impl SendWindows {
             return timeout.saturating_sub(now.since(upload.last_sent));
         }
 
-        // The upload that holds most of the connection window times out first, which frees it for the others.
+        // The upload that holds most of the connection window times out first, which frees it for
+        // the others.
         let is_blocked =
             self.is_released || self.uploads.values().any(|other| other.held > upload.held);
         timeout

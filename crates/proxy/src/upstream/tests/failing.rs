@@ -75,7 +75,8 @@ async fn skips_an_endpoint_after_a_connect_timeout() {
         [(lost.address().to_string(), FailureKind::Connect)]
     );
     assert_eq!(cluster.failures.get(), 1);
-    // The clock of the worker is stopped, so a request to the unreachable endpoint would never finish.
+    // The clock of the worker is stopped, so a request to the unreachable endpoint would never
+    // finish.
     for _ in 0..10 {
         let answer = tokio::time::timeout(TEST_TIMEOUT, get(&upstream, &cluster)).await;
         assert_eq!(
@@ -139,7 +140,8 @@ async fn a_client_timeout_marks_the_endpoint_as_unreachable() {
     }
 }
 
-/// The caller of `forward` enforces `timeouts.request` by dropping the attempt, as a client does that leaves.
+/// The caller of `forward` enforces `timeouts.request` by dropping the attempt, as a client does
+/// that leaves.
 #[tokio::test(flavor = "local")]
 async fn a_request_timeout_counts_against_an_endpoint_and_a_cancellation_does_not() {
     let (silent, (other, _)) = (Unreachable::new(), replying(OK).await);

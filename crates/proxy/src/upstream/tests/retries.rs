@@ -17,7 +17,8 @@ async fn reuses_a_connection_before_the_body_is_read() {
     assert_eq!(connections.get(), 1);
 }
 
-/// Starts a backend that responds to the first request of a connection, and closes it after the second one.
+/// Starts a backend that responds to the first request of a connection, and closes it after the
+/// second one.
 async fn closes_on_second() -> (SocketAddr, Rc<Cell<usize>>) {
     let heads = Rc::new(Cell::new(0));
     let seen = heads.clone();
@@ -337,7 +338,8 @@ async fn applies_new_limits_to_idle_connections() {
     assert_eq!(upstream.idle(), 0);
 }
 
-/// Starts backends that read a request and close the connection. Returns the number of requests they received.
+/// Starts backends that read a request and close the connection. Returns the number of requests
+/// they received.
 async fn closing(number: usize) -> (Cluster, Rc<Cell<usize>>) {
     let seen = Rc::new(Cell::new(0));
     let mut addresses = Vec::new();

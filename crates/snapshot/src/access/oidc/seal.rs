@@ -1,7 +1,7 @@
 //! Authenticated encryption of what a browser keeps for the gateway.
 //!
-//! Any client can make the gateway seal a value, so nonces are random and the cipher tolerates a repeated one:
-//! AES-256-GCM-SIV (RFC 8452).
+//! Any client can make the gateway seal a value, so nonces are random and the cipher tolerates a
+//! repeated one: AES-256-GCM-SIV (RFC 8452).
 
 use std::fmt;
 

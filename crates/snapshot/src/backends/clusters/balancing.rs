@@ -20,8 +20,8 @@ pub struct Balancing {
     pub shared: Option<Box<SharedByIngresses>>,
 }
 
-/// What one Ingress states for a Service port. It applies to the other Ingresses of the port, unless they state
-/// their own.
+/// What one Ingress states for a Service port. It applies to the other Ingresses of the port,
+/// unless they state their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharedByIngresses {
     pub affinity: Option<Arc<Affinity>>,

@@ -8,7 +8,8 @@ use super::Cluster;
 use crate::backends::endpoint_ejection::{Ejection, Outcome, Role};
 use crate::backends::moment::Moment;
 
-/// Makes counting and ejecting one step. Only a failed request takes it, at the end of a comparison.
+/// Makes counting and ejecting one step. Only a failed request takes it, at the end of a
+/// comparison.
 static EJECTING: Mutex<()> = Mutex::new(());
 
 /// The start or the end of an ejection.

@@ -8,8 +8,8 @@ impl Cluster {
         self.ids().iter().position(|other| *other == id)
     }
 
-    /// Index of the highest-ranking endpoint for `key` among those that `wanted` accepts (rendezvous hashing): a new
-    /// or removed endpoint does not move sessions between the others.
+    /// Index of the highest-ranking endpoint for `key` among those that `wanted` accepts
+    /// (rendezvous hashing): a new or removed endpoint does not move sessions between the others.
     pub fn first_for(&self, key: u64, wanted: impl Fn(usize) -> bool) -> Option<usize> {
         let ranked = self.ids().iter().enumerate().filter(|(at, _)| wanted(*at));
         ranked

@@ -1,4 +1,5 @@
-//! The addresses of a backend that is a name. They form a cluster of their own, which workers renew and share.
+//! The addresses of a backend that is a name. They form a cluster of their own, which workers renew
+//! and share.
 
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -43,7 +44,8 @@ pub enum Unresolved {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ResolvedAddress {
     pub address: SocketAddr,
-    /// An address of the other family, probably of the same server. It is used if `address` accepts no connection.
+    /// An address of the other family, probably of the same server. It is used if `address` accepts
+    /// no connection.
     pub fallback: Option<SocketAddr>,
     pub host: EndpointHost,
     /// The name has no other endpoint, so it identifies this one.

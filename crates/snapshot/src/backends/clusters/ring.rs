@@ -1,5 +1,5 @@
-//! The endpoint that ingress-nginx selects for a cookie or a hashed value, so that users keep their pod while both
-//! gateways serve them.
+//! The endpoint that ingress-nginx selects for a cookie or a hashed value, so that users keep their
+//! pod while both gateways serve them.
 
 use std::sync::OnceLock;
 

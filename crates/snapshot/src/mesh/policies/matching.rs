@@ -1,8 +1,9 @@
-//! Evaluation of authorization policies for a connection. Groups are ORed, rules ANDed, matches ORed, conditions
-//! ANDed, values ORed; negated values must all differ.
+//! Evaluation of authorization policies for a connection. Groups are ORed, rules ANDed, matches
+//! ORed, conditions ANDed, values ORed; negated values must all differ.
 //!
-//! Nested policies cost a cache miss at each level. Therefore the policies of a workload are flattened into a
-//! [`PolicyGraph`], whose branches test one value each and skip what can no longer match.
+//! Nested policies cost a cache miss at each level. Therefore the policies of a workload are
+//! flattened into a [`PolicyGraph`], whose branches test one value each and skip what can no longer
+//! match.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -69,7 +70,8 @@ enum Test {
     Policy(Arc<PolicyGraph>),
 }
 
-/// The graphs of large policies, which workloads share. Smaller policies are copied into the graph of each workload.
+/// The graphs of large policies, which workloads share. Smaller policies are copied into the graph
+/// of each workload.
 #[derive(Clone, Debug, Default)]
 pub struct SharedGraphs(HashMap<usize, Arc<PolicyGraph>>);
 

@@ -30,8 +30,8 @@ pub struct RequestPath {
     forwarded: String,
     /// The readings with other segments. Usually there are none.
     others: Vec<String>,
-    /// Readings without empty segments, or with reserved characters decoded. They count only where a match denies: in
-    /// Istio, `/a/{**}/` allows `/a//`.
+    /// Readings without empty segments, or with reserved characters decoded. They count only where
+    /// a match denies: in Istio, `/a/{**}/` allows `/a//`.
     variants: Vec<String>,
     /// Not all readings can be computed, so it matches all patterns that deny and none that allows.
     is_unknown: bool,
@@ -105,7 +105,8 @@ pub enum Readings {
 }
 
 impl Readings {
-    /// `pattern` has normalized escapes. One that spells out what backends read differently means that spelling.
+    /// `pattern` has normalized escapes. One that spells out what backends read differently means
+    /// that spelling.
     pub fn of(pattern: &str, effect: MatchEffect) -> Self {
         const AMBIGUOUS: [&str; 4] = ["//", ";", "%2F", "%5C"];
 
@@ -138,8 +139,8 @@ pub enum RequestMatch {
     Claim(Arc<[Box<str>]>, StringMatch),
 }
 
-/// What a match does to the request. If an attribute can be read in several ways, the choice must never help the
-/// client.
+/// What a match does to the request. If an attribute can be read in several ways, the choice must
+/// never help the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MatchEffect {
     /// Any reading counts: one line of a header, also an empty one, or all joined by commas.
@@ -268,8 +269,8 @@ fn host_matches(pattern: &StringMatch, effect: MatchEffect, authority: &str) -> 
     }
 }
 
-/// Whether `principal` is for the subjects of an issuer whose URL `issuer` continues, as another tenant of a provider
-/// does.
+/// Whether `principal` is for the subjects of an issuer whose URL `issuer` continues, as another
+/// tenant of a provider does.
 fn is_below(principal: &StringMatch, issuer: &str) -> bool {
     matches!(principal, StringMatch::Prefix(start) if start.contains('/') && start.len() < issuer.len())
 }

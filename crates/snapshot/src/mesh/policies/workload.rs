@@ -11,7 +11,8 @@ use serde::ser::{Serialize, SerializeStruct, Serializer};
 use super::matching::{Attributes, ConnectionAttributes, PolicyGraph, SharedGraphs};
 use super::{Action, Authorization, CONVERTED_PREFIX, RequestAttributes, STATIC_STRICT, Scope};
 
-/// A workload whose groups have up to this many policies and branches gets one graph, which is faster to evaluate.
+/// A workload whose groups have up to this many policies and branches gets one graph, which is
+/// faster to evaluate.
 const MAX_COPIED_SIZE: usize = 128;
 /// Work units to start the evaluation of one dry-run policy.
 const DRY_RUN_COST: usize = 200;
@@ -68,8 +69,8 @@ impl PolicySet {
         WorkloadPolicies::sharing(policies, &self.graphs).into()
     }
 
-    /// Resolves the policies of a workload: the global ones, those of its namespace, and those that `keys` refers to.
-    /// Keys without a matching policy are dangling.
+    /// Resolves the policies of a workload: the global ones, those of its namespace, and those that
+    /// `keys` refers to. Keys without a matching policy are dangling.
     pub fn workload(&self, namespace: &str, keys: &[ObjectName]) -> WorkloadPolicies {
         self.selected_workload(namespace, &[], keys)
     }
@@ -131,7 +132,8 @@ impl PolicySet {
 /// The policies that apply to a workload. Shared by workloads with the same policies.
 #[derive(Clone, Debug, Default)]
 pub struct WorkloadPolicies {
-    /// Further policies, which are too many to be copied for each workload. They have no groups themselves.
+    /// Further policies, which are too many to be copied for each workload. They have no groups
+    /// themselves.
     groups: Vec<PolicyGroup>,
     deny: PolicyGraph,
     allow: PolicyGraph,
@@ -188,8 +190,8 @@ impl WorkloadPolicies {
         self.groups.iter().map(Arc::as_ref).chain([self])
     }
 
-    /// DENY policies are evaluated first, then ALLOW policies. Without ALLOW policies, all other connections are
-    /// allowed.
+    /// DENY policies are evaluated first, then ALLOW policies. Without ALLOW policies, all other
+    /// connections are allowed.
     pub fn decide(&self, connection: &ConnectionAttributes<'_>) -> Decision<'_> {
         self.decide_request(connection, None)
     }
@@ -355,8 +357,8 @@ pub enum Reason {
     Denied,
     /// There are ALLOW policies and none of them matches.
     NoneAllowed,
-    /// A policy that was converted from a PeerAuthentication is missing. Clients without an identity are denied, as
-    /// STRICT requires.
+    /// A policy that was converted from a PeerAuthentication is missing. Clients without an
+    /// identity are denied, as STRICT requires.
     DanglingStrict,
     /// Another policy is missing. It could be a DENY policy.
     DanglingPolicy,
@@ -364,13 +366,15 @@ pub enum Reason {
     Revoked,
     /// The client certificate expired, or its chain leads to no trusted root.
     Untrusted,
-    /// Policies may apply to the destination, but the workload is not known, or they take too much work.
+    /// Policies may apply to the destination, but the workload is not known, or they take too much
+    /// work.
     Undecidable,
     /// The port belongs to the proxy of the workload.
     NodeProxy,
     /// The Service requires a waypoint that this gateway does not serve for it.
     OtherWaypoint,
-    /// The Service requires its waypoint for routes too, and the gateway cannot send them through it.
+    /// The Service requires its waypoint for routes too, and the gateway cannot send them through
+    /// it.
     WaypointRequired,
 }
 
@@ -423,14 +427,19 @@ impl fmt::Display for Reason {
             Self::Allowed => "explicitly allowed by",
             Self::Denied => "explicitly denied by",
             Self::NoneAllowed => "allow policies exist, but none allowed",
-            Self::DanglingStrict => "no verified identity, and the workload's STRICT policy is missing",
+            Self::DanglingStrict => {
+                "no verified identity, and the workload's STRICT policy is missing"
+            }
             Self::DanglingPolicy => "a policy that the workload lists is missing",
             Self::Revoked => "the client certificate was revoked",
             Self::Untrusted => "the client certificate expired or is no longer trusted",
             Self::Undecidable => {
-                "the address belongs to a Service, so the policies of the workload cannot be determined"
+                "the address belongs to a Service, so the policies of the workload cannot be \
+                 determined"
             }
-            Self::NodeProxy => "the port belongs to the proxy of the workload, which accepts only tunnels",
+            Self::NodeProxy => {
+                "the port belongs to the proxy of the workload, which accepts only tunnels"
+            }
             Self::OtherWaypoint => "this gateway is not the waypoint of the Service",
             Self::WaypointRequired => {
                 "istio.io/ingress-use-waypoint requires the waypoint, which routes do not pass"

@@ -1,7 +1,8 @@
-//! Everything that can keep a request from the backend of a route (`docs/adr/0067-guards-and-readings.md`).
+//! Everything that can keep a request from the backend of a route
+//! (`docs/adr/0067-guards-and-readings.md`).
 //!
-//! Code that asks whether or how a route restricts access reads [`Route::guards`] and [`Host::guards`], and matches
-//! exhaustively, so that it cannot overlook a new kind.
+//! Code that asks whether or how a route restricts access reads [`Route::guards`] and
+//! [`Host::guards`], and matches exhaustively, so that it cannot overlook a new kind.
 
 use std::sync::Arc;
 
@@ -69,7 +70,8 @@ impl Guard<'_> {
         }
     }
 
-    /// Whether it may hide the backend from a client, and does not just slow that down or respond to all alike.
+    /// Whether it may hide the backend from a client, and does not just slow that down or respond
+    /// to all alike.
     pub fn protects_backend(self) -> bool {
         match self {
             Self::ClientCertificate(_)
@@ -137,8 +139,9 @@ impl Route {
         self.guards().find(|guard| !other.has_guard(*guard))
     }
 
-    /// Whether it requires credentials of its own that are not among `others`, the guards of the paths that it
-    /// leads to. It is then another entrance to the whole Service, and its rewrites may lead anywhere.
+    /// Whether it requires credentials of its own that are not among `others`, the guards of the
+    /// paths that it leads to. It is then another entrance to the whole Service, and its rewrites
+    /// may lead anywhere.
     pub fn is_entrance_beside<'a>(&self, others: impl Iterator<Item = Guard<'a>> + Clone) -> bool {
         let is_own = |guard: Guard<'_>| {
             guard.requires_identity() && others.clone().all(|other| other != guard)

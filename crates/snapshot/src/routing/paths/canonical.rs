@@ -20,7 +20,8 @@ pub enum PathError {
     #[error("the path contains a '?', which starts a query")]
     Query,
     #[error(
-        "the path has '.' or '..' next to ';' or an encoded slash or backslash, which some servers resolve"
+        "the path has '.' or '..' next to ';' or an encoded slash or backslash, which some \
+         servers resolve"
     )]
     HiddenDots,
     #[error("the rewritten path has a '.' or '..' segment")]
@@ -29,14 +30,16 @@ pub enum PathError {
 
 /// Canonical form of `raw`, the path of a request target without its query.
 ///
-/// - Escapes of unreserved characters (RFC 3986, section 2.3) are decoded once; all others are kept, in upper case.
-///   Characters that are invalid in a path, such as a space, `"` or `ü`, are escaped.
-/// - Empty segments are removed (`//` becomes `/`); `.` and `..`, escaped or not, are resolved, never above the root.
-///   A trailing slash is kept.
-/// - `%2F` and `%5C` are kept and do not separate segments. Next to `.` or `..` they are rejected, because a backend
-///   that decodes them would see another path than the one that was matched.
-/// - `;` has no special meaning: `/admin;x` is not `/admin`, and the prefix `/admin` does not match it. After `.` or
-///   `..` it is rejected, because servers that remove path parameters would resolve the dots.
+/// - Escapes of unreserved characters (RFC 3986, section 2.3) are decoded once; all others are
+///   kept, in upper case. Characters that are invalid in a path, such as a space, `"` or `ü`, are
+///   escaped.
+/// - Empty segments are removed (`//` becomes `/`); `.` and `..`, escaped or not, are resolved,
+///   never above the root. A trailing slash is kept.
+/// - `%2F` and `%5C` are kept and do not separate segments. Next to `.` or `..` they are rejected,
+///   because a backend that decodes them would see another path than the one that was matched.
+/// - `;` has no special meaning: `/admin;x` is not `/admin`, and the prefix `/admin` does not match
+///   it. After `.` or `..` it is rejected, because servers that remove path parameters would
+///   resolve the dots.
 /// - NUL (also as `%00`), control characters, `\`, `#`, `?` and malformed escapes are rejected.
 ///
 /// Idempotent. Borrows if `raw` is canonical already.
@@ -56,12 +59,12 @@ pub fn canonical_path(raw: &str) -> Result<Cow<'_, str>, PathError> {
     })
 }
 
-/// The path for the backend. `raw` is the path of the request and `canonical` its canonical form. Usually this is
-/// `raw`, because signatures and object keys depend on each byte. Two cases are changed, because backends could read
-/// another path than the one that was matched:
+/// The path for the backend. `raw` is the path of the request and `canonical` its canonical form.
+/// Usually this is `raw`, because signatures and object keys depend on each byte. Two cases are
+/// changed, because backends could read another path than the one that was matched:
 ///
-/// - A path with `.` or `..` segments, escaped or not, becomes `canonical`: backends differ in the order in which they
-///   merge slashes, decode and resolve.
+/// - A path with `.` or `..` segments, escaped or not, becomes `canonical`: backends differ in the
+///   order in which they merge slashes, decode and resolve.
 /// - Several leading slashes become one: many servers parse an authority after `//`.
 ///
 /// The result has the same canonical form as `raw`.
@@ -74,7 +77,8 @@ pub fn forwarded_path<'a>(raw: &'a str, canonical: &'a str) -> &'a str {
     raw.get(slashes.saturating_sub(1)..).unwrap_or(canonical)
 }
 
-/// A path of the configuration as it is sent: as written, unless it needs escapes or [`forwarded_path`] changes it.
+/// A path of the configuration as it is sent: as written, unless it needs escapes or
+/// [`forwarded_path`] changes it.
 pub fn configured_path(raw: &str) -> Result<String, PathError> {
     let canonical = canonical_path(raw)?;
     let is_valid = raw.bytes().all(|byte| byte == b'%' || is_path_byte(byte));
@@ -97,8 +101,9 @@ fn without_dot(text: &str) -> Option<&str> {
         .or_else(|| text.strip_prefix("%2E"))
 }
 
-/// Canonical form of a path that was assembled from parts of another one, such as the groups of a regular expression.
-/// Rejects `.` and `..` segments instead of resolving them: they would leave the configured target.
+/// Canonical form of a path that was assembled from parts of another one, such as the groups of a
+/// regular expression. Rejects `.` and `..` segments instead of resolving them: they would leave
+/// the configured target.
 pub fn assembled_path(raw: &str) -> Result<Cow<'_, str>, PathError> {
     if raw.starts_with('/') && is_plainly_canonical(raw) {
         return Ok(Cow::Borrowed(raw));
@@ -130,8 +135,9 @@ fn is_plainly_canonical(raw: &str) -> bool {
     true
 }
 
-/// Decodes escapes of unreserved characters, converts others to upper case and escapes invalid characters. Unlike
-/// [`canonical_path`] it keeps all segments, so it also applies to a part of a path.
+/// Decodes escapes of unreserved characters, converts others to upper case and escapes invalid
+/// characters. Unlike [`canonical_path`] it keeps all segments, so it also applies to a part of a
+/// path.
 pub fn normalise_escapes(raw: &str) -> Result<String, PathError> {
     let mut out = String::with_capacity(raw.len());
     let mut bytes = raw.bytes();
@@ -183,7 +189,8 @@ fn resolve(path: &str) -> Result<String, PathError> {
     Ok(out)
 }
 
-/// Whether `segment` becomes `.` or `..` when `%2F` and `%5C` are decoded or path parameters are removed.
+/// Whether `segment` becomes `.` or `..` when `%2F` and `%5C` are decoded or path parameters are
+/// removed.
 fn hides_dots(segment: &str) -> bool {
     let mut parts = segment.split("%2F").flat_map(|part| part.split("%5C"));
     parts.any(|part| matches!(part.split(';').next(), Some("." | "..")))

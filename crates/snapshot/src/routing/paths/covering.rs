@@ -1,5 +1,6 @@
-//! Fallback paths for invalid paths of an Ingress. If the rule restricts access, requests for the fallback path are
-//! rejected: otherwise a shorter path, such as `/`, would serve them without the restriction.
+//! Fallback paths for invalid paths of an Ingress. If the rule restricts access, requests for the
+//! fallback path are rejected: otherwise a shorter path, such as `/`, would serve them without the
+//! restriction.
 
 use super::canonical::canonical_path;
 
@@ -15,7 +16,8 @@ pub fn covering_path(raw: &str) -> Box<str> {
     path.map_or_else(|_| "/".into(), Into::into)
 }
 
-/// Literal text with which every match of an invalid regular expression starts; `/` if it has alternatives.
+/// Literal text with which every match of an invalid regular expression starts; `/` if it has
+/// alternatives.
 pub fn covering_prefix(pattern: &str) -> Box<str> {
     let pattern = pattern.trim_start_matches('^');
     if has_alternatives(pattern) {

@@ -1,7 +1,7 @@
 //! Regular expressions as paths (`use-regex` and `rewrite-target`).
 //!
-//! A pattern matches case-insensitively at the start of a path. Look-behind and backreferences are not supported.
-//! Canonical paths are ASCII, so classes such as `\w` are ASCII-only.
+//! A pattern matches case-insensitively at the start of a path. Look-behind and backreferences are
+//! not supported. Canonical paths are ASCII, so classes such as `\w` are ASCII-only.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -75,13 +75,15 @@ impl PathPattern {
         Ok(Self::of(form))
     }
 
-    /// Parses an expression of the Gateway API, which is case-sensitive and must match the whole path.
+    /// Parses an expression of the Gateway API, which is case-sensitive and must match the whole
+    /// path.
     pub fn whole(text: &str) -> Result<Self, PatternError> {
         let regex = BoundedRegex::with(&escape_foreign(text), OF_GATEWAY_API, BOUNDS)?;
         Ok(Self::of(Form::Regex(regex)))
     }
 
-    /// Matches at least the paths that the pattern `text` was meant to match, even if it is invalid.
+    /// Matches at least the paths that the pattern `text` was meant to match, even if it is
+    /// invalid.
     pub fn covering(text: &str) -> Self {
         Self::of(Form::Covering(covering_prefix(text)))
     }
@@ -131,7 +133,8 @@ impl PathPattern {
         }
     }
 
-    /// Like [`prefix`](Self::prefix), but the dot of `/.well-known/` counts as text: ACME solvers do not escape it.
+    /// Like [`prefix`](Self::prefix), but the dot of `/.well-known/` counts as text: ACME solvers
+    /// do not escape it.
     pub fn stem(&self) -> &str {
         let text = match &self.form {
             Form::Literal(text) | Form::Covering(text) => return text,
@@ -223,8 +226,9 @@ fn is_foreign(char: char) -> bool {
     !char.is_ascii_graphic() || matches!(char, '"' | '<' | '>' | '`')
 }
 
-/// Escapes characters that canonical paths never contain, such as a space or `ü`. Patterns with a class or a named
-/// group are left unchanged: the parser rejects those characters, or they never match.
+/// Escapes characters that canonical paths never contain, such as a space or `ü`. Patterns with a
+/// class or a named group are left unchanged: the parser rejects those characters, or they never
+/// match.
 fn escape_foreign(text: &str) -> Cow<'_, str> {
     let has_class_or_name = ["[", "(?<", "(?P<"]
         .iter()

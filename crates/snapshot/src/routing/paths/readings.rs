@@ -68,11 +68,13 @@ pub fn may_have_readings(path: &str) -> bool {
     memchr2(b'%', b';', path.as_bytes()).is_some()
 }
 
-/// The canonical forms of all other paths that `steps` lead to, in any order and combination: a request can pass
-/// several servers. `path` is canonical. The list is incomplete if the [`work`] allowance is exhausted.
+/// The canonical forms of all other paths that `steps` lead to, in any order and combination: a
+/// request can pass several servers. `path` is canonical. The list is incomplete if the [`work`]
+/// allowance is exhausted.
 ///
 /// # Errors
-/// A reading has a dot segment. Servers resolve it before or after they merge slashes, so the result is unknown.
+/// A reading has a dot segment. Servers resolve it before or after they merge slashes, so the
+/// result is unknown.
 pub fn readings(path: &str, steps: &[Step]) -> Result<Vec<String>, PathError> {
     let mut all = Vec::<String>::new();
     if !may_have_readings(path) {
@@ -103,8 +105,9 @@ pub fn readings(path: &str, steps: &[Step]) -> Result<Vec<String>, PathError> {
     }
 }
 
-/// The paths that a backend which ignores case and a final slash takes for `path`, as far as they can select one of
-/// the routes with the `configured` paths. Regular expressions count as lower case.
+/// The paths that a backend which ignores case and a final slash takes for `path`, as far as they
+/// can select one of the routes with the `configured` paths. Regular expressions count as lower
+/// case.
 pub fn variants(path: &str, configured: &[Arc<str>]) -> Vec<String> {
     // Where the path starts with a configured one in another case, take that spelling.
     let respelled = configured
@@ -133,8 +136,9 @@ fn toggle_final_slash(path: &str) -> String {
     }
 }
 
-/// Decodes the characters that a segment can contain with or without an escape, such as `@`. Most backends take both
-/// for the same. `None` if `path`, whose escapes are normalized, has none of them.
+/// Decodes the characters that a segment can contain with or without an escape, such as `@`. Most
+/// backends take both for the same. `None` if `path`, whose escapes are normalized, has none of
+/// them.
 pub fn unescape_reserved(path: &str) -> Option<String> {
     let mut parts = path.split('%');
     let before_first_escape = parts.next()?;

@@ -19,8 +19,9 @@ const ESCAPED: &AsciiSet = &CONTROLS
     .add(b'|')
     .add(b'}');
 
-/// Like [`assembled_path`], in the spelling of nginx. It rewrites the decoded path, in which slashes were merged, and
-/// escapes only what it must. Slashes that the rewrite brings together stay.
+/// Like [`assembled_path`], in the spelling of nginx. It rewrites the decoded path, in which
+/// slashes were merged, and escapes only what it must. Slashes that the rewrite brings together
+/// stay.
 pub fn respelled_path(written: &str) -> Result<String, PathError> {
     assembled_path(written)?;
 

@@ -119,7 +119,8 @@ fn map(paths: &[(PathMatch, &'static str)]) -> PathMap<(PathMatch, &'static str)
 #[test]
 fn paths_match_as_kubernetes_defines() {
     use PathMatch::{Exact, Prefix};
-    // The table in the Ingress documentation, row by row: kind, configured path, request, whether it matches.
+    // The table in the Ingress documentation, row by row: kind, configured path, request, whether
+    // it matches.
     for (kind, configured, request, matches) in [
         (Prefix, "/", "/foo", true),
         (Prefix, "/", "/", true),
@@ -216,7 +217,8 @@ fn naive<'a>(routes: &'a [(PathMatch, String)], path: &str) -> Option<&'a (PathM
     let prefixes = routes
         .iter()
         .filter(|(kind, prefix)| *kind == PathMatch::Prefix && covers(prefix));
-    // Of `/foo` and `/foo/` the first is for the path `/foo` itself, the second for everything below.
+    // Of `/foo` and `/foo/` the first is for the path `/foo` itself, the second for everything
+    // below.
     let rank = |prefix: &str| {
         (
             bare(prefix).len(),

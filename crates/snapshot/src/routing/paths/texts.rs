@@ -1,4 +1,5 @@
-//! Paths that are compared character by character, as ingress-nginx does for the type `ImplementationSpecific`.
+//! Paths that are compared character by character, as ingress-nginx does for the type
+//! `ImplementationSpecific`.
 
 use std::sync::Arc;
 
@@ -45,7 +46,8 @@ impl Texts {
         self.0.is_empty()
     }
 
-    /// The paths that `path` starts with, the longest first: their lengths and the indexes of their routes.
+    /// The paths that `path` starts with, the longest first: their lengths and the indexes of their
+    /// routes.
     pub fn covering(&self, path: &str) -> impl Iterator<Item = (usize, usize)> {
         let after = self.0.partition_point(|text| *text.path <= *path);
         let last = after.checked_sub(1).and_then(|last| self.0.get(last));

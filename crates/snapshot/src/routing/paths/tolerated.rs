@@ -1,11 +1,12 @@
-//! Paths that `tolerant-http` forwards as they were sent, although backends differ in how they read them.
+//! Paths that `tolerant-http` forwards as they were sent, although backends differ in how they read
+//! them.
 
 use percent_encoding::percent_decode;
 
 use super::canonical::{canonical_path, normalise_escapes};
 
-/// The form of `raw` for variables, if no server can take it for a path above the root. Only backslashes and dot
-/// segments may be unusual in it.
+/// The form of `raw` for variables, if no server can take it for a path above the root. Only
+/// backslashes and dot segments may be unusual in it.
 pub fn tolerated_path(raw: &str) -> Option<String> {
     let escaped = raw.replace('\\', "%5C");
     let normalised = normalise_escapes(&escaped).ok()?;

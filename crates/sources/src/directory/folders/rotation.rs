@@ -1,5 +1,5 @@
-//! Selection of the files for the periodic check of a large tree: all those whose changes can lack an event, and a
-//! share of the others in rotation.
+//! Selection of the files for the periodic check of a large tree: all those whose changes can lack
+//! an event, and a share of the others in rotation.
 
 use std::ops::Bound::{Excluded, Unbounded};
 use std::path::{Path, PathBuf};
@@ -52,7 +52,8 @@ impl Folders {
         }
     }
 
-    /// Lists the folders in which a change can lack an event. Returns their current and removed units.
+    /// Lists the folders in which a change can lack an event. Returns their current and removed
+    /// units.
     pub fn scan_without_events(&mut self, roots: &Roots) -> Vec<Arc<Place>> {
         let due = self
             .known
@@ -65,8 +66,8 @@ impl Folders {
             .collect()
     }
 
-    /// The next `budget` units of the other folders. A folder is listed when its turn starts, which counts as one and
-    /// adds its removed units.
+    /// The next `budget` units of the other folders. A folder is listed when its turn starts, which
+    /// counts as one and adds its removed units.
     pub fn next_share(&mut self, roots: &Roots, mut budget: usize) -> Vec<Arc<Place>> {
         let mut places = Vec::new();
         loop {

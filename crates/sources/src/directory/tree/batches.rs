@@ -54,8 +54,9 @@ impl Tree {
         Some(current)
     }
 
-    /// Passes on the current texts of manifests that are about to be read again, in case the generation dies of their new
-    /// version. `None` unless such a version is long enough to be refused as a text. The next batch withdraws them.
+    /// Passes on the current texts of manifests that are about to be read again, in case the
+    /// generation dies of their new version. `None` unless such a version is long enough to be
+    /// refused as a text. The next batch withdraws them.
     pub fn last_good_before<'a>(
         &mut self,
         paths: impl Iterator<Item = &'a PathBuf>,

@@ -151,7 +151,8 @@ impl Tree {
         self.units.insert(place.clone(), Box::new(loaded));
     }
 
-    /// Ends the refusals of versions that `place` no longer has, and schedules the retry of the others.
+    /// Ends the refusals of versions that `place` no longer has, and schedules the retry of the
+    /// others.
     pub(super) fn set_refusals(
         &mut self,
         place: &Arc<Place>,
@@ -241,7 +242,8 @@ impl Tree {
         }
     }
 
-    /// Keeps the objects of an unreadable unit. Its stamps are cleared, so that the next scan reads it again.
+    /// Keeps the objects of an unreadable unit. Its stamps are cleared, so that the next scan reads
+    /// it again.
     pub(super) fn handle_read_error(
         &mut self,
         place: &Arc<Place>,

@@ -143,7 +143,8 @@ fn unused(reason: &str) -> Read {
     }))
 }
 
-/// certbot writes the leaf a second time. It replaces its links one by one, so either of the others can be absent.
+/// certbot writes the leaf a second time. It replaces its links one by one, so either of the others
+/// can be absent.
 fn is_part_of_full_chain(file: &Path) -> bool {
     file.ends_with("cert.pem")
         && ["fullchain.pem", "privkey.pem"]

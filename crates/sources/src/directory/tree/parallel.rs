@@ -1,4 +1,5 @@
-//! Reads and decodes many new manifests on several threads, because this is most of the work of the first scan.
+//! Reads and decodes many new manifests on several threads, because this is most of the work of the
+//! first scan.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -53,7 +54,8 @@ impl Tree {
 
 /// Converts `items` on several threads, if there are enough of them.
 ///
-/// Keeps the order. The calling thread takes the first share, and those for which no thread can be started.
+/// Keeps the order. The calling thread takes the first share, and those for which no thread can be
+/// started.
 fn map<T: Sync, R: Send>(items: &[T], convert: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let convert_all = |share: &[T]| share.iter().map(&convert).collect::<Vec<_>>();
     if items.len() < 2 * MIN_FILES {

@@ -1,4 +1,5 @@
-//! The periodic check for changes without an event. Its cost does not grow with the files that events cover.
+//! The periodic check for changes without an event. Its cost does not grow with the files that
+//! events cover.
 
 use std::time::Instant;
 
@@ -85,7 +86,8 @@ mod tests {
                 self.folder.path().join(path),
             );
             let text = format!(
-                "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}, data: {{a: '{value}'}}}}"
+                "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}, data: {{a: \
+                 '{value}'}}}}"
             );
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path.with_extension("yaml"), text).unwrap();

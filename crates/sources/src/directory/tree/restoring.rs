@@ -19,7 +19,8 @@ impl Tree {
         self.cache = Some(ManifestCache::open(folder));
     }
 
-    /// Restores last good manifests. Those of the previous generation must come before the first scan.
+    /// Restores last good manifests. Those of the previous generation must come before the first
+    /// scan.
     pub fn restore(&mut self, manifests: &[LastGood], now: Instant) {
         for LastGood { path, text } in manifests {
             let (Some(root), Some(unit)) = (self.roots.of_file(path), Unit::of(path)) else {
@@ -32,8 +33,8 @@ impl Tree {
         }
     }
 
-    /// Restores the cached version of a manifest before its first version of this run is applied. `valid` is the
-    /// text of that, if it can be used.
+    /// Restores the cached version of a manifest before its first version of this run is applied.
+    /// `valid` is the text of that, if it can be used.
     pub(super) fn restore_cached(&mut self, place: &Arc<Place>, valid: Option<&str>, now: Instant) {
         if place.unit.is_pair() {
             return;
@@ -48,7 +49,8 @@ impl Tree {
         }
 
         if valid.is_some() {
-            // The store only needs the objects that can have guards, to compare them with the new versions.
+            // The store only needs the objects that can have guards, to compare them with the new
+            // versions.
             let may_guard = |line: &&str| {
                 [r#""annotations":"#, r#""filters":"#, r#""frontend":"#]
                     .iter()
@@ -63,7 +65,8 @@ impl Tree {
         self.restore_text(place, &text, now);
     }
 
-    /// After the first scan: a manifest that it has not found is deleted, unless its folder is unreadable.
+    /// After the first scan: a manifest that it has not found is deleted, unless its folder is
+    /// unreadable.
     pub(super) fn restore_unlisted(&mut self, now: Instant) {
         let unreadable: Vec<_> = self.folders.all_unreadable().collect();
         if let Some(cache) = &mut self.cache {

@@ -201,7 +201,8 @@ fn ingress_named(name: &str, host: &str) -> serde_json::Value {
     })
 }
 
-/// Whether the only object of the next batch is an Ingress with a good version, and the reasons of the diagnostics.
+/// Whether the only object of the next batch is an Ingress with a good version, and the reasons of
+/// the diagnostics.
 fn outcome(tree: &mut Tree) -> (Option<bool>, Vec<&'static str>) {
     let batch = tree.take_batch().unwrap_or_default();
     let forwards = match &*batch.events {

@@ -5,8 +5,8 @@ use portcullis_kube::ApiError;
 
 use super::{Delta, Feed, Requirement};
 
-/// Number of consecutive 403 responses after which the gateway starts without an optional kind. One is not enough,
-/// because API servers briefly reject all requests after their start.
+/// Number of consecutive 403 responses after which the gateway starts without an optional kind. One
+/// is not enough, because API servers briefly reject all requests after their start.
 const FORBIDDEN: u32 = 3;
 
 impl Feed {
@@ -111,7 +111,8 @@ impl Feed {
         self.state.since = now();
         self.aggregator.mark_listed(self.id);
         self.send_with_state(delta).await;
-        // Confirms the empty list, so that a restart without the API server does not wait for this kind.
+        // Confirms the empty list, so that a restart without the API server does not wait for this
+        // kind.
         self.confirm("").await;
     }
 }

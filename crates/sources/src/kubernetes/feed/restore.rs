@@ -1,5 +1,5 @@
-//! Use of the on-disk cache by a watch. If the API server is unavailable at the start, cached objects are served
-//! until the first list succeeds.
+//! Use of the on-disk cache by a watch. If the API server is unavailable at the start, cached
+//! objects are served until the first list succeeds.
 
 use portcullis_base::clock::{Timestamp, now};
 
@@ -39,7 +39,8 @@ impl Feed {
         cache_handle.confirm(version).await;
     }
 
-    /// Restores the last good version of invalid objects from the cache, as the previous generation served it.
+    /// Restores the last good version of invalid objects from the cache, as the previous generation
+    /// served it.
     pub(super) async fn restore_unusable(&mut self) {
         let unusable = std::mem::take(&mut self.listing.delta.unusable);
         let Some(cache_handle) = &self.cache_handle else {
@@ -66,7 +67,8 @@ impl Feed {
 
     /// Sends the cached objects once, if nothing was listed yet. The target then counts as listed.
     ///
-    /// Optional objects and kinds count as listed even without a cache entry, if other kinds were restored.
+    /// Optional objects and kinds count as listed even without a cache entry, if other kinds were
+    /// restored.
     pub async fn restore(&mut self) {
         if self.state.synced || self.state.stale_since.is_some() {
             return;

@@ -178,7 +178,8 @@ fn the_watch_of_all_tls_secrets_takes_precedence() {
         });
         aggregator.send_named(&reference, odd, None).await;
         assert!(aggregator.is_found(&reference));
-        // The Secret is replaced by one of the type that is watched, and the two watches report it in this order.
+        // The Secret is replaced by one of the type that is watched, and the two watches report it
+        // in this order.
         aggregator
             .send(found(apply(Kind::Secret, secret("real", 4))), None)
             .await;

@@ -59,8 +59,8 @@ impl Reply {
     }
 }
 
-/// Maps a path and the number of earlier similar requests to a response. By default, lists are empty and watches
-/// send nothing.
+/// Maps a path and the number of earlier similar requests to a response. By default, lists are
+/// empty and watches send nothing.
 type Script = dyn Fn(&str, usize) -> Option<Reply>;
 
 #[derive(Clone)]

@@ -1,5 +1,5 @@
-//! The keys and values of a damaged text, as one sequence. A wrong indentation, dash or bracket moves a field in the
-//! tree, but not in this sequence.
+//! The keys and values of a damaged text, as one sequence. A wrong indentation, dash or bracket
+//! moves a field in the tree, but not in this sequence.
 
 use portcullis_store::near_misses::words::nearest;
 use serde_json::{Map, Value};
@@ -12,11 +12,13 @@ const MAX_BYTES: usize = 16 << 20;
 const MAX_DEPTH: usize = 32;
 
 /// The keys that are read, and valid ones that could be taken for their misspellings.
-const KEYS: &str = "action addresses allowedListeners allowedRoutes annotations apiVersion backend backendRef \
-    backendRefs creationTimestamp defaultBackend externalAuth filters from frontend gatewayClassName group headers \
-    host hostname hostnames hosts http ingressClassName items kind kinds labels listeners matchLabels matches \
-    metadata method mode name namespace namespaces parentRef parentRefs path pathType paths port protocol \
-    queryParams rules secretName sectionName selector service spec status targetRef targetRefs tls type value values";
+const KEYS: &str = "action addresses allowedListeners allowedRoutes annotations apiVersion \
+                    backend backendRef backendRefs creationTimestamp defaultBackend externalAuth \
+                    filters from frontend gatewayClassName group headers host hostname hostnames \
+                    hosts http ingressClassName items kind kinds labels listeners matchLabels \
+                    matches metadata method mode name namespace namespaces parentRef parentRefs \
+                    path pathType paths port protocol queryParams rules secretName sectionName \
+                    selector service spec status targetRef targetRefs tls type value values";
 
 /// An entry of a mapping or an item of a list. The deeper tokens after it are its content.
 #[derive(Clone, Copy)]
@@ -158,8 +160,8 @@ pub(super) fn with_content<'t, 'a>(tokens: &'t [Token<'a>]) -> &'t [Token<'a>] {
     tokens.get(..length).unwrap_or_default()
 }
 
-/// Splits the tokens after the first into the items of that list. An item also starts where the key `single` is
-/// repeated, because its dash is missing.
+/// Splits the tokens after the first into the items of that list. An item also starts where the key
+/// `single` is repeated, because its dash is missing.
 pub(super) fn items<'t, 'a>(list: &'t [Token<'a>], single: &str) -> Vec<&'t [Token<'a>]> {
     let Some((first, tokens)) = list.split_first() else {
         return Vec::new();

@@ -1,4 +1,5 @@
-//! Annotations of routes and Gateways. They are those of Ingresses, under the prefix of Portcullis only.
+//! Annotations of routes and Gateways. They are those of Ingresses, under the prefix of Portcullis
+//! only.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The matches of an invalid rule with a guard. They cover the requests that the rule could have matched, with the
-//! precedence that it would have had, so that no open rule gets them.
+//! The matches of an invalid rule with a guard. They cover the requests that the rule could have
+//! matched, with the precedence that it would have had, so that no open rule gets them.
 
 use std::collections::HashSet;
 

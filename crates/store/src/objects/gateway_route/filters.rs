@@ -192,7 +192,8 @@ fn is_harmless(filter: &Element<'_>) -> bool {
         && filter.get("externalAuth").is_none()
 }
 
-/// Stands for all filters of a rule and of its backends that may restrict access, also if they are invalid.
+/// Stands for all filters of a rule and of its backends that may restrict access, also if they are
+/// invalid.
 pub(super) fn guard_of(rule: &Element<'_>) -> Option<NamedGuard> {
     let mut services = Vec::new();
     for owner in [rule].into_iter().chain(rule.items_at(["backendRefs"])) {
@@ -226,8 +227,9 @@ fn about_extension(reference: &Field<'_>) -> Unsupported {
         _ => String::new(),
     };
     format!(
-        "the ExtensionRef filter{named} belongs to another implementation: replace it with a standard filter such as ExternalAuth, or \
-         with annotations such as portcullis.dev/auth-url, allowlist-source-range or limit-rps"
+        "the ExtensionRef filter{named} belongs to another implementation: replace it with a \
+         standard filter such as ExternalAuth, or with annotations such as \
+         portcullis.dev/auth-url, allowlist-source-range or limit-rps"
     )
     .into()
 }
@@ -380,18 +382,24 @@ fn decode_path(
         }
     };
 
-    match (text(&path, "type"), text(&path, "replaceFullPath"), text(&path, "replacePrefixMatch")) {
+    match (
+        text(&path, "type"),
+        text(&path, "replaceFullPath"),
+        text(&path, "replacePrefixMatch"),
+    ) {
         (None, None, None) => Ok(None),
         (Some("ReplaceFullPath"), full, None) => Ok(Some(PathFilter::Full(checked(full)?))),
-        (Some("ReplacePrefixMatch"), None, _) if context.has_pattern => {
-            Err("ReplacePrefixMatch needs a PathPrefix match: for a regular expression, use the annotation \
-                 portcullis.dev/rewrite-target"
-                .into())
+        (Some("ReplacePrefixMatch"), None, _) if context.has_pattern => Err(
+            "ReplacePrefixMatch needs a PathPrefix match: for a regular expression, use the \
+                 annotation portcullis.dev/rewrite-target"
+                .into(),
+        ),
+        (Some("ReplacePrefixMatch"), None, prefix) => {
+            Ok(Some(PathFilter::Prefix(checked(prefix)?)))
         }
-        (Some("ReplacePrefixMatch"), None, prefix) => Ok(Some(PathFilter::Prefix(checked(prefix)?))),
         (None | Some("ReplaceFullPath" | "ReplacePrefixMatch"), ..) => Err(format!(
-            "{path} needs the type ReplaceFullPath with replaceFullPath, or ReplacePrefixMatch with \
-             replacePrefixMatch"
+            "{path} needs the type ReplaceFullPath with replaceFullPath, or ReplacePrefixMatch \
+             with replacePrefixMatch"
         )
         .into()),
         (Some(other), ..) => Err(format!("path changes of type {other} are not supported").into()),

@@ -92,7 +92,8 @@ fn check_filters(owner: &Field<'_>, is_redirected: bool, diagnostics: &mut Diagn
             "RequestMirror" => check_mirror(&filter.member("requestMirror"), diagnostics),
             "ExternalAuth" => {
                 if seen.contains("URLRewrite") {
-                    let message = "the Service gets the host and path of the client: list ExternalAuth before URLRewrite";
+                    let message = "the Service gets the host and path of the client: list \
+                                   ExternalAuth before URLRewrite";
                     warn(diagnostics, &filter, message);
                 }
                 auth_filter::check_size(&filter, diagnostics);
@@ -124,7 +125,8 @@ fn check_headers(modifier: &Field<'_>, direction: Direction, diagnostics: &mut D
             } else if sets_value && value.trim_ascii().is_empty() {
                 "has an empty value: set one, or use remove"
             } else if !seen.insert(name) {
-                "has several entries, which can override each other: keep one, with the values separated by commas"
+                "has several entries, which can override each other: keep one, with the values \
+                 separated by commas"
             } else {
                 continue;
             };

@@ -16,7 +16,8 @@ use crate::objects::{Field, Kind};
 use crate::routes::gateway::RuleMatch;
 use crate::routes::path_patterns::MAX_PATTERN_TEXT;
 
-/// Counts the regular expressions of one object, so that parsing ends where the store will refuse it anyway.
+/// Counts the regular expressions of one object, so that parsing ends where the store will refuse
+/// it anyway.
 #[derive(Default)]
 pub(super) struct PatternText(Cell<usize>);
 
@@ -46,8 +47,8 @@ const METHODS: [Method; 9] = [
 
 /// Decodes one entry of `matches`.
 ///
-/// For an invalid match, sets `unsupported` and returns a wider one, which takes few requests from other rules. A rule
-/// with a guard uses the module `covering` instead.
+/// For an invalid match, sets `unsupported` and returns a wider one, which takes few requests from
+/// other rules. A rule with a guard uses the module `covering` instead.
 pub(super) fn decode(
     kind: Kind,
     item: &Field<'_>,

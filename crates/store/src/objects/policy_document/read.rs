@@ -34,8 +34,8 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 /// Fields that identify the type of the document.
 const ABOUT_DOCUMENT: [&str; 3] = ["apiVersion", "kind", "@type"];
 
-/// As in the JSON form of protobuf, fields may have `snake_case` names, enums may be numbers, and null means the
-/// default.
+/// As in the JSON form of protobuf, fields may have `snake_case` names, enums may be numbers, and
+/// null means the default.
 ///
 /// # Errors
 /// The first problem in the document.
@@ -52,8 +52,8 @@ pub fn decode(document: &Element<'_>) -> Result<Authorization, DocumentError> {
     }
 }
 
-/// Scope and dry-run flag of an invalid document. `None` if they cannot be determined, for example because the name of
-/// `scope` may be misspelt.
+/// Scope and dry-run flag of an invalid document. `None` if they cannot be determined, for example
+/// because the name of `scope` may be misspelt.
 pub fn reach(document: &Element<'_>) -> Option<(Scope, bool)> {
     const BESIDE_SCOPE: [&str; 5] = ["name", "namespace", "action", "groups", "dryRun"];
 
@@ -273,8 +273,8 @@ fn list<T>(
         .into()
 }
 
-/// Fields of a protobuf message by their lowerCamelCase names. Invalid values are reported and replaced by the
-/// default; a document with errors is never used.
+/// Fields of a protobuf message by their lowerCamelCase names. Invalid values are reported and
+/// replaced by the default; a document with errors is never used.
 struct Message<'a> {
     fields: BTreeMap<String, Field<'a>>,
 }

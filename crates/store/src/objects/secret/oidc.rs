@@ -15,7 +15,8 @@ pub enum CredentialsError {
     #[error("has no text in the key {0}: it needs client-id, client-secret and cookie-secret")]
     Missing(&'static str),
     #[error(
-        "needs at least {MIN_COOKIE_SECRET} random bytes in the key {0}, as from `openssl rand -hex 32`"
+        "needs at least {MIN_COOKIE_SECRET} random bytes in the key {0}, as from `openssl rand \
+         -hex 32`"
     )]
     Weak(&'static str),
 }

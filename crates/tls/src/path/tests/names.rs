@@ -25,7 +25,8 @@ const PERMITTED: u8 = 0xa0;
 const EXCLUDED: u8 = 0xa1;
 const DNS: u8 = 0x82;
 
-/// Whether a client is accepted below an authority with this constraint, as a trust anchor and as an intermediate.
+/// Whether a client is accepted below an authority with this constraint, as a trust anchor and as
+/// an intermediate.
 fn judge(constraint: &[u8], leaf: impl Fn(&Authority) -> Vec<Der>) -> bool {
     let root = Authority::new("root");
     let constrained = root.constrained("constrained", constraint.to_vec());
@@ -141,7 +142,8 @@ fn constraints_on_directory_names() {
         (encode(0x30, b""), true),
     ] {
         let leaf = |authority: &Authority| chain(authority.leaf(&[]).common_name("web"));
-        // Further intermediates are not tested here, because their subject would be constrained as well.
+        // Further intermediates are not tested here, because their subject would be constrained as
+        // well.
         let judge = |effect| {
             let root = Authority::new("root");
             let constrained = root.constrained("constrained", constraint(effect, 0xa4, &base));

@@ -75,8 +75,8 @@ fn ed25519_pair() -> Pair {
     }
 }
 
-/// The other crate reads the clock itself, so times are far from now. Most values are valid, so that a token has few
-/// faults.
+/// The other crate reads the clock itself, so times are far from now. Most values are valid, so
+/// that a token has few faults.
 fn claims(now: Timestamp) -> impl Strategy<Value = Value> {
     let claim = |valid: Vec<Option<Value>>, invalid: Vec<Option<Value>>| prop_oneof![6 => select(valid), 1 => select(invalid)];
     let all = |values: Value| {

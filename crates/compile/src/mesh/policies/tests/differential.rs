@@ -1,5 +1,5 @@
-//! A naive evaluator, which applies the documented semantics to the JSON form of documents, must agree
-//! with the matcher everywhere.
+//! A naive evaluator, which applies the documented semantics to the JSON form of documents, must
+//! agree with the matcher everywhere.
 
 use proptest::collection::vec;
 use proptest::option;

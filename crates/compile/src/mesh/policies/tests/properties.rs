@@ -8,7 +8,8 @@ use proptest::sample::select;
 use super::differential::{any_connection, any_policy, any_workload, identities};
 use super::*;
 
-/// A PeerAuthentication or AuthorizationPolicy of some namespace, as a document, that is rarely invalid.
+/// A PeerAuthentication or AuthorizationPolicy of some namespace, as a document, that is rarely
+/// invalid.
 pub(super) fn any_object() -> impl Strategy<Value = String> {
     prop_oneof![peer_authentication(), authorization_policy()]
 }

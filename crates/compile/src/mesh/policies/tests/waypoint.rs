@@ -1,4 +1,5 @@
-//! Decisions at a waypoint, for the cases in Istio's references of AuthorizationPolicy and of its conditions.
+//! Decisions at a waypoint, for the cases in Istio's references of AuthorizationPolicy and of its
+//! conditions.
 
 use portcullis_base::diagnostics::Severity;
 use portcullis_snapshot::mesh::policies::{RequestAttributes, RequestPath};
@@ -46,8 +47,9 @@ fn at_api(policies: &Policies) -> Vec<&TargetedPolicy> {
         .collect()
 }
 
-/// `request` lists what differs from `GET /` of `new.td/ns/web/sa/app` to the host `api` on port 80: a path, a method,
-/// `tcp`, or `KEY=VALUE` with the key `id`, `port`, `host`, `claims` or the name of a header.
+/// `request` lists what differs from `GET /` of `new.td/ns/web/sa/app` to the host `api` on port
+/// 80: a path, a method, `tcp`, or `KEY=VALUE` with the key `id`, `port`, `host`, `claims` or the
+/// name of a header.
 fn allows(policies: &Policies, request: &str) -> bool {
     let (mut client, mut port, mut is_http) = (Some(id("new.td/ns/web/sa/app")), 80, true);
     let mut http = RequestAttributes {

@@ -31,7 +31,8 @@ impl HostBuilder<'_, '_> {
     ) -> PathMap<Arc<Route>> {
         let by_path = by_path(routes);
         let held = by_path.iter().filter_map(|(&(kind, path), candidates)| {
-            // A refused route has a wider pattern, which must not apply to the other routes with that path.
+            // A refused route has a wider pattern, which must not apply to the other routes with
+            // that path.
             let patterns = candidates
                 .iter()
                 .filter_map(|candidate| candidate.matched.pattern.as_ref());
@@ -75,7 +76,8 @@ impl HostBuilder<'_, '_> {
             .reserving(&reservations)
     }
 
-    /// Another namespace gets no requests of an older route by their content type, except pages from an open GRPCRoute.
+    /// Another namespace gets no requests of an older route by their content type, except pages
+    /// from an open GRPCRoute.
     fn remove_guests_of_other_kind(
         &mut self,
         ownership: Ownership<'_>,
@@ -99,8 +101,8 @@ impl HostBuilder<'_, '_> {
                 && owner.kind != oldest.owner.kind
                 && !owner.shares_namespace_with(&oldest.owner);
             if loses && ownership.is_guest(owner) {
-                let consequence =
-                    "does not get the requests for a path that an older route has: use a more specific match";
+                let consequence = "does not get the requests for a path that an older route has: \
+                                   use a more specific match";
                 self.found.extend(ownership.report(
                     owner.object(),
                     "spec.rules",
@@ -163,7 +165,8 @@ impl HostBuilder<'_, '_> {
         next
     }
 
-    /// The redirect of the oldest route with `app-root`. That of a guest applies if no other namespace serves `/`.
+    /// The redirect of the oldest route with `app-root`. That of a guest applies if no other
+    /// namespace serves `/`.
     fn app_root(
         &mut self,
         target: RuleTarget<'_>,
@@ -222,7 +225,8 @@ fn by_path<'a>(routes: &[&'a GatewayRoute]) -> ByPath<'a> {
     for candidate in routes.iter().copied().flat_map(Candidate::all) {
         let RuleMatch { kind, path, .. } = candidate.matched;
         let mut path = &**path;
-        // A final slash does not make a prefix more specific, so it must not take it from another namespace.
+        // A final slash does not make a prefix more specific, so it must not take it from another
+        // namespace.
         if *kind == PathMatch::Prefix {
             let first: &Candidate<'_> = prefixes
                 .entry(path.trim_end_matches('/'))

@@ -1,4 +1,5 @@
-//! Limits for the paths of guests: they get only requests for which their path is the more specific one.
+//! Limits for the paths of guests: they get only requests for which their path is the more specific
+//! one.
 
 use std::sync::Arc;
 
@@ -57,7 +58,8 @@ pub(super) fn outranks(one: &RouteSet, other: &RouteSet) -> bool {
         && one.owner.age_order() < other.owner.age_order()
 }
 
-/// Gives `/` to a default backend or a redirect, unless a rule of its namespace or an older rule has that path.
+/// Gives `/` to a default backend or a redirect, unless a rule of its namespace or an older rule
+/// has that path.
 pub(in crate::routing::hosts) fn claim_rest<'a>(
     ingresses: &HostIngresses<'_, '_>,
     claims: &mut PathClaims<'a>,
@@ -78,7 +80,8 @@ pub(in crate::routing::hosts) fn claim_rest<'a>(
     }
 }
 
-/// Removes the paths that differ from an older one of another namespace only in their type or in a final slash.
+/// Removes the paths that differ from an older one of another namespace only in their type or in a
+/// final slash.
 pub(super) fn remove_respellings(
     ingresses: &HostIngresses<'_, '_>,
     claims: &mut PathClaims<'_>,

@@ -83,7 +83,8 @@ proptest! {
             }
             world.compile();
         }
-        // The oldest has no Secret, the next an expired one; of two of one age the first by name wins.
+        // The oldest has no Secret, the next an expired one; of two of one age the first by name
+        // wins.
         world.expect(&["04"], &["HostConflict", "HostConflict", "HostConflict", "HostConflict", "SecretNotFound"]);
     }
 }

@@ -1,4 +1,5 @@
-//! A stream of HTTP/2 or HTTP/3 in place of a TCP connection: its end is a half close (RFC 9113, section 8.5).
+//! A stream of HTTP/2 or HTTP/3 in place of a TCP connection: its end is a half close (RFC 9113,
+//! section 8.5).
 
 use std::io;
 use std::pin::Pin;
@@ -24,7 +25,8 @@ pub struct ByteStream<'a, B, R> {
     receive: Option<B>,
     send: &'a mut R,
     unread: Bytes,
-    /// HTTP/3 requires the same data again until its frame is complete, which callers of `poll_write` do not promise.
+    /// HTTP/3 requires the same data again until its frame is complete, which callers of
+    /// `poll_write` do not promise.
     unsent: Bytes,
     sending: Sending,
     has_failed: bool,

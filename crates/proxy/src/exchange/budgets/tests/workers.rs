@@ -1,4 +1,5 @@
-//! One worker of many gets what a single worker gets, and all together stay within the limits of the process.
+//! One worker of many gets what a single worker gets, and all together stay within the limits of
+//! the process.
 
 use std::time::Duration;
 

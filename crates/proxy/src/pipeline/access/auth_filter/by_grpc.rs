@@ -372,7 +372,8 @@ fn bounded<T>(list: &[T]) -> Result<&[T], Failure> {
     }
 }
 
-/// For any `message`, a denial is no success, and approval replaces what it sets and leaves the framing alone.
+/// For any `message`, a denial is no success, and approval replaces what it sets and leaves the
+/// framing alone.
 #[cfg(any(test, feature = "testing"))]
 pub fn check_invariants(message: &[u8]) {
     let length = u32::try_from(message.len())

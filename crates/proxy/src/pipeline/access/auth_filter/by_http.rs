@@ -1,4 +1,5 @@
-//! The protocol `HTTP`: the Service gets the method and the path of the request, and allows it with 200.
+//! The protocol `HTTP`: the Service gets the method and the path of the request, and allows it
+//! with 200.
 
 use std::time::Duration;
 

@@ -54,8 +54,8 @@ pub enum Failure {
     BufferFull,
 }
 
-/// Whether a client, or the `auth-url` of another route, could take a response with this status for that of the
-/// backend.
+/// Whether a client, or the `auth-url` of another route, could take a response with this status for
+/// that of the backend.
 pub fn resembles_success(status: StatusCode) -> bool {
     status.as_u16() < 300 || status == StatusCode::NOT_MODIFIED
 }
@@ -74,7 +74,8 @@ impl Denial {
 
         let status = match status {
             _ if resembles_success(status) => StatusCode::FORBIDDEN,
-            // gRPC clients cannot follow a redirect to a login page, and read most other statuses as an outage.
+            // gRPC clients cannot follow a redirect to a login page, and read most other statuses
+            // as an outage.
             _ if grpc.is_some() && status.is_redirection() => StatusCode::UNAUTHORIZED,
             _ if grpc.is_some() && status != StatusCode::UNAUTHORIZED => StatusCode::FORBIDDEN,
             _ => status,

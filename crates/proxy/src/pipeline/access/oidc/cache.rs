@@ -43,7 +43,8 @@ impl OpenSession {
         self.session.fields()
     }
 
-    /// The fields of a connection, and those about the user. Further requests of that connection reuse the result.
+    /// The fields of a connection, and those about the user. Further requests of that connection
+    /// reuse the result.
     pub fn added_to(&self, about_client: &Rc<ClientFields>) -> Rc<ClientFields> {
         let [given, all] = match self.fields.take() {
             Some([given, all]) if Rc::ptr_eq(&given, about_client) => [given, all],

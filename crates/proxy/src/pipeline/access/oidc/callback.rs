@@ -1,5 +1,5 @@
-//! The redirect URI: ends a flow with a session, or with an error. It never starts another flow in place of one that
-//! failed, so a browser cannot loop.
+//! The redirect URI: ends a flow with a session, or with an error. It never starts another flow in
+//! place of one that failed, so a browser cannot loop.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -94,7 +94,8 @@ impl Callback {
         context.record.route = Some(route.clone());
 
         if flow.has_expired(clock::now()) {
-            // The user has left the provider's page open. The next flow is a fresh one, so this happens only once.
+            // The user has left the provider's page open. The next flow is a fresh one, so this
+            // happens only once.
             return Err(back_to_page(&flow, &origin, Reason::SignIn));
         }
         if !flow.is_of_browser(context.own_cookies.as_ref()) {
@@ -115,8 +116,8 @@ impl Callback {
             .map(|open| &open.session)
             .filter(|session| session.started >= flow.started);
 
-        // A browser that has logged in since keeps its session. Its code must not be redeemed again,
-        // because a provider that sees a code twice revokes its tokens.
+        // A browser that has logged in since keeps its session. Its code must not be redeemed
+        // again, because a provider that sees a code twice revokes its tokens.
         if let Some(session) = newer {
             let has_failed = error.as_ref().is_some_and(|error| error != "access_denied");
             if is_redeemed_for(session, code.as_deref()) || has_failed {
@@ -258,7 +259,8 @@ impl Callback {
                 let issuer = &*client.provider.issuer;
                 tracing::warn!(
                     issuer,
-                    "the provider sent no refresh token, so the session ends after oidc-renew-interval: allow the client that grant"
+                    "the provider sent no refresh token, so the session ends after \
+                     oidc-renew-interval: allow the client that grant"
                 );
             }
         }

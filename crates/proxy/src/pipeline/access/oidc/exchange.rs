@@ -1,5 +1,5 @@
-//! The requests of the gateway to the provider that turn an authorization code or a refresh token into the
-//! claims of a user.
+//! The requests of the gateway to the provider that turn an authorization code or a refresh token
+//! into the claims of a user.
 
 use std::fmt::Display;
 use std::rc::Rc;
@@ -144,7 +144,8 @@ impl Exchange<'_> {
         }
     }
 
-    /// What a session keeps of `response`, in place of `before`. `None` if the client needs no tokens.
+    /// What a session keeps of `response`, in place of `before`. `None` if the client needs no
+    /// tokens.
     pub fn tokens_to_keep(&self, response: &TokenResponse, before: Tokens) -> Option<Tokens> {
         let options = &self.client.options;
         if options.renewal.is_none() && options.token_field.is_none() {

@@ -1,7 +1,8 @@
 //! A login between the redirect to the provider and the callback.
 //!
-//! It travels in `state`, so tabs do not overwrite each other. A small cookie ties it to its browser. All flows of a
-//! browser use the one that it already has, so these cookies do not pile up.
+//! It travels in `state`, so tabs do not overwrite each other. A small cookie ties it to its
+//! browser. All flows of a browser use the one that it already has, so these cookies do not pile
+//! up.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
@@ -26,7 +27,8 @@ pub struct Flow {
     pub started: Timestamp,
     /// The random part of PKCE and `nonce`.
     secret: [u8; 32],
-    /// The hash of the cookie. Another namespace on the host can open its own flows, and must not learn the value.
+    /// The hash of the cookie. Another namespace on the host can open its own flows, and must not
+    /// learn the value.
     browser: [u8; 32],
     /// Path and query of the page that the user requested.
     target: String,
@@ -109,7 +111,8 @@ impl Flow {
             .any(|(_, value)| verify_slices_are_equal(hash(value).as_ref(), &self.browser).is_ok())
     }
 
-    /// The URL of the page. It is absolute, so that no path such as `//other.example` leaves the host.
+    /// The URL of the page. It is absolute, so that no path such as `//other.example` leaves the
+    /// host.
     pub fn page(&self, origin: &str) -> Option<HeaderValue> {
         HeaderValue::try_from(format!("{origin}{}", self.target)).ok()
     }

@@ -10,8 +10,9 @@ use super::testing::{HOST, login, returned};
 use super::{form, session};
 use crate::exchange::own_cookies::{self, SetCookies};
 
-/// A `Cookie` field or the query of a callback, with `ID` for that of the client. Nothing opens without the key, no
-/// cookie of the login is left for the backend, and any browser can start a flow.
+/// A `Cookie` field or the query of a callback, with `ID` for that of the client. Nothing opens
+/// without the key, no cookie of the login is left for the backend, and any browser can start a
+/// flow.
 pub fn login_request(bytes: &[u8]) {
     let client = login("shop", "sub").client;
     let text = String::from_utf8_lossy(bytes).replace("ID", &client.id);

@@ -1,5 +1,5 @@
-//! Deletes the sessions of a browser, and sends it to the provider, which would otherwise log it in again unasked
-//! (OpenID Connect RP-Initiated Logout).
+//! Deletes the sessions of a browser, and sends it to the provider, which would otherwise log it in
+//! again unasked (OpenID Connect RP-Initiated Logout).
 
 use std::sync::Arc;
 

@@ -1,9 +1,10 @@
 //! Renewal of a session by its refresh token (OpenID Connect Core, section 12).
 //!
-//! Replicas share no state, and a provider may accept a refresh token only once. So they take turns: the one that got
-//! the tokens renews them after half of their validity, and each other one at a time of its own in the last quarter.
-//! For an active user, the next cookie arrives before a second replica tries. After a pause it is every replica's
-//! turn, and the one that loses has the browser [`repeat`] its request with the cookie of the winner.
+//! Replicas share no state, and a provider may accept a refresh token only once. So they take
+//! turns: the one that got the tokens renews them after half of their validity, and each other one
+//! at a time of its own in the last quarter. For an active user, the next cookie arrives before a
+//! second replica tries. After a pause it is every replica's turn, and the one that loses has the
+//! browser [`repeat`] its request with the cookie of the winner.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -43,7 +44,8 @@ pub struct Renewed {
     /// `None` if the provider has ended it.
     pub session: Option<Rc<OpenSession>>,
     pub cookies: Option<RenewedCookies>,
-    /// The provider refused the token while this request waited. Another replica can have used it a moment ago.
+    /// The provider refused the token while this request waited. Another replica can have used it a
+    /// moment ago.
     pub may_have_raced: bool,
 }
 
@@ -178,7 +180,8 @@ fn sealed_size(session: &Session) -> usize {
     serde_json::to_vec(session).map_or(0, |json| json.len() * 4 / 3)
 }
 
-/// A redirect to the same URL, which arrives after the response of another replica. `None` unless a browser follows it.
+/// A redirect to the same URL, which arrives after the response of another replica. `None` unless a
+/// browser follows it.
 pub async fn repeat(request: &ClientRequest<'_>) -> Option<Box<Refusal>> {
     let is_of_browser = request
         .headers()

@@ -18,7 +18,8 @@ use crate::exchange::own_cookies::{self, SetCookies};
 const COOKIE: &str = "session-";
 /// Browsers drop a cookie whose name and value exceed 4,096 bytes.
 pub const PART_SIZE: usize = 4000;
-/// A session of this size still leaves room for others in a request of 16 KiB, where load balancers have their limit.
+/// A session of this size still leaves room for others in a request of 16 KiB, where load balancers
+/// have their limit.
 const MAX_PARTS: usize = 3;
 /// Seconds after a login in which a denial is final.
 const DENIAL_LIFETIME: u64 = 60;
@@ -38,7 +39,8 @@ pub struct Session {
     /// The claims that met a condition on the host, with the values that one names.
     #[serde(rename = "c")]
     pub claims: BTreeMap<String, BTreeSet<String>>,
-    /// The claims that conditions name and the provider did not send, each with whether it had too many values.
+    /// The claims that conditions name and the provider did not send, each with whether it had too
+    /// many values.
     #[serde(rename = "m", skip_serializing_if = "BTreeMap::is_empty")]
     pub missing: BTreeMap<String, bool>,
     #[serde(rename = "k", skip_serializing_if = "Option::is_none")]
@@ -87,7 +89,8 @@ impl Tokens {
 pub enum Verdict {
     Allowed,
     Denied,
-    /// Denied, but another login could change that: the rule may be new, or the user in a new group.
+    /// Denied, but another login could change that: the rule may be new, or the user in a new
+    /// group.
     Outdated,
     Expired,
 }
@@ -141,9 +144,13 @@ impl Session {
 
         match (name, self.missing.get(name)) {
             (EMAIL | EMAIL_DOMAIN, _) if self.email().is_empty() => {
-                "the provider has not verified its e-mail address (claims email, and email_verified or xms_edov)".into()
+                "the provider has not verified its e-mail address (claims email, and \
+                 email_verified or xms_edov)"
+                    .into()
             }
-            (_, Some(true)) => format!("it has so many {name} that the provider left out this claim"),
+            (_, Some(true)) => {
+                format!("it has so many {name} that the provider left out this claim")
+            }
             (_, Some(false)) => format!("the provider sent no claim {name}"),
             (EMAIL_DOMAIN, None) => "the domain of its claim email does not give access".into(),
             (_, None) => format!("its claim {name} does not give access"),

@@ -1,4 +1,5 @@
-//! The logins of a host. Those with the same client share a session, which must have the claims that any of them names.
+//! The logins of a host. Those with the same client share a session, which must have the claims
+//! that any of them names.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! What a session keeps of the claims of a user: the fields for backends, and what the rules of the host name.
+//! What a session keeps of the claims of a user: the fields for backends, and what the rules of the
+//! host name.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ const EMAIL_VERIFIED: &str = "email_verified";
 /// Work units for comparing one value of a claim with a condition.
 const VALUE_COST: usize = 100;
 
-/// Whether the ID token lacks a claim that the configuration names. `logins` are those that share the session.
+/// Whether the ID token lacks a claim that the configuration names. `logins` are those that share
+/// the session.
 pub fn lacks_required(claims: &Claims, client: &OidcClient, logins: &[Arc<OidcLogin>]) -> bool {
     let lacks = |condition: &Condition| match &*condition.name {
         EMAIL | EMAIL_DOMAIN => lacks_address(claims),
@@ -35,7 +37,8 @@ pub fn lacks_address(claims: &Claims) -> bool {
     claims.text(EMAIL).is_none() || !claims.as_map().contains_key(EMAIL_VERIFIED)
 }
 
-/// Adds the claims of a UserInfo response. `None` if it is about another user (OpenID Connect Core, section 5.3.2).
+/// Adds the claims of a UserInfo response. `None` if it is about another user (OpenID Connect Core,
+/// section 5.3.2).
 pub fn completed(claims: &Claims, info: &Claims) -> Option<Claims> {
     if claims.text("sub")? != info.text("sub")? {
         return None;
@@ -148,7 +151,8 @@ fn conditions(logins: &[Arc<OidcLogin>]) -> impl Iterator<Item = &Condition> {
     logins.iter().flat_map(|login| &login.conditions)
 }
 
-/// The e-mail address and its domain, if the provider has verified it and no parser could find another domain in it.
+/// The e-mail address and its domain, if the provider has verified it and no parser could find
+/// another domain in it.
 fn verified_address(claims: &Claims) -> Option<(&str, &str)> {
     // Some providers send the boolean as a string.
     let is_true = |value: &Value| *value == true || *value == "true";

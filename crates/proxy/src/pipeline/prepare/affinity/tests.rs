@@ -35,8 +35,8 @@ fn with(value: &str) -> Fields {
     Fields::from_iter([(COOKIE, HeaderValue::from_str(&field).unwrap())])
 }
 
-/// Sends a request with `cookie` while the endpoints in `down` are unreachable. Returns the endpoint that responds
-/// and the value of the new cookie, if any.
+/// Sends a request with `cookie` while the endpoints in `down` are unreachable. Returns the
+/// endpoint that responds and the value of the new cookie, if any.
 fn send(
     cluster: &Cluster,
     affinity: &Affinity,

@@ -16,8 +16,8 @@ use crate::exchange::budgets::shares::Share;
 
 /// Minimum size of output frames while more input is available, in bytes.
 const PIECE: usize = 16 * 1024;
-/// Base-2 logarithm of the window size of brotli and zstd: 512 KiB, like in nginx. An encoder needs a few times as
-/// much memory.
+/// Base-2 logarithm of the window size of brotli and zstd: 512 KiB, like in nginx. An encoder needs
+/// a few times as much memory.
 const WINDOW: u32 = 19;
 /// Bytes of the buffer between the brotli encoder and its output.
 const BROTLI_BUFFER: usize = 4096;
@@ -46,8 +46,8 @@ enum Codec {
 }
 
 impl BodyEncoder {
-    /// The most memory that an encoder takes for a body of `length` bytes. The tables of the higher levels are
-    /// allocated at once; the window grows with the body.
+    /// The most memory that an encoder takes for a body of `length` bytes. The tables of the higher
+    /// levels are allocated at once; the window grows with the body.
     pub fn size(coding: Coding, level: u32, length: Option<u64>) -> usize {
         let (tables, per_byte) = match (coding, level) {
             (Coding::Gzip, _) => (384 << 10, 0),
@@ -103,7 +103,8 @@ impl BodyEncoder {
         self.codec.is_none() && self.trailers.is_none()
     }
 
-    /// Like [`Self::poll_frame`], but yields between frames, because the highest levels take seconds per megabyte.
+    /// Like [`Self::poll_frame`], but yields between frames, because the highest levels take
+    /// seconds per megabyte.
     pub fn poll_in_turns<B: Body<Data = Bytes> + Unpin>(
         &mut self,
         cx: &mut Context<'_>,
@@ -138,7 +139,8 @@ impl BodyEncoder {
                 Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
                 Poll::Ready(None) => return Poll::Ready(self.finish().map(Ok)),
                 Poll::Pending if !self.is_unflushed => return Poll::Pending,
-                // The client gets all data that the backend has sent: it may be a server-sent event.
+                // The client gets all data that the backend has sent: it may be a server-sent
+                // event.
                 Poll::Pending => {
                     self.is_unflushed = false;
                     let _ = codec.writer().flush();

@@ -102,7 +102,8 @@ fn render(
     })
 }
 
-/// The response in place of one with the status `error`, and its status if that differs from the one of `return`.
+/// The response in place of one with the status `error`, and its status if that differs from the
+/// one of `return`.
 pub fn take(
     replies: Vec<ErrorReply>,
     error: StatusCode,

@@ -1,4 +1,5 @@
-//! The route of a request that has entered a `location`, or whose snippet has chosen another backend.
+//! The route of a request that has entered a `location`, or whose snippet has chosen another
+//! backend.
 //!
 //! It is derived for each such request, so the later stages need not know about locations.
 

@@ -1,4 +1,5 @@
-//! Enters the `location` blocks of snippets. As in nginx, only the statements of the innermost block run.
+//! Enters the `location` blocks of snippets. As in nginx, only the statements of the innermost
+//! block run.
 
 use http::StatusCode;
 use portcullis_snapshot::routing::hosts::Route;

@@ -37,7 +37,8 @@ impl Body for Streamed {
     }
 }
 
-/// Never reads the body of a PUT, and reads others completely. Also returns the number of connections.
+/// Never reads the body of a PUT, and reads others completely. Also returns the number of
+/// connections.
 async fn ignoring_puts(settings: Builder) -> (SocketAddr, Rc<Cell<usize>>) {
     let connections = Rc::new(Cell::new(0));
     let count = connections.clone();
@@ -133,7 +134,8 @@ async fn bodies_without_a_length_share_a_connection_if_they_arrive_whole() {
     assert_eq!(connections.get(), 1);
 }
 
-/// Reads only the first stream of the first connection. Returns credit after half of a window, as nghttp2 does.
+/// Reads only the first stream of the first connection. Returns credit after half of a window, as
+/// nghttp2 does.
 async fn reading_one_stream(
     mut stream: TcpStream,
     is_first: bool,

@@ -599,7 +599,8 @@ async fn sends_no_requests_on_connections_that_timed_out() {
     );
 }
 
-/// Serves the first `requests` of each connection, and then sends a graceful GOAWAY once it has `awaited` bytes of DATA.
+/// Serves the first `requests` of each connection, and then sends a graceful GOAWAY once it has
+/// `awaited` bytes of DATA.
 async fn serve_only(mut stream: TcpStream, requests: u32, awaited: u32) -> std::io::Result<()> {
     use crate::testing::frames::{DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, frame};
     stream.write_all(&NO_SETTINGS).await?;
