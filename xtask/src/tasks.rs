@@ -48,7 +48,7 @@ const TASKS: [(&str, &str); 11] = [
 
 pub fn plan(arguments: &[&str]) -> Result<Plan, Usage> {
     let usage = Usage::new(SYNOPSIS, TASKS);
-    // Tasks add the separator where it belongs.
+    // A `--` from the user is dropped, because each task inserts its own where Cargo expects it.
     let arguments: Vec<_> = arguments
         .iter()
         .copied()
@@ -56,7 +56,7 @@ pub fn plan(arguments: &[&str]) -> Result<Plan, Usage> {
         .collect();
     match &arguments[..] {
         ["ci", "--release", .., last] if is_help(last) => ci::plan(&["--release", "--help"]),
-        // A script would get the flag only after its builds.
+        // Passed on to a script, `--help` would be answered only after all builds of the task.
         [task, _, rest @ ..] if rest.iter().any(|it| it.starts_with('-') && is_help(it)) => {
             plan(&[task, "--help"])
         }

@@ -218,6 +218,8 @@ impl CaFiles {
         self.assemble(&format, now).map(Some).map_err(material)
     }
 
+    /// The set of file names in use. `tls.crt` takes precedence. A `tls.key` without any other key
+    /// selects its set too, so that the error names the files that this set lacks.
     fn format(&self) -> Format {
         if self.has(TLS.certificate) || (self.has(TLS.key) && !self.has(CACERTS.key)) {
             TLS

@@ -210,11 +210,21 @@ impl Published {
         let is_edit = current.is_some_and(|root| {
             root.material.certificate == material.certificate && root.rollover == material.rollover
         });
+        if is_edit {
+            return Ok(());
+        }
+
+        // Workloads no longer trust the key of such a backup. It stays as the operator restored it,
+        // and `admit` decides whether it may sign.
+        if !self.roots().has_key_of(&material.certificate) {
+            return Ok(());
+        }
+
+        // Configured roots are added at each load. In the Secret, they would outlive their option.
         let missing = self
             .roots_missing_from_backup(material.edition(), &material.roots, options, now)
             .without(&options.extra_roots);
-        let is_signer_published = self.roots().has_key_of(&material.certificate);
-        if is_edit || missing.is_empty() || !is_signer_published {
+        if missing.is_empty() {
             return Ok(());
         }
 

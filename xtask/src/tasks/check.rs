@@ -8,7 +8,8 @@ use crate::requirements::{
 use crate::step::Step;
 
 pub fn menu() -> Menu {
-    // With the features of `clippy`, the dependencies are not checked again.
+    // `--workspace` enables the same features of the dependencies as in the choice `clippy`, so
+    // Cargo does not check them a second time.
     let rustdoc = Step::new("cargo doc --locked --workspace --no-deps --lib")
         .env("RUSTDOCFLAGS", "-Dwarnings");
 

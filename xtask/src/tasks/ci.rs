@@ -27,6 +27,7 @@ fn for_each_change() -> Menu {
         .then(e2e::release())
         .then(e2e::node().args(&["test_nginx_preset"]));
 
+    // The `early` stages run while the tools for the others are built in the background.
     Menu::new("ci [--quick | STAGE | --release [STAGE]]")
         .choice(
             "lint",

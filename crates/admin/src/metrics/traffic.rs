@@ -125,6 +125,7 @@ fn collect_traffic<'a>(snapshot: &'a Snapshot, workers: &'a [Arc<WorkerStats>]) 
         .iter()
         .flat_map(|worker| worker.unrouted.counters())
         .collect();
+    // ingress-nginx counts requests for unknown hosts only with `metrics-per-undefined-host`.
     if !unrouted.is_empty() && (!as_nginx || settings.metrics_per_undefined_host) {
         traffic.insert(RouteLabels::unrouted(), unrouted);
     }

@@ -55,8 +55,8 @@ pub struct HostVerdict {
     pub problems: Box<[Arc<Problem>]>,
     /// Until then, errors in the traffic are attributed to a known problem.
     explained_until: Timestamp,
-    /// Until then, only a new configuration, a failing endpoint or errors in the traffic can change
-    /// the verdict.
+    /// Until then, only a new configuration, a failing endpoint, a DNS outage or errors in the
+    /// traffic can change the verdict.
     steady_until: Timestamp,
 }
 
@@ -92,7 +92,8 @@ impl Survey {
             .map(|verdict| &verdict.host.pattern);
         let hosts: Vec<_> = hosts.chain(history.hosts_with_errors()).collect();
 
-        let has_outage = self
+        // A DNS outage is recorded by name, so it is not known which hosts it affects.
+        let has_dns_outage = self
             .configuration
             .last_addresses
             .as_ref()
@@ -101,7 +102,7 @@ impl Survey {
         // checks relays.
         let is_clock_set_back = now < self.at;
         let affects_most = 2 * hosts.len() >= self.verdicts.len();
-        if is_clock_set_back || has_outage || !self.relays.is_empty() || affects_most {
+        if is_clock_set_back || has_dns_outage || !self.relays.is_empty() || affects_most {
             return Affected::All;
         }
         Affected::Hosts(hosts.into_iter().cloned().collect())

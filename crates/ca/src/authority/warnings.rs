@@ -88,6 +88,7 @@ impl Authority {
             }
         }
 
+        // The inherited list of a former issuer needs no action: it is dropped in time.
         let inherits_own_list = self
             .inherited
             .lists

@@ -127,6 +127,7 @@ impl DirectoryStore {
             for path in object_files(&namespace)? {
                 let Some(name) = name_of(&path) else { continue };
                 let (version, parsed) = match read(&path) {
+                    // The file was deleted after the folder was listed.
                     Ok(None) => continue,
                     Ok(Some(bytes)) => {
                         let parsed =

@@ -118,6 +118,7 @@ impl Addresses {
             (Origin::Nodes { .. }, Some(refusal)) => {
                 format!("the nodes of the gateway cannot be read: {refusal}. Check the RBAC rules")
             }
+            // This is normal outside a cluster, where the gateway has no pods and so no nodes.
             (Origin::Nodes { .. }, None) => return None,
         };
         Some(general_warning(

@@ -131,6 +131,8 @@ impl Services {
 
             let desired = desired(service, &template, observed.as_ref(), &mut taken_ports);
             let state = self.states.entry(service.name.clone()).or_default();
+            // The API server adds defaults, so `observed` cannot be compared with `desired`. Each
+            // is compared with its value after the last write.
             if state.applied.as_ref() == Some(&desired) && state.observed == observed {
                 continue;
             }
