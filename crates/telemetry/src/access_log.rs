@@ -192,7 +192,8 @@ impl AccessLogs {
     /// Its descriptor could not be copied, or the thread could not be started.
     pub fn standard() -> std::io::Result<Self> {
         let out = File::from(stdout().as_fd().try_clone_to_owned()?);
-        // A regular file takes any write as a whole.
+        // Two generations can share the output. A write to a regular file is atomic at any size,
+        // but a write to a pipe only up to `PIPE_BUF`.
         let is_file = out.metadata().is_ok_and(|metadata| metadata.is_file());
         let size = if is_file {
             usize::MAX

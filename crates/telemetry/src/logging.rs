@@ -140,9 +140,10 @@ fn targets(level: LogLevel) -> Targets {
         .with_default(level.min(LevelFilter::WARN))
         // A prefix of the names of all crates of the workspace.
         .with_target("portcullis", level)
-        // Any client can cause its warnings.
+        // Any client can cause warnings of the QUIC library, and so could fill the log.
         .with_target("quinn_proto", LevelFilter::ERROR)
-        // Any DNS server can. A failed lookup is reported with its backend.
+        // Any DNS server can cause messages of the resolver. The gateway reports a failed lookup
+        // itself, with its backend.
         .with_target("hickory", LevelFilter::OFF)
 }
 

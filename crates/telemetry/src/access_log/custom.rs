@@ -138,7 +138,8 @@ impl Line<'_> {
                 digits::address(self.out, entry.client);
             }
             Variable::Endpoint => match entry.upstream {
-                // Unlike `upstreams`, the entry also has it if the client left before the response.
+                // A single endpoint is taken from the entry, because `upstreams` lacks it if the
+                // client left before the response.
                 Some(endpoint) if details.earlier_upstreams.is_empty() => {
                     endpoint.write(self.out, |out, name| self.escape.write(out, name))
                 }
@@ -179,6 +180,7 @@ impl Line<'_> {
                 None => self.write_escaped(b""),
             },
             Variable::AlternativeBackend => match details.canary {
+                // As in ingress-nginx, the empty name of the main backend does not become `-`.
                 Some(name) => self.escape.write(self.out, name.as_bytes()),
                 None => self.write_escaped(b""),
             },

@@ -30,14 +30,16 @@ pub fn milliseconds(out: &mut Vec<u8>, duration: Duration) {
     thousandths::<1_000>(out, duration, || duration.as_secs_f64() * 1e3);
 }
 
-/// `STEP` is the last decimal in nanoseconds. Halfway between two steps, the error of `float`
-/// decides.
+/// Writes the same text as `{:.3}` does for `float()`. `STEP` is the unit of the last decimal, in
+/// nanoseconds.
 fn thousandths<const STEP: u64>(
     out: &mut Vec<u8>,
     duration: Duration,
     float: impl FnOnce() -> f64,
 ) {
     let nanos = duration.as_nanos() as u64;
+    // For a long duration, or halfway between two steps, the rounding error of the float decides
+    // the last decimal. Integers cannot reproduce that.
     if duration > EXACT || nanos % STEP == STEP / 2 {
         // Writing into a vector cannot fail.
         _ = write!(out, "{:.3}", float());
@@ -94,7 +96,7 @@ fn ipv4(out: &mut Vec<u8>, address: Ipv4Addr) {
     for octet in address.octets() {
         let (text, length) = OCTETS[usize::from(octet)];
         let end = out.len() + usize::from(length);
-        // A copy of constant length needs no call.
+        // Copying all four bytes and truncating avoids a call of `memcpy`.
         out.extend_from_slice(&text);
         out.truncate(end);
     }

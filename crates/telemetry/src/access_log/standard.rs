@@ -16,7 +16,8 @@ pub fn text(out: &mut Vec<u8>, time: &Time, entry: &AccessLogEntry<'_>) {
     out.push(b' ');
     out.extend_from_slice(entry.protocol.scheme(entry.tls).as_bytes());
     out.extend_from_slice(b"://");
-    // `escape_default` also escapes `'`, so a host with one cannot be copied.
+    // A valid host is ASCII, so it is escaped more strictly than the path: `escape_default` also
+    // escapes printable Unicode and `'`. The first branch is a shortcut with the same result.
     if escape::is_plain(entry.host) && !entry.host.contains(&b'\'') {
         out.extend_from_slice(entry.host);
     } else {

@@ -56,7 +56,8 @@ fn count_lines(text: &[u8]) -> u64 {
     memchr_iter(b'\n', text).count() as u64
 }
 
-/// The lines for one write. During a restart, two generations share the output.
+/// The whole lines that fit into `size` bytes, or the first line if it is longer. During a restart
+/// two generations share the output, so a write must not end within a line.
 fn first_lines(text: &[u8], size: usize) -> &[u8] {
     let Some(start) = text.get(..size) else {
         return text;
@@ -75,7 +76,7 @@ struct Output<'a, W> {
 impl<W: Write> Output<'_, W> {
     /// Leaves in `rest` what was not written.
     fn write_lines(&mut self, rest: &mut &[u8]) -> io::Result<()> {
-        // The start of a lost line must not spoil the next one.
+        // A failed write has left a partial line. It is ended, so that the next one stands alone.
         if self.is_within_line {
             self.write(b"\n")?;
             self.is_within_line = false;

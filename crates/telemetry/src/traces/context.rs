@@ -27,7 +27,8 @@ impl TraceContext {
         let span_id = next(16)?;
         let flags = next(2)?;
 
-        // Later versions may append fields.
+        // W3C Trace Context forbids the version `ff` and IDs of all zeros. Only versions after `00`
+        // may append fields.
         let is_valid = version != 0xff
             && (version > 0 || fields.next().is_none())
             && trace_id != 0

@@ -214,6 +214,7 @@ impl Exporter {
             }
             Reply::Retry { delay, error } => {
                 // The first failure is normal: collectors close connections when they restart.
+                // It is only logged if the collector requests a longer pause than the usual one.
                 if (attempt > 0 || *delay > RETRY.first) && self.is_new(Trouble::Unavailable) {
                     tracing::warn!(
                         collector,
