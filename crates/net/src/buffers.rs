@@ -75,6 +75,7 @@ pub fn size_queue(stream: &TcpStream) {
     }
 }
 
+/// Shortens the send queue with `TCP_NOTSENT_LOWAT`, whether or not memory is scarce.
 pub fn limit_unsent(stream: &TcpStream) {
     // Without the option, the queue is only longer.
     let _ = SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT.min(SIZES.get().queue));

@@ -19,6 +19,8 @@ static ADMIN_PORT: AtomicU16 = AtomicU16::new(0);
 /// Source addresses of the connections of this process to its admin port.
 static SOURCES: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
 
+/// Connects with `TCP_NODELAY`, and records a connection to the admin port of this process. The
+/// caller applies a timeout.
 pub async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(address).await?;
     // A small frame must not wait for the acknowledgement of the one before it.

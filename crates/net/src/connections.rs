@@ -263,6 +263,7 @@ impl OpenConnection {
         }
     }
 
+    /// No request is in progress. The idle time starts again with each call.
     pub fn set_idle(&self) {
         let was_busy = self
             .idle_since

@@ -169,6 +169,7 @@ impl Deadlines {
         true
     }
 
+    /// Returns a deadline `duration` from now. It wakes no task before it is polled.
     pub fn deadline(&self, duration: Duration) -> Deadline {
         Deadline {
             table: self.clone(),
@@ -217,6 +218,7 @@ pub struct Deadline {
 }
 
 impl Deadline {
+    /// Ready once the deadline has passed. Otherwise registers the task, and resumes the interval.
     pub fn poll_passed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.table.now() >= self.at {
             return Poll::Ready(());

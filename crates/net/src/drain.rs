@@ -79,6 +79,7 @@ impl Drain {
         self.watch_for(OpenConnection::uncounted())
     }
 
+    /// Watches the signal, and also whether `connection` alone is retired or evicted.
     pub fn watch_for(&self, connection: Rc<OpenConnection>) -> DrainWatch {
         DrainWatch {
             drain: self.clone(),
@@ -114,6 +115,7 @@ impl DrainWatch {
         self.started() || self.connection.is_evicted()
     }
 
+    /// Ready when the worker drains or this connection is retired. Only the drain wakes the task.
     pub fn poll_started(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.started() {
             return Poll::Ready(());

@@ -76,6 +76,7 @@ pub struct Turns {
 }
 
 impl Turns {
+    /// The place of a new stream, which counts as if it had taken the latest turn.
     pub fn place(&self, id: u64, priority: Priority) -> Place {
         Place {
             priority,

@@ -71,6 +71,7 @@ impl RoundTrip {
         }
     }
 
+    /// The round trip of a distant peer. `None` for a near one, and while it is being measured.
     #[inline]
     pub fn distance(self) -> Option<Duration> {
         if let Self::Distant(round_trip) = self {

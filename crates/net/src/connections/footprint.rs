@@ -50,6 +50,8 @@ pub struct Footprint {
 }
 
 impl Footprint {
+    /// `held` is the memory of the protocol server in bytes, to which the queues of `socket` are
+    /// added.
     pub(super) fn of(socket: Option<RawFd>, held: usize) -> Self {
         let queued = socket.and_then(socket_buffers).unwrap_or(0) as usize;
         // The backend's side of a stalled exchange is full too.

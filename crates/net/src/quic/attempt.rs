@@ -57,6 +57,7 @@ impl Attempt {
         }
     }
 
+    /// Responds with CONNECTION_REFUSED, so that the client does not wait for a timeout.
     pub fn refuse(mut self) {
         let Some(incoming) = self.incoming.take() else {
             return;

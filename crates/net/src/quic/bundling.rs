@@ -27,6 +27,7 @@ pub struct Bundling {
 }
 
 impl Bundling {
+    /// Records a new request, whose response pending packets can wait for.
     pub fn accepted(&mut self) {
         self.used_streams += 1;
         self.has_requests = true;
@@ -52,6 +53,8 @@ impl Bundling {
         deadline
     }
 
+    /// Ends the wait after packets were sent. They have returned the credit for closed streams, so
+    /// only `open_streams` still count against the limit of the client.
     pub fn sent(&mut self, open_streams: usize) {
         *self = Self {
             used_streams: open_streams,

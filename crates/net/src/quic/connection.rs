@@ -60,6 +60,7 @@ impl QuicConnection {
         }
     }
 
+    /// A handle that reports the memory of the connection without keeping it alive.
     pub fn buffers(&self) -> Weak<dyn HoldsMemory> {
         Rc::<RefCell<QuicState>>::downgrade(&self.state)
     }
@@ -133,6 +134,7 @@ impl QuicConnection {
             let timeout = state.quic.poll_timeout();
             Some(timeout.map_or(until, |timeout| timeout.min(until)))
         } else {
+            // Stream credit has gone out with the packets, so closed streams no longer count.
             let open_streams = state.quic.streams().send_streams();
             state.bundling.sent(open_streams);
             if self.blocked.is_some() {

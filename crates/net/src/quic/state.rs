@@ -89,6 +89,8 @@ impl QuicState {
         }
     }
 
+    /// Wakes the task of the connection. Unlike after [`Self::send_now`], pending packets may still
+    /// wait for a response.
     pub fn wake(&mut self) {
         if let Some(task) = self.task.take() {
             task.wake();
@@ -169,6 +171,7 @@ impl QuicState {
         }
     }
 
+    /// Keeps the first reason, and wakes all streams so that they fail.
     pub fn set_closed(&mut self, reason: ConnectionError) {
         self.closed.get_or_insert(reason);
         for (_, reader) in self.readers.drain() {

@@ -238,6 +238,7 @@ impl SendStream {
             || (state.has_stops && state.quic.send_stream(self.id).stopped() != Ok(None))
     }
 
+    /// Ready when the client has stopped the stream, or the connection is closed.
     pub fn poll_stopped(&self, cx: &Context<'_>) -> Poll<Aborted> {
         if self.is_stopped() {
             return Poll::Ready(Aborted);

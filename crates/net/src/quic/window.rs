@@ -59,6 +59,7 @@ impl ReceiveWindow {
         (self.holders.saturating_sub(empty) * self.stream_window).min(self.initial + self.growth)
     }
 
+    /// The window does not shrink: its growth is returned when the connection is dropped.
     pub fn remove_holder(&mut self) {
         self.holders -= 1;
     }
