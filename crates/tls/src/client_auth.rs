@@ -93,6 +93,7 @@ impl ClientCertificate {
 
     /// Verifies the chain against `authorities`, or returns the cached result.
     pub fn trust(&self, authorities: &Arc<ClientAuthorities>, now: Timestamp) -> ChainTrust {
+        // Without readable names, the client could not be identified to a backend.
         if self.names.is_none() {
             return ChainTrust::Bad(ChainError::Rejected);
         }

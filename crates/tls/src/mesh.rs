@@ -323,6 +323,7 @@ impl MeshClient {
         let mut checked = self.checked.borrow_mut();
         let before = match &*checked {
             Some((known, status)) if Arc::ptr_eq(known, trust) => return *status,
+            // Only a chain that was valid may skip the validation if the change cannot affect it.
             Some((known, ChainStatus::Valid)) => Some(&**known),
             _ => None,
         };

@@ -31,6 +31,8 @@ pub(super) fn of_handshake(error: Option<&Error>, has_certificate: bool) -> TlsF
         Some(Error::AlertReceived(Alert::HandshakeFailure | Alert::InsufficientSecurity)) => {
             TlsFault::NothingInCommon
         }
+        // Servers in Go, such as Caddy, send `internal_error` if they find no certificate for the
+        // name.
         Some(Error::AlertReceived(Alert::UnrecognisedName | Alert::InternalError))
             if !has_certificate =>
         {
@@ -88,9 +90,11 @@ impl SecuredStream {
         let is_tls12 = self.is_tls12();
         let fault = match tls_error(&error) {
             _ if self.has_refused => Some(TlsFault::Renegotiation),
+            // The first handshake of TLS 1.2 is complete, so this alert is about a second one.
             Some(Error::AlertReceived(Alert::HandshakeFailure)) if is_tls12 => {
                 Some(TlsFault::Renegotiation)
             }
+            // In TLS 1.3, the server has only the client's certificate left to judge.
             Some(Error::AlertReceived(Alert::HandshakeFailure)) => {
                 Some(TlsFault::CertificateRequired)
             }

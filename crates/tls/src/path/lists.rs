@@ -197,6 +197,7 @@ impl RevocationList {
                 ONLY_USER_CERTS => self.scope.only_leaves = field.is_true(),
                 ONLY_CA_CERTS => self.scope.only_authorities = field.is_true(),
                 INDIRECT_CRL => self.is_unsupported |= field.is_true(),
+                // An explicit FALSE is the default, and must not count as a restriction.
                 ONLY_ATTRIBUTE_CERTS if !field.is_true() => {}
                 _ => self.scope.rest.extend(field.whole),
             }

@@ -73,6 +73,7 @@ impl GeneralName {
             URI => Self::Uri(bytes()),
             IP_ADDRESS => Self::Address(bytes()),
             OTHER_NAME => match *element.children()? {
+                // Constraints on email addresses also apply to this form (RFC 9598, section 6).
                 [kind, value] if kind.contents == UTF8_MAILBOX => {
                     Self::Email(Element::read(value.contents)?.contents.into())
                 }

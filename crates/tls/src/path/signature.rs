@@ -201,6 +201,7 @@ impl SignedBytes {
     }
 
     pub fn verify(&self, key: &PublicKey, left: &mut SignatureBudget) -> Result<(), ChainError> {
+        // The key that has verified the signature is cached, so later searches cost no budget.
         if let Some(signer) = self.signer.get() {
             return if signer == key {
                 Ok(())
