@@ -57,6 +57,7 @@ impl Verdict {
         let ari = status
             .and_then(|status| status.ari.as_ref())
             .map(Check::<AriAnswer>::verdict);
+        // Verdicts are ordered so that any answer outranks none, and a bad one outranks `Good`.
         ocsp.max(crl).max(ari).unwrap_or(Self::Unchecked)
     }
 

@@ -178,6 +178,7 @@ impl Inventory {
                 .map(|pair| if pair == old { new } else { pair });
             self.set_default(pairs.cloned().collect());
         }
+        // A pair that was only the default is replaced there, and its successor gets no names.
         if !is_default || self.sequence_numbers.contains_key(old) {
             self.replace(old, new.clone(), now);
         }

@@ -107,6 +107,7 @@ impl OcspEntry {
 
         self.withdrawal = Some(withdrawal);
         self.staple = None;
+        // Without a usable responder, the state keeps reporting why there is none.
         if self.order.is_some() {
             self.state = withdrawal.state();
         }

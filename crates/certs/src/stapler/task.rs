@@ -293,6 +293,7 @@ impl OcspTask {
             None => Duration::ZERO,
         };
 
+        // A restored staple has cleared the withdrawal, so it is read again.
         let withdrawal = slot.entry.withdrawal();
         let (fingerprint, _) = ticket;
         self.record_withdrawal(fingerprint, withdrawal);
