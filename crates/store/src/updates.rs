@@ -250,6 +250,7 @@ impl Store {
             .and_then(|(old, _)| service_of(&old));
         let has_moved = old_service != new_service;
 
+        // The index changes only if the slice now belongs to another Service, or to none.
         if has_moved && let Some(service) = old_service {
             self.touch_endpoints(&service);
             self.slices_by_service

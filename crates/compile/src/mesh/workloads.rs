@@ -257,6 +257,7 @@ pub(crate) fn affects_authorization(before: &Snapshot, after: &Snapshot) -> bool
         && by_namespace.ptr_eq(&before.workloads.by_namespace)
         && elsewhere.as_ref().map(|at| at.as_ptr())
             == before.workloads.elsewhere.as_ref().map(|at| at.as_ptr())
+        // Without pods and policies, all connections are allowed, whatever the Services are.
         && (services.ptr_eq(&before.workloads.services) || after.workloads.is_empty())
         && waypoints.ptr_eq(&before.workloads.waypoints)
         && after.trust.as_ref().map(Arc::as_ptr) == before.trust.as_ref().map(Arc::as_ptr)

@@ -326,7 +326,7 @@ impl Ejection {
                 strikes: strikes.checked_sub(1)?,
                 clients: NO_CLIENTS,
             }),
-            // That score counts the successes of its peers, so one of its own lowers it.
+            // `successes` counts those of the peers, so a success of the suspect lowers it.
             Standing::Suspect {
                 failures,
                 successes,

@@ -395,6 +395,7 @@ pub struct Conditional {
 }
 
 impl Conditional {
+    /// Whether this is a GRPCRoute that leaves the request to any HTTPRoute that matches it.
     fn yields(&self, request: Head<'_>) -> bool {
         self.prefers_grpc && !request.is_grpc()
     }

@@ -70,6 +70,8 @@ impl Snapshot {
         let sni = hello.server_name();
         let sni = sni.as_deref();
 
+        // Listeners take precedence. Ingresses get the remaining names, on the sites that serve
+        // them.
         if port == TlsPort::Https && !self.gateways.0.is_empty() {
             if let Some(listener) = self.listener(site, sni) {
                 return self.answer_for_listener(listener, hello, sni, local, now);
@@ -139,6 +141,7 @@ impl Snapshot {
         }
 
         // The listener's validation of client certificates overrides the TLS options of a host.
+        // Only the mesh port can lack a policy, so `NoTrust` does not occur here.
         let host_policy = self.tls_policy(TlsPort::Https, listener.for_handshake(sni));
         let policy = listener
             .tls

@@ -445,7 +445,7 @@ impl Folders {
         // The units stay even if the path leads to a new folder, so that the listing finds the
         // removed ones.
         let before = self.known.remove(path);
-        let known = before.as_ref().map(|before| before.identity);
+        let old_identity = before.as_ref().map(|before| before.identity);
         let same = before.as_ref().filter(|before| before.identity == identity);
         let is_local = same.map_or_else(|| rotation::is_local(path), |same| same.is_local);
         let (has_links, units) = before
@@ -463,12 +463,12 @@ impl Folders {
             },
         );
 
-        if known == Some(identity) && watches == Watches::Keep {
+        if old_identity == Some(identity) && watches == Watches::Keep {
             return;
         }
 
         self.alternatives.remove(path);
-        if let Some(before) = known.filter(|before| *before != identity) {
+        if let Some(before) = old_identity.filter(|before| *before != identity) {
             self.leave(before);
         }
         self.paths.insert(identity, path.to_owned());

@@ -19,7 +19,8 @@ const MAX_NAME: usize = 253;
 pub struct Unit {
     /// The manifest or the certificate. Shared with the origins of its objects.
     pub path: Arc<PathBuf>,
-    /// The conventional name of the private key of a certificate.
+    /// The conventional name of the private key of a certificate, or `path` itself if there is no
+    /// such name. `None` for a manifest.
     pub key: Option<PathBuf>,
 }
 
@@ -91,6 +92,8 @@ impl Unit {
                 key: Some(key),
             })
         };
+        // A file without a partner by name contains its key, is paired by public key, or has none.
+        let single = || pair(path.to_owned(), path.to_owned());
         let pem = |certificate: &str, key: &str| pair(named(certificate, "pem"), named(key, "pem"));
 
         match (stem, &*extension) {
@@ -98,12 +101,15 @@ impl Unit {
                 path: Arc::new(path.to_owned()),
                 key: None,
             }),
-            // Names of certbot. `chain.pem` and `cert.pem` are parts of `fullchain.pem`.
+            // Names of certbot.
             ("fullchain" | "privkey", "pem") => pem("fullchain", "privkey"),
+            // Names in many guides for `openssl req`. certbot's `cert.pem` has no `key.pem`, and is
+            // skipped when it is read.
             ("cert" | "key", "pem") => pem("cert", "key"),
             // These are the root and the keys of a CA, which are never served as a leaf.
             ("ca-key" | "rootCA" | "rootCA-key", "pem") | ("ca", "key") => None,
-            _ if is_ca_bundle(path) => pair(path.to_owned(), path.to_owned()),
+            // A bundle is read for its intermediates, and must not be paired with a key by name.
+            _ if is_ca_bundle(path) => single(),
             // Names of mkcert. Without the key file, the first file may contain both.
             (stem, "pem") => {
                 let stem = stem.strip_suffix("-key").unwrap_or(stem);
@@ -111,7 +117,7 @@ impl Unit {
             }
             (stem, "crt" | "key") => pair(named(stem, "crt"), named(stem, "key")),
             // No convention names their keys.
-            (_, "cer" | "cert" | "der" | "pfx" | "p12") => pair(path.to_owned(), path.to_owned()),
+            (_, "cer" | "cert" | "der" | "pfx" | "p12") => single(),
             _ => None,
         }
     }

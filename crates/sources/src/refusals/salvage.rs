@@ -176,6 +176,8 @@ fn head_and_spec<'a>(object: &[Token<'a>]) -> (Vec<Token<'a>>, Vec<Token<'a>>) {
     let mut spec = Vec::new();
     let mut status = Vec::new();
 
+    // A token stays in the current part until a key starts another. The fields of a `spec` start it
+    // too, in case its own key is missing or damaged.
     let mut part = &mut head;
     for token in object {
         if token.depth <= top && token.is_any(&["apiVersion", "kind", "metadata"]) {
@@ -238,13 +240,17 @@ fn annotations(head: &[Token<'_>]) -> Map<String, Value> {
     let labels = position(head, "labels").map_or(0..0, |at| at..at + field(head, "labels").len());
     let mut all = Map::new();
     for (at, token) in head.iter().enumerate() {
+        // Only the direct entries of `labels` are skipped. Deeper ones can be annotations with a
+        // wrong indentation.
         if token.is_data && labels.contains(&at) {
             continue;
         }
 
         // A missing colon or space joins the key and its value.
         let joined = match (token.key, token.text) {
+            // The entry was read as the value of `annotations`, or as an item of a list.
             (Some("annotations") | None, text) => text,
+            // The entry was read as a key without a value.
             (key, None) => key,
             _ => None,
         };
@@ -252,6 +258,8 @@ fn annotations(head: &[Token<'_>]) -> Map<String, Value> {
         let (key, text) = match split {
             Some((key, text)) => (key, text.trim().trim_matches(['"', '\''])),
             None => {
+                // A list or a mapping cannot be copied. It must count as an invalid value, not as
+                // an empty one.
                 let is_nested = head
                     .get(at + 1)
                     .is_some_and(|next| next.depth > token.depth);

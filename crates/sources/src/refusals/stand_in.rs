@@ -24,6 +24,7 @@ const MAX_FILTERS: usize = 16;
 const MAX_TEXT: usize = 512;
 const MAX_PATH: usize = 4096;
 const MAX_FIELD: usize = 16 << 10;
+/// Replaces a value that cannot be copied.
 pub(super) const INVALID: &str = "<refused>";
 const OPERATORS: [char; 12] = ['\\', '+', '*', '?', '(', ')', '|', '[', ']', '{', '^', '$'];
 

@@ -62,6 +62,8 @@ impl Expansion {
 
         // Afterwards, whatever exceeds the written size is charged to the file.
         options.with_budget_report(move |report| {
+            // The copies for nested anchors cost memory even if no alias uses them, so the larger
+            // of the two sizes counts. A value has at most two events: its start and its end.
             let values = report.nodes.max(report.recorded_anchor_events / 2);
             let bytes = report.total_scalar_bytes.max(report.recorded_anchor_bytes);
             total.set(Size {

@@ -23,6 +23,7 @@ pub fn excess(kind: Kind, object: &Element<'_>) -> Option<String> {
     }
 
     let entries = entries(spec);
+    // The limit is never lower than this, so the usual object need not be measured.
     if entries <= MAX_ENTRIES {
         return None;
     }

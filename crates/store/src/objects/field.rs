@@ -360,6 +360,7 @@ impl Diagnostics {
             {
                 ": remove the quotes"
             }
+            // For an integer, `Field::text` puts the advice into `expected`.
             (Element::Bool(_) | Element::Number(_), "a string") => ": put the value in quotes",
             (Element::Map(_) | Element::String(_), "a list") => {
                 ": start each item with a dash and a space"

@@ -111,7 +111,7 @@ fn name_of(element: &Element<'_>) -> Result<ObjectName, (&'static str, String)> 
     let namespace = match element.get("namespace") {
         None => "",
         Some(Element::String(text)) => text,
-        // The name of the type stands in for the value in the message.
+        // The name of the type, such as "a list", is no label, so the error below quotes it.
         Some(other) => other.shape(),
     };
     match namespace {

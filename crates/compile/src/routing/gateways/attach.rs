@@ -486,6 +486,7 @@ fn attach_to(
             .iter()
             .filter_map(|hostname| attachment(route, listener, hostname))
     });
+    // One attachment beyond the limit shows that it is exceeded.
     let attachments: Vec<_> = attachments.take(MAX_ATTACHMENTS + 1).collect();
     if attachments.is_empty() {
         let message =

@@ -43,7 +43,8 @@ pub(super) fn resolve<'a>(
     Ok((cluster, port))
 }
 
-/// Checks that `from` may refer to the Service, and that it has the port.
+/// Checks that `from` may refer to the Service, and that it has the port. A Service that lists no
+/// ports, such as one of type ExternalName, accepts any number and gives `None`.
 pub(super) fn port<'a>(
     store: &'a Store,
     from: &ObjectKey,

@@ -366,6 +366,9 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
                 .or_default()
                 .push(&attachment.route);
         }
+
+        // A route beyond a budget may have had guards, so it closes the routes of its namespace.
+        // One that is attached to this host does so under all hostnames that name the host.
         let oversized: Vec<_> = attachments
             .iter()
             .filter(|attachment| attachment.is_oversized)
@@ -373,19 +376,24 @@ impl<'a, 'b> HostBuilder<'a, 'b> {
             .collect();
 
         for (hostname, routes) in by_hostname {
-            // A route beyond a budget closes its namespace here, because it may have had guards.
+            // An unattached route beyond a budget closes only the hostnames that would get its
+            // requests.
             let owners = routes.iter().map(|route| &route.owner);
-            let exposed =
+            let closed_by_unattached =
                 owners.filter(|owner| self.unattached.closes(&owner.name.namespace, hostname));
-            let closed: Vec<_> = exposed.chain(oversized.iter().copied()).collect();
+            let closed: Vec<_> = closed_by_unattached
+                .chain(oversized.iter().copied())
+                .collect();
 
             if routes.iter().all(|route| route.is_http()) {
-                // A handshake uses the most specific hostname, so that of a guest needs the options
-                // of the owner.
-                let is_of_guests = routes.iter().all(|route| ownership.is_guest(&route.owner));
-                let own = attachments.iter().map(|attachment| &*attachment.route);
-                let own = own.filter(|route| is_of_guests && !ownership.is_guest(&route.owner));
-                let sets: Vec<_> = own
+                // A handshake uses the options of the most specific hostname. If only guests state
+                // this one, it needs the options of the owner's routes too.
+                let has_only_guests = routes.iter().all(|route| ownership.is_guest(&route.owner));
+                let routes_of_owner = attachments
+                    .iter()
+                    .map(|attachment| &*attachment.route)
+                    .filter(|route| has_only_guests && !ownership.is_guest(&route.owner));
+                let sets: Vec<_> = routes_of_owner
                     .chain(routes.iter().copied())
                     .flat_map(|route| &route.annotated)
                     .collect();

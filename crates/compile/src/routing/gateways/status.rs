@@ -365,6 +365,8 @@ impl GatewayCompiler<'_> {
             .filter_map(|key| state.routes.get(key))
             .flat_map(|attachments| attachments.iter())
             .filter_map(|attachment| state.parents.get(&attachment.listener.parent));
+
+        // A ListenerSet that is not accepted has no listeners, so its filters reach no Service.
         let through_filters = services
             .iter()
             .flat_map(|service| objects.parents_using(service))

@@ -29,14 +29,14 @@ impl<'a> Hosts<'a> {
         let [set] = ingresses.sets[..] else {
             return None;
         };
-        let is_shared = set.is_refused()
+        let uses_shared_route = set.is_refused()
             && set.hosts.len() + set.host_effects.aliases.len() > MAX_LISTED_HOSTS
             && *ingresses.host != HostPattern::Any
             && ingresses.rules_of(set).is_empty()
             && ingresses.canaries.is_empty()
             && ingresses.redirecting.is_empty()
             && !ingresses.is_guest(set);
-        if !is_shared {
+        if !uses_shared_route {
             return None;
         }
 

@@ -225,6 +225,7 @@ fn header_matches(
             && pattern.matches(lines().collect::<Vec<_>>().join(&b','))
     };
 
+    // To allow a request, each line must match. To deny it, one reading is enough.
     match (lines().count(), effect) {
         (0, _) => false,
         (_, MatchEffect::Denies) if *pattern == StringMatch::Presence => true,

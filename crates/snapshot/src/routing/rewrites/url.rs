@@ -29,6 +29,7 @@ impl UrlTarget {
         }
 
         let origin = RequestText::parse(text.strip_suffix(rest)?).ok();
+        // As in nginx, a final `?` drops the query. `$request_uri` contains it already.
         let keeps_query = !rest.ends_with('?') && !rest.contains("$request_uri");
         let rest = RequestText::parse_in_snippet(rest.trim_end_matches('?'), own).ok();
         let (Some(origin), Some(rest)) = (origin, rest) else {

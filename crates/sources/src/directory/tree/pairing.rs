@@ -27,6 +27,7 @@ impl Tree {
         stamps: Stamps,
     ) -> Result<(Read, Stamps), ReadError> {
         let unit = &place.unit;
+        // A pair is read from one file if its key or certificate is missing, or both have one path.
         let only_file = match (&unit.key, stamps) {
             (Some(key), [None, Some(_)]) => Some(key),
             (Some(key), [Some(_), stamp]) if stamp.is_none() || *key == *unit.path => {
