@@ -269,7 +269,7 @@ pub async fn accept<P>(
             Box::pin(challenge.answer(start)).await;
             return Ok(AcceptOutcome::Challenged);
         }
-        // The backend handles this connection, so no alert is sent.
+        // No listener or TLSRoute serves the name, so the connection closes without an answer.
         Err(HandshakeError::NoRoute) => return Err(HandshakeError::NoRoute),
         Err(error) => {
             let alert = error.alert();
@@ -320,6 +320,7 @@ pub async fn accept<P>(
     let http2 = session.alpn_protocol() == Some(b"h2");
     let resumed = session.handshake_kind() == Some(HandshakeKind::Resumed);
     identity.record_negotiated(session);
+    // A resumed session presents no certificate, so it never provides a mesh identity.
     if !resumed {
         let mesh_client = identity.policy.mesh_client(session.peer_certificates());
         identity.client = mesh_client.map(Rc::new);

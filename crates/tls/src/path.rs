@@ -164,7 +164,8 @@ impl Trust {
             return Err(refuse(ChainError::LeafIsCa));
         }
 
-        // A leaf that is itself in the bundle needs no path.
+        // A leaf that is itself an anchor is pinned: the operator trusts exactly this certificate.
+        // It has no path, so neither its key usages nor any other check of a path applies to it.
         if self.bundle.pins(&leaf) {
             if self.needs_lists {
                 // Revocation is required, and nothing could revoke this certificate.
@@ -180,6 +181,7 @@ impl Trust {
             return Err(refuse(ChainError::Purpose));
         }
 
+        // The search already has the certificates of the bundle, as trusted ones.
         let unknown = above.iter().filter(|der| !self.bundle.contains(der));
         let presented: Vec<_> = unknown
             .filter_map(|der| PathCertificate::parse(der))

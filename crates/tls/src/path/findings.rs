@@ -107,6 +107,7 @@ impl Trust {
             .lists
             .iter()
             .any(|list| list.issuer == certificate.issuer && list.covers(certificate));
+        // If lists are required and there is none, no download has succeeded yet.
         if self.needs_lists && !self.lists.is_empty() && !is_listed {
             findings.push(BundleWarning::Unlisted(name()));
         }

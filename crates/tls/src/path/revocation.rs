@@ -24,6 +24,7 @@ pub fn check(
         .filter(|list| list.issuer == certificate.issuer)
     {
         for signer in signers {
+            // A list remembers the key that has verified it, and then fails only for other keys.
             let is_of_other_key = list.signed.known_signer().is_some()
                 || signer.has_other_key_id(list.issuer_key_id.as_deref());
             match list.signed.verify(&signer.key, signatures) {

@@ -125,7 +125,8 @@ impl<'a> Search<'a> {
             .filter(|issuer| issuer.subject == child.issuer)
             .map(Link::Presented);
 
-        // CAs that have cross-signed each other would otherwise form a loop.
+        // CAs that have cross-signed each other would otherwise form a loop. The leaf issues
+        // nothing, so it may have the name and key of a CA.
         let is_repeated = |new: &PathCertificate| {
             let mut authorities = path
                 .iter()
