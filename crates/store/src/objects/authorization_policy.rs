@@ -29,7 +29,8 @@ pub struct AuthorizationPolicy {
     pub targets: Option<Vec<Referent>>,
     /// `istio.io/dry-run`.
     pub dry_run: bool,
-    /// The policy is invalid. It has no rules and denies all connections.
+    /// The policy is invalid, and has no rules. As DENY it denies all connections. As ALLOW it
+    /// allows none, but other ALLOW policies still can.
     pub refused: bool,
 }
 
@@ -280,7 +281,8 @@ impl PolicyAction {
                     quoted(other)
                 );
                 diagnostics.error(&field, Reason::InvalidAction, message);
-                // A misspelt DENY must not become ALLOW.
+                // A misspelt DENY must not become ALLOW: an invalid ALLOW policy would not stop the
+                // clients that another one allows.
                 Self::Deny
             }
         };

@@ -79,6 +79,8 @@ impl Decode for BackendTlsPolicy {
             generation: super::gateway::generation(object),
             metadata,
             targets,
+            // Without a hostname the policy is unusable, and its source sends a stand-in for the
+            // same targets.
             host: validation
                 .member("hostname")
                 .some_text(diagnostics)?

@@ -83,6 +83,8 @@ fn collect(field: &Field<'_>, shape: &Shape, problems: &mut Vec<String>) {
         // Collections are checked member by member.
         (List(item_shape), Element::List(_)) => {
             for item in field.items(unused) {
+                // A null field counts as missing, but a null item would be decoded as an empty one.
+                // An empty match, for example, matches all requests.
                 if item.is_null() && problems.len() <= MAX_NAMED {
                     problems.push(format!("{item} is null"));
                 } else {

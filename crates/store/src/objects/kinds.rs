@@ -9,8 +9,8 @@ use super::{
 /// Result of decoding one document.
 pub enum Decoded {
     Object(Object),
-    /// The object is invalid as a whole. Its name, if it is readable, lets callers keep an earlier
-    /// version.
+    /// The object is invalid as a whole, and has this name if that is readable. Sources neither
+    /// apply nor delete it, but can send a stand-in.
     Unusable(Kind, Option<ObjectName>),
     Unknown(Unknown),
 }
@@ -83,8 +83,9 @@ impl Object {
             return unusable(kind, Some(name), diagnostics);
         }
 
-        // Without a valid selector, a policy must still be known: otherwise its last good version
-        // would count as deleted.
+        // These policies fail to decode only if their selector is invalid. They still reach the
+        // store, which keeps the last good version and marks it as outdated, so that it is
+        // reported.
         let is_policy = matches!(kind, Kind::AuthorizationPolicy | Kind::PeerAuthentication);
         let unreadable = is_policy.then(|| Self::UnreadablePolicy(kind, metadata.clone()));
         match Self::decode_as(kind, metadata, &root, diagnostics).or(unreadable) {

@@ -67,7 +67,9 @@ pub struct RawSecret {
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,
     pub data: BTreeMap<String, SecretBytes>,
-    /// The owner reference, for garbage collection by the API server.
+    /// The ServiceAccount among the owner references, for garbage collection by the API server. If
+    /// it is set, a write replaces all owner references with it. Otherwise the API server keeps
+    /// them.
     pub owner: Option<Account>,
     /// `None` if the Secret does not exist yet.
     pub version: Option<ResourceVersion>,
@@ -106,6 +108,8 @@ impl RawSecret {
             return Err(format!("{} is not base64", first.field));
         }
 
+        // The CA makes a ServiceAccount the owner of its Secret, and recognizes by the UID that the
+        // account was re-created. Owners of other kinds mean nothing to it.
         let owners = document.items_at(["metadata", "ownerReferences"]).iter();
         let owner = owners
             .filter(|owner| owner.get_str("kind") == Some("ServiceAccount"))

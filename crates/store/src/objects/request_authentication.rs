@@ -134,6 +134,8 @@ fn provider(
         optional_text(&inline, diagnostics),
         optional_text(&url, diagnostics),
     ) {
+        // Discovery starts from the issuer. A rule with keys needs none, as in Istio, and then
+        // accepts any.
         (None, None) if issuer.is_empty() => {
             diagnostics.error(
                 &field,

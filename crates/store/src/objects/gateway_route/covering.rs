@@ -133,6 +133,8 @@ fn grpc_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
         paths.push(exact);
     }
 
+    // The whole expression only gives the match its precedence. It matches by the literal start of
+    // the service, which can be read even from an invalid expression.
     let start = format!("/{}", service.unwrap_or_default().trim_start_matches('^'));
     let source = matches::grpc_expression(service, method);
     paths.push(with_pattern(&source, PathPattern::covering(&start)));
