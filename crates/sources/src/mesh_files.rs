@@ -256,6 +256,7 @@ impl Content {
             key: "key",
         };
         Secret {
+            // As a `PemPair`, the mesh certificate would be served for its own DNS names.
             origin: SecretOrigin::Object,
             pair: if has_pair { secret.pair } else { None },
             fields,

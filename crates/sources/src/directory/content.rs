@@ -117,7 +117,8 @@ fn decode_pair(
     let name = ObjectName::new(namespace.clone(), unit.secret_name());
     let [certificates, key] = contents;
 
-    // If the process dies while the mark exists, the next generation refuses this version.
+    // If the process dies while the mark exists, the next generation refuses this version. Only the
+    // certificates identify it, so replacing the key alone does not end a refusal.
     let content =
         crash_marks::Content::of((Kind::Secret, &name), |digest| certificates.hash(digest));
     let _mark = match crash_marks::admit(content) {
@@ -459,6 +460,8 @@ impl<'a, H: BuildHasher> Manifest<'a, H> {
 
         match decoded {
             Decoded::Object(mut object) => {
+                // Only files may list a pod's policies. In a cluster, anyone who can annotate the
+                // pod could choose them.
                 if let Object::Pod(pod) = &mut object {
                     pod.read_listed(element, &mut diagnostics);
                 }

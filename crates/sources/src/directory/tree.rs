@@ -461,6 +461,7 @@ impl Tree {
                     diagnostics: diagnostic.into_iter().collect(),
                     ..Content::default()
                 };
+                // There are no contents to compare with later, so the digest is a placeholder.
                 self.apply(place, content, stamps, 0, now);
                 return;
             }

@@ -170,6 +170,7 @@ impl Poller {
     /// Starts the next read. Objects that were never read go first, but do not hold up the round.
     fn begin(&mut self) {
         let is_due = !self.is_unavailable && !self.listed.is_empty() && self.due <= Instant::now();
+        // A request would fail too, so an object without an attempt gets its cached version.
         let cache_only = self.is_unavailable && !self.untried.is_empty();
         let unread = if is_due {
             None

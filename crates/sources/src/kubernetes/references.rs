@@ -82,6 +82,8 @@ impl References {
         match event {
             // The last good version may stay in use, and needs its references.
             Event::Close(object) if self.by_object.contains_key(&id_of(object)) => false,
+            // A closed Ingress still has the certificates and the client authentication of its
+            // hosts, so it needs their Secrets.
             Event::Apply(Object::Ingress(ingress)) | Event::Close(Object::Ingress(ingress)) => {
                 let _mark = mark(Kind::Ingress, &ingress.metadata.name, Blame::Full);
                 let named = named_objects(ingress, &self.annotation_options);

@@ -78,6 +78,8 @@ impl WatchTarget {
             } else {
                 resource.requirement
             },
+            // A policy in the root namespace applies to the whole mesh, even if that namespace is
+            // not selected.
             in_selected: selector.is_some()
                 && !resource.kind.is_cluster_scoped()
                 && !resource.is_policy(),

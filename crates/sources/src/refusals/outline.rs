@@ -48,7 +48,8 @@ impl<'a> Outline<'a> {
                 Node::Map(children) => {
                     let entries = children.as_chunks().0;
                     let named = |name| entries.iter().filter(move |[key, _]| text(*key) == name);
-                    // A value that precedes its key can only be an alias.
+                    // A value that precedes its key can only be an alias. A missing key does not
+                    // count: its position is beyond all nodes, so every value would precede it.
                     has_aliases |= entries
                         .iter()
                         .any(|[key, value]| *key < nodes.len() && value < key);

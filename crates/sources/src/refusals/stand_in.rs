@@ -52,6 +52,7 @@ pub(super) fn document(kind: Kind, object: &Element<'_>) -> Option<Value> {
         Kind::RequestAuthentication => {
             json!({ "targetRef": field("targetRef"), "targetRefs": field("targetRefs"), "refused": true })
         }
+        // Without a hostname, the policy could not be decoded.
         Kind::BackendTlsPolicy => json!({
             "targetRefs": field("targetRefs"), "validation": { "hostname": "refused.invalid" }, "refused": true,
         }),

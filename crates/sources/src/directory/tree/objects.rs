@@ -35,6 +35,7 @@ impl Tree {
         let known = self.units.get(place);
         let before = known.map(|known| known.objects.clone()).unwrap_or_default();
         let is_or_was_invalid = content.broken || known.is_some_and(|known| known.digest.is_none());
+        // The next generation gets the last good texts of invalid manifests, so that list changes.
         self.outdated |= is_or_was_invalid && place.unit.is_manifest();
 
         // A writer may only have truncated the file.
@@ -84,6 +85,8 @@ impl Tree {
             .chain(&stand_ins)
             .map(|defined| (defined.id(), defined.digest))
             .collect();
+
+        // The objects of one file share a budget, so the store must know which they are.
         self.events
             .extend(SharedFile::new(ids(before), ids(&defined), content.bytes).map(Event::File));
 
