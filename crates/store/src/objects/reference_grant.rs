@@ -131,7 +131,7 @@ impl ReferenceGrant {
 }
 
 impl Decode for ReferenceGrant {
-    /// Entries that are not understood are left out, so a mistake never permits more.
+    /// Entries that are not understood are left out, so they permit nothing.
     fn decode(
         metadata: Metadata,
         object: &Field<'_>,
@@ -160,6 +160,9 @@ impl Decode for ReferenceGrant {
         let mut to = spec.list_of("to", diagnostics, |item, diagnostics| {
             understood(item, check(item, &GRANT_TO), diagnostics)?;
             let group = item.text_of("group", diagnostics).unwrap_or_default();
+
+            // Without a name, the entry covers all objects of the kind. An empty name counts as
+            // none, whereas an empty kind makes the entry invalid.
             let name = match item.get("name") {
                 Some(name) => {
                     Some(name.text(diagnostics)?.to_owned()).filter(|name| !name.is_empty())

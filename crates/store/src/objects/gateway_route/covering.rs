@@ -85,6 +85,8 @@ fn http_paths(item: &Element<'_>, patterns: &PatternText) -> Vec<RuleMatch> {
             .all(|(key, _)| ["type", "headers", "method", "queryParams"].contains(&&**key)),
         _ => false,
     };
+
+    // An empty or unreadable path could have meant any request, so all paths are closed.
     let Some(value) = value
         .or(is_omitted.then_some("/"))
         .filter(|value| !value.is_empty())
