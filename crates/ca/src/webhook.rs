@@ -83,7 +83,7 @@ impl WebhookIdentity {
     ) -> Self {
         let options = RootOptions {
             storage_namespace: namespace,
-            secret: root_secret_name(&settings.borrow().election_id),
+            secret: root_secret_name(&settings.borrow()),
             trust_domain: FIELD_MANAGER.to_owned(),
             lifetime: ROOT_LIFE,
             grace_percent: 50,
@@ -273,12 +273,8 @@ async fn changed(watch: &mut Watch) {
     ) {}
 }
 
-/// One Secret per leader election, that is, per gateway in the namespace.
-fn root_secret_name(election_id: &str) -> String {
-    format!(
-        "{}-admission",
-        election_id.strip_suffix("-leader").unwrap_or(election_id)
-    )
+fn root_secret_name(settings: &Settings) -> String {
+    format!("{}-admission", settings.installation_name())
 }
 
 async fn with_timeout<T>(
@@ -377,11 +373,16 @@ mod tests {
     #[test]
     fn each_leader_election_has_its_own_root() {
         assert_eq!(
-            root_secret_name(&Settings::default().election_id),
+            root_secret_name(&Settings::default()),
             "portcullis-admission"
         );
-        assert_eq!(root_secret_name("edge-leader"), "edge-admission");
-        assert_eq!(root_secret_name("edge"), "edge-admission");
+        for election_id in ["edge-leader", "edge"] {
+            let settings = Settings {
+                election_id: election_id.into(),
+                ..Settings::default()
+            };
+            assert_eq!(root_secret_name(&settings), "edge-admission");
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@ pub mod flags;
 pub mod gateway_addresses;
 mod http_snippet;
 mod ingress_nginx;
+mod installation;
 mod issuers;
 pub mod listeners;
 pub mod load;
